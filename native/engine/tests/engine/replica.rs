@@ -22,12 +22,14 @@ const SHARDS: u16 = 2;
 #[derive(Default)]
 struct Told {
     sealed: Mutex<Vec<FrameAt>>,
+    newest: Mutex<Option<FrameAt>>,
     written: AtomicU64,
 }
 
 impl Agreement for Told {
     fn sealed(&self, frame: FrameAt) {
         self.sealed.lock().push(frame);
+        *self.newest.lock() = Some(frame);
     }
 
     fn written(&self, number: u64, _: u32) {
@@ -72,6 +74,19 @@ impl Node {
         let end = self.engine.log_end();
         let opened = end.frames.last().map_or(end.before.0, |frame| frame.number);
         opened.max(self.told.written.load(Ordering::SeqCst))
+    }
+
+    /// Has a key written to this store's disk alone. `Engine::commit` returns at once while the engine's own thread is
+    /// writing, so only what the store tells says when the frame is there.
+    fn write_alone(&self, name: &[u8], value: &[u8]) {
+        let lsn = put(&self.engine, name, value).expect("put");
+        let has_it =
+            |frame: FrameAt| frame.address + frame.len >= lsn && frame.number <= self.last();
+        while !self.told.newest.lock().is_some_and(has_it) {
+            assert_eq!(self.engine.failure(), None);
+            self.engine.commit();
+            std::thread::yield_now();
+        }
     }
 
     /// As after a power cut, without the frames behind `last_frame`.
@@ -272,8 +287,7 @@ fn who_has_led_gives_up_what_others_lack() {
     let agreed = pair.leader.last();
     // Frames that the follower never gets.
     for n in 0..5u8 {
-        put(&pair.leader.engine, b"lost", &vec![n; 20_000]).expect("put");
-        pair.leader.engine.commit();
+        pair.leader.write_alone(b"lost", &vec![n; 20_000]);
     }
     assert!(!pair.leader.engine.is_durable(pair.leader.engine.written()));
     let old = pair.leader.crash(1, Some(agreed));
@@ -313,8 +327,7 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
     let mut pair = Pair::new();
     assert_eq!(put(&pair.follower.engine, b"k", b"v"), Err(WriteError::Following));
     for n in 0..3u8 {
-        put(&pair.leader.engine, b"k", &[n]).expect("put");
-        pair.leader.engine.commit();
+        pair.leader.write_alone(b"k", &[n]);
     }
     pair.gather();
     let bytes = |n: usize| pair.frames[n].1.clone();
@@ -345,8 +358,7 @@ fn what_others_may_lack_is_not_agreed_after_a_start() {
     for incarnation in 2..5 {
         // In several segments, none of which may be sealed.
         for n in 0..5u8 {
-            put(&node.engine, b"lost", &vec![n; 40_000]).expect("put");
-            node.engine.commit();
+            node.write_alone(b"lost", &vec![n; 40_000]);
         }
         let last = node.last();
         node = node.crash(u64::from(incarnation), None);
@@ -372,8 +384,7 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
     pair.settle(lsn, 9);
     let agreed = pair.leader.last();
     // Does not fit behind it.
-    put(&pair.leader.engine, b"lost", &large).expect("put");
-    pair.leader.engine.commit();
+    pair.leader.write_alone(b"lost", &large);
     // What is agreed is known after a start, too, and merging leaves that segment alone.
     let old = pair.leader.crash(1, None);
     old.engine.agree(agreed);
