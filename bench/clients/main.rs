@@ -6,12 +6,12 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use ferric_harness::client::{Client, encode};
-use ferric_harness::large::histogram::Histogram;
 use ferric_harness::memory::Resident;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, short};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 use ferric_harness::{exchange, machine};
+use ferric_load::Histogram;
 
 type Failure = Box<dyn std::error::Error>;
 

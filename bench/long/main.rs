@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use ferric_harness::client::{Client, encode};
 use ferric_harness::elements::{self, Kind, Shape};
-use ferric_harness::large::histogram::Histogram;
 use ferric_harness::machine;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::Report;
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_load::Histogram;
 
 type Failure = Box<dyn std::error::Error>;
 

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! bench-resp [--quick | --types] [--light] [--runs N] [--milliseconds N] [--only durable|everysec|memory]
-//!            [--command NAME,NAME…] [--pipeline N] [--server PATH|redis] [--out FILE]
+//!            [--command NAME,NAME…] [--pipeline N] [--out FILE]
+//!            [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]
 //! ```
 //!
-//! The client is redis-benchmark, or one that costs less (`--light`). The two servers of a contest run at the same time, and are
-//! measured in turn, so that what else happens on the machine meets both. See the folder's README.
+//! The client is redis-benchmark, or one that costs less (`--light`). The servers of a contest run at the same time, and are
+//! measured in turn, so that what else happens on the machine meets all. See the folder's README.
 
-mod load;
 mod matrix;
 mod measure;
 mod table;
@@ -19,9 +19,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
 use ferric_harness::options::Options;
-use ferric_harness::server::{Product, Scratch, Server, Settings};
 use matrix::{Client, Contest, Workload};
 use measure::{Measured, fill, measure};
 use table::{Report, Row};
@@ -46,7 +46,8 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
-        &["runs", "milliseconds", "only", "command", "pipeline", "server", "out"],
+        &[&["runs", "milliseconds", "only", "command", "pipeline", "out"], contest::OPTIONS]
+            .concat(),
         &["quick", "types", "light"],
     )?;
     let runs = options.number("runs")?.unwrap_or(RUNS).max(1);
@@ -99,48 +100,33 @@ fn hold(
     options: &Options,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let scratch = Scratch::new("bench")?;
-    let (our_durability, their_durability) = contest.durabilities();
-    let start = |product, durability, name: &str| {
-        Server::start(Settings::new(product, durability, scratch.path().join(name)))
-    };
-    let ours = start(options.product("server"), our_durability, "ours")?;
-    let theirs = start(Product::Redis, their_durability, "redis")?;
-    report.begin(contest, machine::server(&ours)?, machine::server(&theirs)?);
+    let (ours, theirs) = contest.durabilities();
+    let servers = Contestants::start(options, ours, theirs)?;
+    report.begin(contest, servers.describe()?);
     let mut filled = None;
     for workload in workloads {
         let needed = Some((workload.command.fill, workload.value));
         if filled != needed && !workload.command.consumes {
-            fill(&ours, workload)?;
-            fill(&theirs, workload)?;
+            servers.all().iter().try_for_each(|server| fill(server, workload))?;
             filled = needed;
         }
-        let row = compare(workload, &ours, &theirs, report.runs, report.time)?;
+        let row = compare(workload, &servers, report.runs, report.time)?;
         println!("{}: {}", contest.name(), row.summary());
         report.add(row);
     }
     Ok(())
 }
 
-/// Measures one workload on both servers, in turn.
+/// Measures one workload on all servers, in turn.
 fn compare(
     workload: &Workload,
-    ours: &Server,
-    theirs: &Server,
+    servers: &Contestants,
     runs: u64,
     time: Duration,
 ) -> Result<Row, Failure> {
-    let our_requests = measure::requests_for(ours, workload, time)?;
-    let their_requests = measure::requests_for(theirs, workload, time)?;
-    let (mut our_runs, mut their_runs) = (Vec::new(), Vec::new());
-    for _ in 0..runs {
-        our_runs.push(measure(ours, workload, our_requests)?);
-        their_runs.push(measure(theirs, workload, their_requests)?);
-    }
-    let row = Row {
-        workload: *workload,
-        ours: Measured::median(&our_runs),
-        theirs: Measured::median(&their_runs),
-    };
-    Ok(row)
+    let requests = servers.all().iter().map(|server| measure::requests_for(server, workload, time));
+    let requests = requests.collect::<Result<Vec<_>, _>>()?;
+    let results = servers.in_turn(runs, |at, server| measure(server, workload, requests[at]))?;
+    let theirs = Measured::median(results.best_peer(|runs| Measured::median(runs).rate));
+    Ok(Row { workload: *workload, ours: Measured::median(&results.ours), theirs })
 }

@@ -106,7 +106,7 @@ pub const MSET: Command = command(
 pub enum Client {
     /// redis-benchmark, which everybody has.
     RedisBenchmark,
-    /// The one of [`crate::load`], which costs less.
+    /// The one of [`ferric_load`], which costs less.
     Light,
 }
 

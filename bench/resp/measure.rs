@@ -1,13 +1,14 @@
 //! Measuring one workload on one server.
 
+use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
 use ferric_harness::machine::cpu_seconds;
 use ferric_harness::server::Server;
+use ferric_load::{Length, Load};
 
 use crate::Failure;
-use crate::load::{self, Load};
 use crate::matrix::{Client, Workload};
 
 /// Keys that commands choose from.
@@ -91,8 +92,13 @@ fn benchmark(
         return redis_benchmark(server, load, words, requests);
     }
     let Workload { value, pipeline: depth, clients, .. } = *load;
-    let load = Load { words, value, numbers: KEYSPACE, depth, clients };
-    let outcome = load::run(server.port(), &load, requests)?;
+    let load = Load { words, closing: &[], value, numbers: KEYSPACE, depth };
+    let connect = |_| {
+        let stream = TcpStream::connect(("127.0.0.1", server.port()))?;
+        stream.set_nodelay(true).map(|()| stream.into())
+    };
+    let sockets = (0..clients).map(connect).collect::<Result<_, _>>()?;
+    let outcome = ferric_load::run(sockets, &load, Length::Requests(requests))?;
     let milliseconds = |quantile| outcome.latency.quantile(quantile).as_secs_f64() * 1e3;
     Ok([outcome.rate, milliseconds(0.5), milliseconds(0.99)])
 }

@@ -53,8 +53,7 @@ impl Report {
     }
 
     /// Begins a contest.
-    pub fn begin(&mut self, contest: Contest, ours: String, theirs: String) {
-        let servers = format!("{ours} and {theirs}");
+    pub fn begin(&mut self, contest: Contest, servers: String) {
         self.sections.push(Section { contest, servers, rows: Vec::new() });
     }
 
@@ -85,7 +84,7 @@ impl Report {
             self.time.as_secs_f64()
         );
         for section in &self.sections {
-            let _ = write!(text, "\n## {}\n\n{}.\n\n", section.contest.title(), section.servers);
+            let _ = write!(text, "\n## {}\n\n{}\n\n", section.contest.title(), section.servers);
             text.push_str(HEADING);
             section.rows.iter().for_each(|row| write_row(&mut text, row));
         }

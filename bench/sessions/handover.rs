@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use ferric_harness::client::{Client, encode};
-use ferric_harness::large::histogram::Histogram;
 use ferric_harness::server::Server;
+use ferric_load::Histogram;
 
 use crate::Failure;
 

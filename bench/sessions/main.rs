@@ -8,16 +8,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use ferric_harness::client::{Client, encode};
+use ferric_harness::contest::{self, Contestants};
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, median, short};
-use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_harness::server::{Durability, Server};
 use ferric_harness::{exchange, machine};
 use ferric_resp::Value;
 
 type Failure = Box<dyn std::error::Error>;
 
-const HELP: &str =
-    "bench-sessions [--runs N (3)] [--milliseconds N (2000)] [--server PATH|redis] [--out FILE]";
+const HELP: &str = "bench-sessions [--runs N (3)] [--milliseconds N (2000)] [--out FILE] \
+    [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]";
 
 /// A loop that keeps the interpreter busy, with a command in each round.
 const LOOP: &str =
@@ -48,7 +49,8 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Failure> {
-    let options = Options::from_process(&["runs", "milliseconds", "server", "out"], &[])?;
+    let options =
+        Options::from_process(&[&["runs", "milliseconds", "out"], contest::OPTIONS].concat(), &[])?;
     let runs = options.number("runs")?.unwrap_or(3).max(1);
     let time = Duration::from_millis(options.number("milliseconds")?.unwrap_or(2000));
     let mut report = Report::new("Transactions, scripts, messages, waiting, connections");
@@ -59,39 +61,25 @@ fn run() -> Result<(), Failure> {
         time.as_secs_f64()
     ));
     for (title, ours, theirs) in CONTESTS {
-        let scratch = Scratch::new("sessions")?;
-        let start = |product, durability, name: &str| {
-            Server::start(Settings::new(product, durability, scratch.path().join(name)))
-        };
-        let ours = start(options.product("server"), ours, "ours")?;
-        let theirs = start(Product::Redis, theirs, "redis")?;
+        let servers = Contestants::start(&options, ours, theirs)?;
         report.section(title);
-        report.paragraph(&format!(
-            "{} and {}.",
-            machine::server(&ours)?,
-            machine::server(&theirs)?
-        ));
+        report.paragraph(&servers.describe()?);
         let heading = ["", "FerricStore", "redis-server", "ratio"];
-        report.table(&heading, &compare(&ours, &theirs, runs, time)?);
+        report.table(&heading, &compare(&servers, runs, time)?);
     }
     report.publish(options.text("out"))?;
     Ok(())
 }
 
-fn compare(
-    ours: &Server,
-    theirs: &Server,
-    runs: u64,
-    time: Duration,
-) -> Result<Vec<Vec<String>>, Failure> {
+fn compare(servers: &Contestants, runs: u64, time: Duration) -> Result<Vec<Vec<String>>, Failure> {
     let mut rows = Vec::new();
     for Workload { name, measure } in workloads() {
-        let (mut our_runs, mut their_runs) = (Vec::new(), Vec::new());
-        for _ in 0..runs {
-            our_runs.push(measure(ours, time)?);
-            their_runs.push(measure(theirs, time)?);
-        }
-        let (mine, other) = (median(our_runs), median(their_runs));
+        let results = servers.in_turn(runs, |_, server| measure(server, time))?;
+        let middle = |runs: &[f64]| median(runs.iter().copied());
+        // Of rates the highest is the best, of latencies the lowest.
+        let sign = if name.contains("a second") { 1.0 } else { -1.0 };
+        let (mine, other) =
+            (middle(&results.ours), middle(results.best_peer(|runs| sign * middle(runs))));
         let row = vec![name.to_owned(), short(mine), short(other), format!("{:.2}", mine / other)];
         println!("{}", row.join(" | "));
         rows.push(row);

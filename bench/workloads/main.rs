@@ -13,10 +13,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ferric_harness::client::Client;
+use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, median, short};
-use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_harness::server::{Durability, Server};
 use ferric_resp::Value;
 
 use commands::Calls;
@@ -27,7 +28,8 @@ use replay::Replayed;
 type Failure = Box<dyn std::error::Error>;
 
 const HELP: &str = "bench-workloads [--only NAME,NAME… | --replay NAME,NAME… [--port N]] \
-    [--durability async|quorum] [--runs N (3)] [--seconds N (1)] [--server PATH|redis] [--out FILE]";
+    [--durability async|quorum] [--runs N (3)] [--seconds N (1)] [--out FILE] \
+    [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]";
 
 /// Where the traces are.
 const TRACES: &str = "target/workloads";
@@ -60,7 +62,7 @@ struct Measurement {
 }
 
 /// The runs of a workload on one server.
-type Runs = Vec<Vec<Replayed>>;
+type Runs = [Vec<Replayed>];
 
 fn main() -> ExitCode {
     program("bench-workloads", HELP, run)
@@ -68,7 +70,8 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
-        &["only", "replay", "port", "durability", "runs", "seconds", "server", "out"],
+        &[&["only", "replay", "port", "durability", "runs", "seconds", "out"], contest::OPTIONS]
+            .concat(),
         &[],
     )?;
     let measurement = Measurement {
@@ -92,14 +95,9 @@ fn run() -> Result<(), Failure> {
     let durability = options.text("durability");
     for (name, title, ours, theirs) in CONTESTS {
         if durability.is_none_or(|wanted| wanted == name) {
-            let scratch = Scratch::new("workloads")?;
-            let start = |product, durability, name: &str| {
-                Server::start(Settings::new(product, durability, scratch.path().join(name)))
-            };
-            let ours = start(options.product("server"), ours, "ours")?;
-            let theirs = start(Product::Redis, theirs, "redis")?;
+            let servers = Contestants::start(&options, ours, theirs)?;
             report.section(title);
-            measurement.compare(&ours, &theirs, &mut report)?;
+            measurement.compare(&servers, &mut report)?;
         }
     }
     report.publish(options.text("out"))?;
@@ -119,31 +117,30 @@ fn chosen(names: Option<&str>) -> Result<Vec<&'static Workload>, String> {
 }
 
 impl Measurement {
-    /// Adds what both servers make of the workloads.
-    fn compare(&self, ours: &Server, theirs: &Server, report: &mut Report) -> Result<(), Failure> {
+    /// Adds what the servers make of the workloads.
+    fn compare(&self, servers: &Contestants, report: &mut Report) -> Result<(), Failure> {
         let (mut rows, mut commands) = (Vec::new(), Vec::new());
         for workload in &self.workloads {
             let trace = self.replay.then(|| trace_of(workload)).transpose()?;
-            let (mut our_runs, mut their_runs): (Runs, Runs) = (Vec::new(), Vec::new());
-            for _ in 0..self.runs {
-                our_runs.push(self.measure(workload, trace.as_deref(), ours)?);
-                their_runs.push(self.measure(workload, trace.as_deref(), theirs)?);
-            }
+            let results = servers
+                .in_turn(self.runs, |_, server| self.measure(workload, trace.as_deref(), server))?;
+            let our_runs = &results.ours;
             for (at, phase) in our_runs[0].iter().enumerate() {
                 let figures = |runs: &Runs, of: fn(&Phase) -> f64| {
                     median(runs.iter().filter_map(|run| Some(of(&run.get(at)?.phase))))
                 };
+                let their_runs = results.best_peer(|runs| figures(runs, |phase| phase.rate));
                 let (mine, other) = (
-                    figures(&our_runs, |phase| phase.rate),
-                    figures(&their_runs, |phase| phase.rate),
+                    figures(our_runs, |phase| phase.rate),
+                    figures(their_runs, |phase| phase.rate),
                 );
                 let row = vec![
                     format!("{}: {}", workload.name, phase.phase.name),
                     short(mine),
                     short(other),
                     format!("{:.2}", mine / other),
-                    short(figures(&our_runs, |phase| phase.cpu)),
-                    short(figures(&their_runs, |phase| phase.cpu)),
+                    short(figures(our_runs, |phase| phase.cpu)),
+                    short(figures(their_runs, |phase| phase.cpu)),
                 ];
                 println!("{}", row.join(" | "));
                 rows.push(row);
@@ -151,7 +148,7 @@ impl Measurement {
                 commands.extend(compare_calls(&phase.phase.name, &phase.calls, their_calls));
             }
         }
-        report.paragraph(&format!("{} and {}.", machine::server(ours)?, machine::server(theirs)?));
+        report.paragraph(&servers.describe()?);
         let heading =
             ["a second", "FerricStore", "redis-server", "ratio", "µs, ours", "µs, Redis's"];
         report.table(&heading, &rows);

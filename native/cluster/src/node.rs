@@ -299,7 +299,7 @@ struct Worker {
     shared: Arc<Shared>,
     opening: Arc<(Mutex<Opening>, Condvar)>,
     member: MemberFile,
-    /// What the others have said last, and when that was.
+    /// What the others have said of themselves, and when they were last heard.
     known: HashMap<String, (Greeting, u64)>,
     links: Vec<Link>,
     tick: Duration,
@@ -471,9 +471,14 @@ impl Worker {
 
     fn receive(&mut self, message: Message, mut bytes: Vec<u8>) {
         let Some(open) = &mut self.open else { return };
+        let now = now_ms();
+        if let Some((_, heard)) = self.known.values_mut().find(|(it, _)| it.node == message.from())
+        {
+            *heard = now;
+        }
         let frames: Vec<Frame> = message.frames().collect();
         // What no member of this group can have sent is dropped.
-        let Ok(actions) = open.set.receive(message, now_ms()) else { return };
+        let Ok(actions) = open.set.receive(message, now) else { return };
         if let Some(from) = actions.write {
             if from <= open.last {
                 // The log has frames there that the others do not: it is opened again without them.

@@ -2,9 +2,9 @@
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -119,9 +119,11 @@ fn serve(node: &Node, store: &Mutex<Option<Arc<Engine>>>, io: &SimIo, reopen: &R
     }
 }
 
-/// Free ports below 32768: those above are given to whoever asks for any, also while a node is down that comes back.
+/// Free ports below 32768: those above are given to whoever asks for any, also while a node is down that comes back. No two
+/// tests get the same one.
 fn ports(count: usize) -> Vec<u16> {
-    let free = || TcpListener::bind(("127.0.0.1", fastrand::u16(20_000..32_000))).ok();
+    static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| fastrand::u16(20_000..31_000).into());
+    let free = || TcpListener::bind(("127.0.0.1", NEXT.fetch_add(1, Ordering::Relaxed))).ok();
     let listeners: Vec<TcpListener> = std::iter::repeat_with(free).flatten().take(count).collect();
     listeners.iter().map(|it| it.local_addr().expect("bound").port()).collect()
 }
@@ -236,6 +238,24 @@ fn a_leader_that_is_to_stop_has_another_one_lead() {
     }
 }
 
+#[test]
+fn a_leader_tells_a_silent_node_from_one_that_answers() {
+    let ports = ports(3);
+    let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
+    let mut members: Vec<Option<Member>> =
+        (0..3).map(|n| Some(Member::start(n, &ports, &disks[n]))).collect();
+    put(&members, b"key", b"1");
+    members[2].take().expect("it runs").kill(&disks[2]);
+    until("one is silent for a second longer than the other", || {
+        let peers =
+            members.iter().flatten().find(|member| member.node.serves())?.node.status().peers;
+        (peers[1].heard_ms.unwrap_or(u64::MAX) > peers[0].heard_ms? + 1000).then_some(())
+    });
+    for (member, disk) in members.into_iter().flatten().zip(&disks) {
+        member.kill(disk);
+    }
+}
+
 /// The log's last frame as MEMBER remembers it.
 fn remembered(disk: &SimIo) -> Option<FrameId> {
     let member = MemberFile::open(&disk.snapshot(), Path::new("/node")).expect("MEMBER");
@@ -258,15 +278,21 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
             let killed = members[other].take().expect("it is there");
             disks[other] = killed.kill(&disks[other]);
         }
+        let records = engine.stats().group_records;
         let mut access = engine.enter(NOW);
         let key = access.key(0, 0, b"alone");
         let written = access.lock(&key).put(&key, Meta::default(), b"1");
         drop(access);
-        engine.commit();
+        let is_on_disk = || engine.stats().group_records > records;
+        while written.is_ok() && !is_on_disk() && engine.failure().is_none() {
+            engine.commit();
+            std::thread::yield_now();
+        }
+        let is_on_disk = is_on_disk();
         // Else its end would wait for the others.
         engine.abandon("the node stops");
         members[leader].take().expect("it is there").stop();
-        if written.is_ok() && remembered(&disks[leader]).is_some() {
+        if is_on_disk && remembered(&disks[leader]).is_some() {
             return Some(leader);
         }
         for (n, disk) in disks.iter().enumerate() {
@@ -339,12 +365,8 @@ fn a_node_waits_until_all_have_been_heard_of() {
     });
     assert_eq!(lacking, "waiting for node-1, node-2");
     assert!(!first.node.serves());
-    let founded = AtomicBool::new(false);
     let others: Vec<Member> = (1..3).map(|n| Member::start(n, &ports, &disks[n])).collect();
-    until("the cluster is founded", || {
-        founded.store(first.node.wait_for_cluster(ELECTION).is_ok(), Ordering::Relaxed);
-        founded.load(Ordering::Relaxed).then_some(())
-    });
+    until("the cluster is founded", || first.node.wait_for_cluster(ELECTION).ok());
     for (member, disk) in std::iter::once(first).chain(others).zip(&disks) {
         member.kill(disk);
     }

@@ -12,6 +12,7 @@
 
 pub mod client;
 pub mod cluster;
+pub mod contest;
 pub mod crash;
 pub mod dataset;
 pub mod differential;

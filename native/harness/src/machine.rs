@@ -88,7 +88,10 @@ pub fn server(server: &Server) -> Result<String, ClientError> {
             info.field("io").unwrap_or("unknown"),
             info.field("shards").unwrap_or("?")
         ),
-        None => format!("redis-server {}", info.field("redis_version").unwrap_or("unknown")),
+        None => match info.field("valkey_version") {
+            Some(version) => format!("Valkey {version}"),
+            None => format!("redis-server {}", info.field("redis_version").unwrap_or("unknown")),
+        },
     })
 }
 

@@ -48,6 +48,8 @@ struct NodeStatus {
     last: u64,
     agreed: u64,
     leader: Option<String>,
+    /// Where the leader's clients connect.
+    leader_address: Option<String>,
     peers: Vec<Peer>,
 }
 
@@ -201,6 +203,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         last: status.last,
         agreed: status.agreed,
         leader: status.leader,
+        leader_address: node.node.leader(),
         peers: status.peers.into_iter().map(Peer::from).collect(),
     }
 }

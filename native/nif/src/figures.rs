@@ -173,3 +173,27 @@ fn command(figures: CommandFigures) -> (&'static str, u64, u64, u64) {
     let failed = figures.failed + figures.rejected;
     (figures.name, figures.calls, figures.nanos / 1000, failed)
 }
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct SlowCommand {
+    id: u64,
+    at_us: u64,
+    micros: u64,
+    command: String,
+    address: String,
+}
+
+/// The newest entries of the slow log, without their arguments.
+#[rustler::nif]
+fn slow_commands(store: ResourceArc<Store>, count: usize) -> Vec<SlowCommand> {
+    let entries = store.server.slow_commands(count).into_iter();
+    let entries = entries.map(|slow| SlowCommand {
+        id: slow.id,
+        at_us: slow.at_us,
+        micros: slow.micros,
+        command: slow.command.clone(),
+        address: slow.address.clone(),
+    });
+    entries.collect()
+}

@@ -18,6 +18,12 @@ fn json_commands_dirty<'a>(env: Env<'a>, text: Binary<'a>) -> Term<'a> {
     commands(env, &text)
 }
 
+/// What is wrong with a text that is to be JSON.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn json_error(text: Binary<'_>) -> Option<String> {
+    serde_json::from_slice::<Value>(&text).err().map(|error| format!("ERR malformed JSON: {error}"))
+}
+
 /// A reply as JSON. With `encoded` texts are in base64, but for `OK`.
 #[rustler::nif]
 fn json_reply<'a>(env: Env<'a>, reply: Term<'a>, encoded: bool) -> NifResult<Term<'a>> {

@@ -274,6 +274,12 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
     }
 }
 
+/// Whether clients have to log in before they can do anything.
+#[rustler::nif]
+fn needs_login(store: ResourceArc<Store>) -> bool {
+    store.server.needs_login()
+}
+
 #[rustler::nif]
 fn session_close(env: Env<'_>, client: ResourceArc<Client>) -> Atom {
     client.session.lock().take();

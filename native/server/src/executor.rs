@@ -403,6 +403,7 @@ impl<'c> Batch<'c> {
             Ok(entry) => match self.postponed(entry, args) {
                 Some(wait) => Ran::Stopped(wait),
                 None if self.session.multi().is_some() && !transactions::is_immediate(entry) => {
+                    self.sample(entry, args);
                     self.queue(entry, args);
                     Ran::Done
                 }
@@ -583,6 +584,7 @@ impl<'c> Batch<'c> {
             {
                 self.note_time(entry, args, run);
             }
+            self.sample(entry, args);
             if self.server.observation().monitors.any() {
                 self.access.keep_locked(false);
                 self.show(entry, args);

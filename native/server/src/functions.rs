@@ -16,6 +16,7 @@ const ALL: &[Functions] = &[
     clients::connection::FUNCTIONS,
     clients::commands::FUNCTIONS,
     acl::commands::FUNCTIONS,
+    acl::tokens::FUNCTIONS,
     administration::FUNCTIONS,
     administration::cluster::FUNCTIONS,
     administration::maintenance::FUNCTIONS,

@@ -48,5 +48,6 @@ pub use control::Control;
 pub use executor::{Next, Progress};
 pub use options::ServerOptions;
 pub use pubsub::{MailNews, MailNotice};
+pub use redaction::has_secrets;
 pub use server::Server;
 pub use session::Session;

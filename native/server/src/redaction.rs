@@ -16,15 +16,22 @@ pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
     match entry.full_name.as_str() {
         "auth" => (1..args.len()).collect(),
         "hello" => after_auth(args),
-        "acl|setuser" | "acl|deluser" | "acl|getuser" => (2..args.len()).collect(),
+        "acl|setuser" | "acl|deluser" | "acl|getuser" | "ferricstore.token|revoke" => {
+            (2..args.len()).collect()
+        }
         "migrate" => after_options(args),
-        "acl|dryrun" => {
+        "acl|dryrun" if args.len() > 3 => {
             let asked = named_by(&args[3..]).map(|entry| secrets(entry, &args[3..]));
             asked.into_iter().flatten().map(|at| at + 3).collect()
         }
         "config|set" => (3..args.len()).step_by(2).filter(|&at| is_secret(args[at - 1])).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Whether a command, right or wrong, has words that are not to be written down.
+pub fn has_secrets(args: Args<'_>) -> bool {
+    named_by(args).is_some_and(|entry| !secrets(entry, args).is_empty())
 }
 
 fn is_secret(parameter: &[u8]) -> bool {
@@ -65,6 +72,7 @@ mod tests {
             ("MIGRATE h 1 k 0 5 AUTH2 me word KEYS auth k", &[7, 8]),
             ("MIGRATE h 1 k 0 5 AUTH", &[]),
             ("ACL DRYRUN bob HELLO 3 AUTH me word", &[6, 7]),
+            ("FERRICSTORE.TOKEN REVOKE word", &[2]),
             ("HELLO 3 AUTH me word", &[3, 4]),
             ("CONFIG SET maxclients 5 requirepass word", &[5]),
         ] {

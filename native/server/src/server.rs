@@ -30,6 +30,7 @@ use crate::scripts::Scripts;
 use crate::session::{Session, initial_protocol, protocol_number};
 use crate::statistics::Stats;
 use crate::statistics::observation::Observation;
+use crate::statistics::slowlog::Slow;
 use crate::tracking::Tracking;
 use crate::transactions::watches::Watches;
 use crate::{refusal, sidecars};
@@ -209,6 +210,16 @@ impl Server {
     /// What an auditor is to be told.
     pub fn audit(&self) -> &Audit {
         self.acl.audit()
+    }
+
+    /// Whether clients have to log in before they can do anything.
+    pub fn needs_login(&self) -> bool {
+        self.acl.is_closed()
+    }
+
+    /// The newest entries of the slow log, at most so many.
+    pub fn slow_commands(&self, count: usize) -> Vec<Arc<Slow>> {
+        self.observation().slowlog.newest(count)
     }
 
     /// The users.

@@ -15,6 +15,10 @@ Looks after stores that no server has open.
 DIR is a data directory.
 
     import FILE         writes what Redis has saved into a running server
+    cli [COMMAND]       a client, like redis-cli
+    bench               measures a server, or two side by side
+    doctor              says what to change about this machine and the settings
+    health              asks the server of this machine whether it is ready
 
 `ferricstore-tool COMMAND --help` says more.
 ";
@@ -107,7 +111,7 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Invocation, String> {
         "help" | "--help" | "-h" => return Ok(Invocation::Help(HELP)),
         other => {
             return Err(format!(
-                "unknown command {other:?}; there are check, salvage, stat, import"
+                "unknown command {other:?}; there are check, salvage, stat, import, cli, bench, doctor, health"
             ));
         }
     };
@@ -145,6 +149,22 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Invocation, String> {
     command.dir = paths.next().unwrap_or_default();
     command.out = paths.next().unwrap_or_default();
     Ok(Invocation::Run(command))
+}
+
+/// A word of a command line.
+pub(crate) enum Word {
+    /// With its dashes.
+    Option(String),
+    Other(OsString),
+}
+
+/// The next one. It does not borrow the parser, so that one function can hand an option on to another.
+pub(crate) fn next_word(parser: &mut lexopt::Parser) -> Result<Option<Word>, lexopt::Error> {
+    Ok(parser.next()?.map(|argument| match argument {
+        lexopt::Arg::Short(letter) => Word::Option(format!("-{letter}")),
+        lexopt::Arg::Long(name) => Word::Option(format!("--{name}")),
+        lexopt::Arg::Value(word) => Word::Other(word),
+    }))
 }
 
 /// A number of bytes, with `kb`, `mb` or `gb` behind it or nothing.

@@ -1,15 +1,22 @@
-//! `ferricstore-tool`: looks after stores that are not open, and imports what Redis has saved. The
-//! release's `bin/ferricstore` hands `check`, `salvage`, `stat` and `import` on to it, and asks it what the arguments of a
-//! start mean.
+//! `ferricstore-tool`: the commands of the release's `bin/ferricstore` that need no virtual machine. It looks after stores
+//! that are not open, imports what Redis has saved, is a client and a benchmark, examines the machine, and tells the start
+//! script what the arguments of a start mean.
 
 mod arguments;
+mod bench;
+mod cli;
+mod client;
 mod companions;
+mod doctor;
+mod health;
 mod import;
 mod json;
 mod progress;
 mod settings;
 mod show;
+mod variables;
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -26,9 +33,32 @@ const WELL: u8 = 0;
 const DAMAGED: u8 = 1;
 const FAILED: u8 = 2;
 
+/// A result, or a sentence for the user.
+type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+
 fn main() -> ExitCode {
     let words: Vec<_> = std::env::args_os().skip(1).collect();
-    let status = match arguments::parse(&words) {
+    let name = words.first().and_then(|name| name.to_str()).unwrap_or_default();
+    let outcome = match name {
+        "cli" => cli::run(&words[1..]),
+        "bench" => bench::run(&words[1..]),
+        "doctor" => doctor::run(&words[1..]),
+        "health" => health::run(&words[1..]),
+        _ => return run_on_files(&words),
+    };
+    ExitCode::from(outcome.unwrap_or_else(|error| {
+        // Who does not read the output to its end has seen enough.
+        if error.downcast_ref().map(std::io::Error::kind) != Some(std::io::ErrorKind::BrokenPipe) {
+            eprintln!("ferricstore {name}: {error}");
+        }
+        // As redis-cli does, and as Docker wants it of a health check.
+        DAMAGED
+    }))
+}
+
+/// The commands that read a store, a snapshot or a configuration.
+fn run_on_files(words: &[OsString]) -> ExitCode {
+    let status = match arguments::parse(words) {
         Ok(Invocation::Help(text)) => print(text, WELL),
         Ok(Invocation::Import(options)) => import::run(&options),
         Ok(Invocation::Settings(words)) => settings::run(&words),

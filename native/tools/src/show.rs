@@ -109,12 +109,12 @@ pub(crate) fn stat(report: &StatReport) -> String {
     row(&mut out, "incarnation", format_args!("{}", report.incarnation));
     row(&mut out, "last closed", format_args!("{}", closed(report.clean_close)));
     for (class, count) in report.sizes.iter().enumerate().filter(|(_, count)| **count > 0) {
-        row(&mut out, &format!("below {}", size(class)), format_args!("{count} records"));
+        row(&mut out, &format!("below {}", size_class(class)), format_args!("{count} records"));
     }
     out
 }
 
-fn size(class: usize) -> String {
+fn size_class(class: usize) -> String {
     match class {
         0..10 => format!("{} B", 1u64 << class),
         10..20 => format!("{} KiB", 1u64 << (class - 10)),
@@ -162,4 +162,15 @@ fn row(out: &mut String, name: &str, value: std::fmt::Arguments<'_>) {
 fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
     // Writing to a string does not fail.
     let _ = writeln!(out, "{text}");
+}
+
+/// Bytes in the unit that suits them.
+pub(crate) fn size(bytes: u64) -> String {
+    match (bytes.max(1).ilog2() / 10).min(4) {
+        0 => format!("{bytes} B"),
+        power => {
+            let unit = ["KiB", "MiB", "GiB", "TiB"][power as usize - 1];
+            format!("{:.1} {unit}", bytes as f64 / (1u64 << (10 * power)) as f64)
+        }
+    }
 }

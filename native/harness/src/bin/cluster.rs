@@ -7,8 +7,8 @@ use std::time::Duration;
 use ferric_harness::cluster::Failure;
 use ferric_harness::cluster::faults::Kind;
 use ferric_harness::cluster::network::{self, Network};
+use ferric_harness::cluster::outage;
 use ferric_harness::cluster::test::{self, Plan};
-use ferric_harness::cluster::{outage, throughput};
 use ferric_harness::disk::NOT_ALLOWED_STATUS;
 use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
@@ -22,6 +22,7 @@ are told the truth and nothing that was acknowledged is lost.
   --seed N          what is random comes from it; by default another one each time
   --fault NAME      only this kind, or several: kill,freeze
                     kill kill-two kill-all freeze stop one-way link alone full-disk
+  --clocks          the nodes' clocks jump as well, up to 10 s apart; needs libfaketime
   --clients N       (8)
   --loopback        nodes on ports of this machine instead of namespaces, which take root: links stay whole
   --server PATH     the start script of a release
@@ -29,8 +30,8 @@ are told the truth and nothing that was acknowledged is lost.
   --expect-loss     nodes acknowledge before they sync; succeeds if the checks notice what that loses
 
   --outage NAME     measures how long nobody is served when this happens to the leader: kill, freeze, stop, alone
-  --throughput      measures three nodes and a single one in turn, with redis-benchmark
-  --times N         how often (10 and 3)
+  --follower        the same when it happens to a follower
+  --times N         how often (10)
 
 Status 77: this machine does not allow it, and nothing was tested.";
 
@@ -52,7 +53,7 @@ fn main() -> ExitCode {
 fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let options = Options::from_process(
         &["seconds", "seed", "fault", "clients", "server", "outage", "times"],
-        &["loopback", "expect-loss", "throughput", "keep"],
+        &["loopback", "expect-loss", "follower", "clocks", "keep"],
     )?;
     let plan = plan(&options)?;
     if let Some(dir) = network::inside() {
@@ -92,8 +93,14 @@ fn plan(options: &Options) -> Result<Plan, String> {
         time: Duration::from_secs(options.number("seconds")?.unwrap_or(SECONDS)),
         kinds: kinds(options)?,
         clients: options.number("clients")?.unwrap_or(CLIENTS).clamp(1, 100) as usize,
+        faketime: options.has("clocks").then(faketime).transpose()?,
         durability,
     })
+}
+
+fn faketime() -> Result<PathBuf, String> {
+    let path = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    std::fs::canonicalize(path).map_err(|_| "--clocks needs Debian's package libfaketime".into())
 }
 
 fn kinds(options: &Options) -> Result<Vec<Kind>, String> {
@@ -114,19 +121,16 @@ fn work(options: &Options, plan: &Plan, network: Network, dir: &Path) -> Result<
     let times = options.number("times")?;
     if options.has("outage") {
         let times = times.unwrap_or(10).max(1);
-        let outages = outage::run(&plan.release, network, dir, plan.kinds[0], times);
+        let outages =
+            outage::run(&plan.release, network, dir, plan.kinds[0], options.has("follower"), times);
         let outages = outages.map_err(said)?;
         let ms = |at: usize| outages.get(at).map_or(0, Duration::as_millis);
         println!(
-            "no service: p50 {} ms, worst {} ms",
+            "no service: p50 {} ms, p90 {} ms, worst {} ms",
             ms(outages.len() / 2),
+            ms(outages.len() * 9 / 10),
             ms(outages.len() - 1)
         );
-        return Ok(ExitCode::SUCCESS);
-    }
-    if options.has("throughput") {
-        let rates = throughput::in_turn(&plan.release, network, dir, times.unwrap_or(3).max(1));
-        rates.map_err(said)?.publish(None).map_err(|error| error.to_string())?;
         return Ok(ExitCode::SUCCESS);
     }
     test(options, plan, network, dir)

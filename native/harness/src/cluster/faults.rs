@@ -75,6 +75,9 @@ const BETWEEN: u64 = 500;
 /// So many faults in a hundred are aimed at the node that leads.
 const AT_LEADER: u64 = 50;
 
+/// How far a node's clock is set from the true time, at most.
+pub(super) const CLOCK_ERROR: Duration = Duration::from_secs(5);
+
 /// What has to be undone.
 pub(super) enum Effect {
     Down(Vec<usize>),
@@ -138,6 +141,7 @@ impl Faults {
         }
         let pause = self.rng.between(PAUSE.0, PAUSE.1);
         self.next = Instant::now() + Duration::from_millis(pause);
+        self.move_a_clock(nodes)?;
         if !is_calm && self.rng.below(OVERLAP) != 0 {
             return Ok(());
         }
@@ -162,6 +166,17 @@ impl Faults {
         }
         self.next = Instant::now();
         Ok(())
+    }
+
+    /// Clocks stay as they are set, so that all other faults meet nodes that disagree about the time.
+    fn move_a_clock(&mut self, nodes: &Nodes) -> Result<(), Failure> {
+        if nodes.each[0].faketime.is_none() {
+            return Ok(());
+        }
+        let node = self.rng.below(NODES as u64) as usize;
+        let seconds = self.rng.pick(&[-1, 0, 1]) * CLOCK_ERROR.as_secs() as i64;
+        self.say(&format!("set the clock of {} to {seconds:+} s", node + 1));
+        nodes.each[node].set_clock(seconds)
     }
 
     fn say(&self, what: &str) {

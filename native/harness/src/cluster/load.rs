@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use super::caller::Caller;
 use super::keys::Keys;
 use super::large::Large;
-use super::{Clock, lists, registers};
+use super::{Clock, lists, locks, registers};
 use crate::rng::Rng;
 
 /// One operation in so many comes after one of these.
@@ -54,6 +54,7 @@ pub(super) struct Client {
     rng: Rng,
     pub(super) lists: lists::History,
     pub(super) registers: registers::History,
+    pub(super) grants: Vec<locks::Grant>,
 }
 
 impl Client {
@@ -65,6 +66,7 @@ impl Client {
             rng: rng.fork(),
             lists: Vec::new(),
             registers: Vec::new(),
+            grants: Vec::new(),
         }
     }
 
@@ -78,7 +80,8 @@ impl Client {
             }
             match rng.below(100) {
                 0..5 => self.large.operate(caller, rng)?,
-                5..35 => self.keys.operate(caller, rng)?,
+                5..8 => locks::operate(caller, rng, shared.clock, &mut self.grants),
+                8..35 => self.keys.operate(caller, rng)?,
                 35..65 => {
                     let turn = shared.lists.fetch_add(1, Relaxed);
                     lists::operate(caller, turn, rng, shared.clock, &mut self.lists)?;

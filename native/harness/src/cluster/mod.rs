@@ -1,6 +1,6 @@
 //! A cluster of three nodes under faults, as whole processes.
 //!
-//! Nodes are killed, frozen and stopped, links between them are cut, a disk is filled ([`faults`]), while clients write and
+//! Nodes are killed, frozen and stopped, links between them are cut, a disk is filled, clocks jump ([`faults`]), while clients write and
 //! read through all of them ([`load`]). What they were told is checked in three ways: lists by their order ([`lists`]),
 //! registers by a search for an order that explains all replies ([`linear`]), and keys of one client by what was
 //! acknowledged ([`keys`], [`large`]). After each round the faults are healed, and the cluster must serve again; at the end each node leads once,
@@ -16,13 +16,13 @@ mod large;
 mod linear;
 mod lists;
 mod load;
+mod locks;
 pub mod network;
 mod node;
 mod nodes;
 pub mod outage;
 mod registers;
 pub mod test;
-pub mod throughput;
 
 use std::io;
 use std::time::Instant;

@@ -44,6 +44,8 @@ pub(super) struct Node {
     pub(super) place: Place,
     pub(super) data: PathBuf,
     pub(super) state: State,
+    /// The library that gives it a clock of its own.
+    pub(super) faketime: Option<PathBuf>,
     release: PathBuf,
     /// Its log file; with other endings also its other files.
     log: PathBuf,
@@ -63,6 +65,7 @@ impl Node {
             place,
             data,
             state: State::Down,
+            faketime: None,
             release,
             log,
             settings: Vec::new(),
@@ -102,6 +105,14 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors);
+        if let Some(library) = &self.faketime {
+            command
+                .env("LD_PRELOAD", library)
+                .env("FAKETIME_TIMESTAMP_FILE", self.log.with_extension("clock"))
+                .env("FAKETIME_CACHE_DURATION", "1")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+                .env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
+        }
         self.process = Some(Process::spawn(command).map_err(Failure::io("a node"))?);
         self.state = State::Running;
         Ok(())
@@ -207,13 +218,13 @@ impl Node {
         }
     }
 
-    /// Processor time that it has taken so far, in ticks of the kernel's clock.
-    pub(super) fn processor_time(&self) -> io::Result<u64> {
-        let Some(process) = &self.process else { return Ok(0) };
-        let stat = fs::read_to_string(format!("/proc/{}/stat", process.id()))?;
-        // The fields after the name, which is in parentheses and may contain some: utime and stime are the 12th and 13th.
-        let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
-        Ok(fields.skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum())
+    /// Has its wall clock show so many seconds more than the machine's, if it runs with libfaketime.
+    pub(super) fn set_clock(&self, seconds: i64) -> Result<(), Failure> {
+        let next = self.log.with_extension("next-clock");
+        let written = fs::write(&next, format!("{seconds:+}\n"));
+        written
+            .and_then(|()| fs::rename(next, self.log.with_extension("clock")))
+            .map_err(Failure::io("clock"))
     }
 
     /// The directory of its store: a node's may be one within that of its data.

@@ -29,13 +29,14 @@ pub(super) struct Nodes {
 
 impl Nodes {
     /// Starts three nodes without data, and waits until they serve. `data` has their data, `dir` all other files, and
-    /// `settings` are variables without `FERRICSTORE_`.
+    /// `settings` are variables without `FERRICSTORE_`. With `faketime`, the path of libfaketime, their clocks can be set.
     pub(super) fn found(
         network: Network,
         release: &Path,
         dir: &Path,
         data: [PathBuf; NODES],
         settings: &[(&str, &str)],
+        faketime: Option<&Path>,
     ) -> Result<Nodes, Failure> {
         let own = std::process::id();
         let places = network.places().iter().zip(data).enumerate();
@@ -52,6 +53,8 @@ impl Nodes {
             let name = node.name.clone();
             node.set(&[("NODE_NAME", &name), ("CLUSTER_NODES", &names), ("COOKIE", "faults")]);
             node.set(settings);
+            node.faketime = faketime.map(Path::to_owned);
+            node.set_clock(0)?;
             node.start()?;
         }
         let mut nodes = Nodes { network, each };
@@ -152,19 +155,6 @@ impl Nodes {
         let node = |node: &Node| format!("{}: {:?}, {:?}", node.name, node.state, node.log());
         self.each.iter().map(node).collect::<Vec<_>>().join("; ")
     }
-}
-
-/// Waits until a server by itself serves.
-pub(super) fn wait_for(node: &mut Node) -> Result<(), Failure> {
-    let began = Instant::now();
-    while let Err(why) = serves(node.place.clients()) {
-        node.check_alive()?;
-        if began.elapsed() > PATIENCE {
-            return Err(node.broken(&format!("does not serve: {why}")));
-        }
-        thread::sleep(PAUSE);
-    }
-    Ok(())
 }
 
 fn serves(address: SocketAddr) -> Result<(), String> {

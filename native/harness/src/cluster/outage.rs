@@ -1,4 +1,4 @@
-//! How long nobody is served when the leader goes.
+//! How long nobody is served when a node goes.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -15,7 +15,7 @@ use crate::rng::Rng;
 /// Clients: some for each node.
 const CLIENTS: usize = 6;
 /// Time before a fault, and the least after it.
-const CALM: Duration = Duration::from_secs(2);
+const CALM: Duration = Duration::from_secs(1);
 /// The longest that is waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(5);
@@ -41,7 +41,7 @@ impl Served {
     }
 }
 
-/// Strikes the leader so many times, and returns the times without a single acknowledged write, the shortest first.
+/// Strikes the leader, or a follower, so many times, and returns the times without a single acknowledged write, the shortest first.
 ///
 /// # Errors
 /// The cluster does not serve again.
@@ -50,10 +50,11 @@ pub fn run(
     network: Network,
     dir: &Path,
     kind: Kind,
+    at_follower: bool,
     times: u64,
 ) -> Result<Vec<Duration>, Failure> {
     let data = [1, 2, 3].map(|number| dir.join(format!("data{number}")));
-    let mut nodes = Nodes::found(network, release, dir, data, &[])?;
+    let mut nodes = Nodes::found(network, release, dir, data, &[], None)?;
     let (clock, served, addresses) = (Clock(Instant::now()), Served::default(), nodes.addresses());
     let mut rng = Rng::new(0);
     let outages = thread::scope(|scope| {
@@ -62,7 +63,7 @@ pub fn run(
             let served = &served;
             scope.spawn(move || served.write(number, caller, clock));
         }
-        let outages = (0..times).map(|_| strike(&mut nodes, kind, &served, clock));
+        let outages = (0..times).map(|_| strike(&mut nodes, kind, at_follower, &served, clock));
         let outages: Result<Vec<Duration>, Failure> = outages.collect();
         served.ended.store(true, Relaxed);
         outages
@@ -77,6 +78,7 @@ pub fn run(
 fn strike(
     nodes: &mut Nodes,
     kind: Kind,
+    at_follower: bool,
     served: &Served,
     clock: Clock,
 ) -> Result<Duration, Failure> {
@@ -85,8 +87,9 @@ fn strike(
     let leader = nodes.leader().ok_or_else(|| Failure::Broken("nobody leads".into()))?;
     served.longest.store(0, Relaxed);
     let (began, struck) = (Instant::now(), clock.now());
-    let effect = Effect::begin(kind, leader, (leader + 1) % NODES, nodes)?;
-    let effect = effect.ok_or_else(|| Failure::Broken("the leader does not run".into()))?;
+    let node = (leader + usize::from(at_follower)) % NODES;
+    let effect = Effect::begin(kind, node, (node + 1) % NODES, nodes)?;
+    let effect = effect.ok_or_else(|| Failure::Broken("the node does not run".into()))?;
     while began.elapsed() < CALM || served.last.load(Relaxed) < struck + CALM.as_nanos() as u64 / 2
     {
         if began.elapsed() > PATIENCE {

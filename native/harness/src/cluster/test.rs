@@ -10,7 +10,7 @@ use super::faults::{Faults, Kind};
 use super::load::{Client, Load, Shared};
 use super::network::{NODES, Network};
 use super::nodes::Nodes;
-use super::{Clock, Failure, lists, registers};
+use super::{Clock, Failure, lists, locks, registers};
 use crate::disk::{Mount, make_image};
 use crate::rng::Rng;
 
@@ -43,6 +43,8 @@ pub struct Plan {
     pub kinds: Vec<Kind>,
     /// How many clients there are.
     pub clients: usize,
+    /// The path of libfaketime, if the nodes' clocks are to jump.
+    pub faketime: Option<PathBuf>,
     /// FERRICSTORE_DURABILITY.
     pub durability: &'static str,
 }
@@ -66,7 +68,8 @@ pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(
         println!("nodes have little memory");
         settings.push(("MAX_MEMORY", LITTLE_MEMORY));
     }
-    let mut nodes = Nodes::found(network, &plan.release, dir, data, &settings)?;
+    let mut nodes =
+        Nodes::found(network, &plan.release, dir, data, &settings, plan.faketime.as_deref())?;
     let clock = Clock(Instant::now());
     let shared = Arc::new(Shared::new(clock));
     let addresses = nodes.addresses();
@@ -81,6 +84,11 @@ pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(
     }
     println!("{} faults, {} requests carried out", faults.count, shared.answered());
     check_refusals(&clients)?;
+    let grants: Vec<_> = clients.iter().flat_map(|client| &client.grants).copied().collect();
+    println!("           {} locks were given", grants.len());
+    locks::check(grants)
+        .and_then(|()| locks::remove(&mut clients[0].caller))
+        .map_err(Failure::Broken)?;
     each_leads(&mut nodes, &mut clients)?;
     nodes.stop()?;
     drop(disk);

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::histogram::Histogram;
+use ferric_load::Histogram;
+
 use super::picks::Picks;
 use super::versions::Versions;
 use super::wire::{Answer, Wire, WireError};

@@ -52,6 +52,8 @@ pub enum Durability {
 pub struct Settings {
     /// Which server.
     pub product: Product,
+    /// What [`Product::Redis`] runs: Redis of any version, or Valkey.
+    pub redis_program: PathBuf,
     /// When it acknowledges.
     pub durability: Durability,
     /// Its directory.
@@ -73,6 +75,7 @@ impl Settings {
     pub fn new(product: Product, durability: Durability, data_dir: PathBuf) -> Settings {
         Settings {
             product,
+            redis_program: "redis-server".into(),
             durability,
             data_dir,
             io: "auto",
@@ -322,7 +325,7 @@ fn redis(settings: &Settings, port: u16) -> Command {
         Durability::Soon => ("yes", "everysec"),
         Durability::Never => ("no", "no"),
     };
-    let mut command = process::tied_to_us(Path::new("redis-server"));
+    let mut command = process::tied_to_us(&settings.redis_program);
     command
         .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--daemonize", "no"])
         .args(["--save", "", "--appendonly", append_only, "--appendfsync", sync])

@@ -16,6 +16,7 @@ mod rules;
 mod selector;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tokens;
 mod user;
 
 use std::collections::BTreeMap;

@@ -9,6 +9,7 @@ use ferric_commands::families::help;
 use ferric_engine::DamagedKey;
 use ferric_values::pattern::is_option;
 
+use crate::clock::steady_ms;
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, engine_stats};
 use crate::sidecars;
@@ -18,6 +19,7 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.backup", backup),
     ("ferricstore.checkpoint", checkpoint),
     ("ferricstore.damaged", damaged),
+    ("ferricstore.hotkeys", hot_keys),
     ("ferricstore.merge|help", merge_help),
     ("ferricstore.merge|now", merge_now),
     ("ferricstore.merge|pause", merge_pause),
@@ -27,6 +29,8 @@ pub(crate) const FUNCTIONS: Functions = &[
 
 /// Damaged keys that are listed without a count.
 const DAMAGED_SHOWN: usize = 1_000;
+/// The same for hot keys.
+const HOT_SHOWN: usize = 10;
 
 const MERGE_HELP: &[&str] = &[
     "NOW",
@@ -61,19 +65,37 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `FERRICSTORE.DAMAGED [COUNT count]`
-fn damaged(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let most = match args[1..] {
-        [] => DAMAGED_SHOWN,
+/// The count of a command whose only option is `COUNT count`.
+fn count(args: Args<'_>, default: usize) -> Result<usize, Fault> {
+    match args[1..] {
+        [] => Ok(default),
         [option, count] if is_option(option, "COUNT") => {
             usize::try_from(parse_i64_or_fault(count)?)
                 .ok()
                 .filter(|&count| count > 0)
-                .ok_or(Fault::error("ERR COUNT must be positive"))?
+                .ok_or(Fault::error("ERR COUNT must be positive"))
         }
-        _ => return Err(Fault::error("ERR syntax error")),
-    };
-    let damaged = ctx.caller.server.engine().damaged(most);
+        _ => Err(Fault::error("ERR syntax error")),
+    }
+}
+
+/// `FERRICSTORE.HOTKEYS [COUNT count]`: key, database and commands a second of each.
+fn hot_keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let hottest =
+        ctx.caller.server.observation().hot_keys.hottest(count(args, HOT_SHOWN)?, steady_ms());
+    ctx.reply.array(hottest.len());
+    for ((db, key), rate) in hottest {
+        ctx.reply.array(3);
+        ctx.reply.bulk(&key);
+        ctx.reply.integer(db.into());
+        ctx.reply.integer(i64::try_from(rate).unwrap_or(i64::MAX));
+    }
+    Ok(())
+}
+
+/// `FERRICSTORE.DAMAGED [COUNT count]`
+fn damaged(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let damaged = ctx.caller.server.engine().damaged(count(args, DAMAGED_SHOWN)?);
     ctx.reply.array(damaged.len());
     for DamagedKey { space, key, file, offset, what, since_ms } in damaged {
         ctx.reply.map(6);

@@ -40,7 +40,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.array(entries.len());
     for entry in entries {
         ctx.reply.array(6);
-        for number in [entry.id, entry.at_s, entry.micros] {
+        for number in [entry.id, entry.at_us / 1_000_000, entry.micros] {
             ctx.reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
         }
         ctx.reply.array(entry.words.len());

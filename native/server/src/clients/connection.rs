@@ -6,7 +6,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use super::commands::check_name;
-use crate::acl::{CallOrigin, DEFAULT};
+use crate::acl::{CallOrigin, DEFAULT, tokens};
 use crate::administration::module::put_modules;
 use crate::clock::steady_ms;
 use crate::context::Functions;
@@ -32,25 +32,26 @@ const WRONG_PASSWORD: Fault =
 
 fn auth(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[1..] {
-        [_] if ctx.caller.server.acl().default().user().is_open() => {
+        [word] if ctx.caller.server.acl().default().user().is_open() && !tokens::is_token(word) => {
             return Err(Fault::error(
                 "ERR AUTH <password> called without any password configured for the default \
                  user. Are you sure your configuration is correct?",
             ));
         }
-        [password] => authenticate(ctx, args[0], DEFAULT, password)?,
-        [user, password] => authenticate(ctx, args[0], user, password)?,
+        [password] => authenticate(ctx, args[0], None, password)?,
+        [user, password] => authenticate(ctx, args[0], Some(user), password)?,
         _ => return Err(Fault::error("ERR syntax error")),
     }
     ctx.reply.ok();
     Ok(())
 }
 
-/// Makes the client this user; `command` is the one that asks for it, as it was written.
+/// Makes the client the user that is named, else the default one, or the one that a token stands for.
+/// `command` is the one that asks for it, as it was written.
 fn authenticate(
     ctx: &mut Context<'_, '_>,
     command: &[u8],
-    user: &[u8],
+    named: Option<&[u8]>,
     password: &[u8],
 ) -> Outcome {
     ctx.bound(password.len(), MAX_PASSWORD)?;
@@ -64,7 +65,15 @@ fn authenticate(
         ctx.caller.session.running.control = Some(Control::Sleep(wait_ms));
         return Err(Fault::Rerun(Rerun::Paused));
     }
-    let account = acl.log_in(user, password, ctx.long)?;
+    let user = named.unwrap_or(DEFAULT);
+    // Client libraries that are given a password alone may add the default user's name.
+    let holder = tokens::holder(ctx, password)?.filter(|it| user == DEFAULT || user == it.name());
+    let account = match holder {
+        Some(holder) => Some(holder),
+        // A token that has ended must not pass for the password of a user that takes any.
+        None if named.is_none() && acl.default().user().is_open() => None,
+        None => acl.log_in(user, password, ctx.long)?,
+    };
     if has_waited {
         ctx.caller.session.toggle_pause();
     }
@@ -96,7 +105,7 @@ fn apply_options(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     while let Some((option, after)) = rest.split_first() {
         rest = match *after {
             [user, password, ..] if is_option(option, "auth") => {
-                authenticate(ctx, args[0], user, password)?;
+                authenticate(ctx, args[0], Some(user), password)?;
                 &after[2..]
             }
             [name, ..] if is_option(option, "setname") => {

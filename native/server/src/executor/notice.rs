@@ -1,4 +1,4 @@
-//! What others get to know of a command that is done: the slow log, the latency monitor, MONITOR.
+//! What others get to know of a command that is done: the slow log, the latency monitor, hot keys, MONITOR.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Trait};
 
 use super::Batch;
+use crate::clock::steady_ms;
 use crate::statistics::monitors::{self, Origin};
 
 impl Batch<'_> {
@@ -16,6 +17,15 @@ impl Batch<'_> {
         let tunables = self.server.config().tunables();
         let client = self.session.client();
         self.server.observation().took(client, (entry, args), took, self.now_us, tunables);
+    }
+
+    /// Has the keys of some commands counted, while somebody wants to know the hot ones.
+    #[inline]
+    pub(super) fn sample(&self, entry: &CommandEntry, args: Args<'_>) {
+        let hot_keys = &self.server.observation().hot_keys;
+        if hot_keys.wants_sample() {
+            hot_keys.count(self.session.db(), (entry, args), steady_ms());
+        }
     }
 
     /// Shows a command to those who watch; before it those that EXEC has run, after it those of a script.

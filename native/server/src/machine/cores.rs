@@ -21,7 +21,7 @@ pub fn are_for_one_server() -> bool {
 }
 
 /// Whether processor time is measured out to the process's control groups. They then use any core, in turn.
-fn is_limited(read: Read<'_>) -> bool {
+pub fn is_limited(read: Read<'_>) -> bool {
     // "quota period", or the quota alone; "max" and -1 are none.
     let quota = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
     !of_this_process(read, &CPU, quota).is_empty()

@@ -3,10 +3,11 @@
 //! All counters are relaxed atomics: each is exact, but two of them read together need not belong
 //! to the same instant.
 
+pub(crate) mod hot_keys;
 pub(crate) mod latency;
 pub(crate) mod monitors;
 pub(crate) mod observation;
-pub(crate) mod slowlog;
+pub mod slowlog;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@ use ferric_commands::table::{CommandEntry, Flag};
 
 use crate::clients::Client;
 use crate::config::tunables::Tunables;
+use crate::statistics::hot_keys::HotKeys;
 use crate::statistics::latency::{LatencyMonitor, Sample};
 use crate::statistics::monitors::Monitors;
 use crate::statistics::slowlog::SlowLog;
@@ -17,6 +18,7 @@ pub(crate) struct Observation {
     pub(crate) slowlog: SlowLog,
     pub(crate) latency: LatencyMonitor,
     pub(crate) monitors: Monitors,
+    pub(crate) hot_keys: HotKeys,
 }
 
 impl Observation {
@@ -54,7 +56,7 @@ impl Observation {
     ) {
         let limit = tunables.slowlog_max_len.size();
         if limit > 0 && !call.0.has(Flag::SkipSlowlog) {
-            self.slowlog.add(client, call, micros, now_us / 1_000_000, limit);
+            self.slowlog.add(client, call, micros, now_us, limit);
         }
     }
 }

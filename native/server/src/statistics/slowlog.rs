@@ -16,19 +16,21 @@ const MAX_WORD: usize = 128;
 
 /// A command that took long.
 #[derive(Debug)]
-pub(crate) struct Slow {
+pub struct Slow {
     /// Unique and growing for as long as the server runs, from 0.
-    pub(crate) id: u64,
-    /// When it had run, in seconds since 1970.
-    pub(crate) at_s: u64,
+    pub id: u64,
+    /// When it had run, in microseconds since 1970.
+    pub at_us: u64,
     /// How long it took.
-    pub(crate) micros: u64,
+    pub micros: u64,
+    /// The name of the command, as the table has it.
+    pub command: String,
     /// Its words, shortened.
-    pub(crate) words: Vec<Box<[u8]>>,
+    pub words: Vec<Box<[u8]>>,
     /// Where its client came from.
-    pub(crate) address: String,
+    pub address: String,
     /// The client's name.
-    pub(crate) name: String,
+    pub name: String,
 }
 
 /// The log, newest first.
@@ -50,15 +52,23 @@ impl SlowLog {
         client: &Client,
         (entry, args): (&CommandEntry, Args<'_>),
         micros: u64,
-        at_s: u64,
+        at_us: u64,
         limit: usize,
     ) {
-        let words = shortened(entry, args);
+        let (command, words) = (entry.full_name.clone(), shortened(entry, args));
         let (address, name) = (client.address(), client.identity.lock().name.clone());
         let mut kept = self.kept.lock();
         let id = kept.next_id;
         kept.next_id += 1;
-        kept.entries.push_front(Arc::new(Slow { id, at_s, micros, words, address, name }));
+        kept.entries.push_front(Arc::new(Slow {
+            id,
+            at_us,
+            micros,
+            command,
+            words,
+            address,
+            name,
+        }));
         kept.entries.truncate(limit);
     }
 

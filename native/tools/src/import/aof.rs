@@ -6,10 +6,10 @@ use ferric_commands::table::{CommandEntry, Flag, keys_of, lookup, named_by};
 use ferric_rdb::Error;
 
 use super::Failure;
-use super::command::encode;
 use super::report::{Report, shown};
 use super::target::{Place, Target};
-use super::words::{MALFORMED, Reader, Words};
+use crate::client::command::encode;
+use crate::client::words::{MALFORMED, Reader, Words};
 
 /// Bytes of a transaction that are held back until it is known to be complete.
 const MAX_TRANSACTION: usize = 64 << 20;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::command::{put_count, put_word};
+use crate::client::command::{put_count, put_word};
 
 /// Most keys of a command, and bytes.
 const MAX_KEYS: usize = 128;
@@ -67,8 +67,8 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::super::command::encode;
     use super::*;
+    use crate::client::command::encode;
 
     #[test]
     fn together_or_one_by_one() {

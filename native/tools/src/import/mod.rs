@@ -6,7 +6,6 @@
 //! snapshot are commands already.
 
 mod aof;
-mod command;
 mod encoding;
 mod folder;
 mod group;
@@ -18,17 +17,16 @@ mod report;
 mod snapshot;
 mod source;
 mod target;
-mod words;
 
 use std::io::{BufRead, BufReader};
 use std::time::Instant;
 
+use crate::client::words::Reader;
 use ferric_commands::table::lookup;
 use ferric_rdb::file::{MAGIC, VALKEY_MAGIC};
 use report::Report;
 use source::Source;
 use target::Target;
-use words::Reader;
 
 use crate::{DAMAGED, FAILED, WELL, print};
 

@@ -6,8 +6,8 @@ use ferric_rdb::{Consumer, Error, Group, Id, Pending, Shape, Sink, StreamState};
 use ferric_resp::Value;
 
 use super::Failure;
-use super::command::{encode, encode_around, put_count, put_word};
 use super::pipe::Pipe;
+use crate::client::command::{encode, encode_around, put_count, put_word};
 
 /// Bytes of a piece, and its words. The server syncs each before it reads on, and others wait for the key
 /// while it takes one in.

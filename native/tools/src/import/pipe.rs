@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use ferric_resp::Value;
 
-use super::command::encode;
 use super::group::Group;
 use super::{Failure, Options};
+use crate::client::command::encode;
 
 /// Bytes gathered before they are sent: as many as the server reads at a time.
 const WRITE_SIZE: usize = 64 << 10;

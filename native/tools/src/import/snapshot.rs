@@ -8,12 +8,12 @@ use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
-use super::command::{encode, encode_around};
 use super::group::MAX_STRING;
 use super::pieces::{Counted, Pieces, Text};
 use super::pipe::SET_NEW;
 use super::report::Report;
 use super::target::{Place, Target};
+use crate::client::command::{encode, encode_around};
 
 /// Shorter ones may hold nothing at all.
 const MAYBE_EMPTY: usize = 32;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use ferric_commands::slot::shard_of;
 use ferric_resp::Value;
 
-use super::command::encode;
 use super::pipe::Pipe;
 use super::report::Report;
 use super::{Failure, Options};
+use crate::client::command::encode;
 
 /// Connections. Each has the keys of as many neighbouring slots: so those of a command belong to one shard of the
 /// server, mostly, and do not keep what comes over another connection waiting for the others.

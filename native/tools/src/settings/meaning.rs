@@ -40,6 +40,7 @@ const OWN: &[&str] = &[
     "CLUSTER_PORT",
     "COMPRESSION",
     "COOKIE",
+    "DASHBOARD",
     "DATA_DIR",
     "DISABLED_COMMANDS",
     "DURABILITY",
@@ -57,11 +58,14 @@ const OWN: &[&str] = &[
     "MAX_MEMORY",
     "MERGE_RATE",
     "NODE_NAME",
+    "OTLP_ENDPOINT",
+    "OTLP_HEADERS",
     "PASSWORD",
     "SCRIPTING",
     "SHARD_COUNT",
     "SOCKET_BUFFERS",
     "TLS_CA_FILE",
+    "TRACE_RATIO",
     "UNIX_SOCKET",
 ];
 

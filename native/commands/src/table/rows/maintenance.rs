@@ -12,7 +12,7 @@ const ROW: Command = Command {
     ..Command::BLANK
 };
 
-/// A command that replies when a thread of the engine has done the work.
+/// A command that cannot be part of a transaction: most reply when a thread of the engine has done the work.
 const JOB: Command = Command { flags: &[Admin, NoScript, NoMulti], ..ROW };
 
 /// Its rows of the command table.
@@ -43,6 +43,21 @@ pub static COMMANDS: &[Command] = &[
         ..JOB
     },
     Command {
+        name: "ferricstore.hotkeys",
+        arity: -1,
+        summary: "Lists the keys that commands name most often. Commands are sampled for a minute after each call.",
+        of_server: true,
+        ..ROW
+    },
+    Command {
+        name: "ferricstore.token",
+        arity: -2,
+        categories: &["slow"],
+        summary: "Commands about tokens, with which clients log in without a password.",
+        subcommands: TOKEN,
+        ..ROW
+    },
+    Command {
         name: "ferricstore.merge",
         arity: -2,
         categories: &["slow"],
@@ -53,16 +68,30 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-static MERGE: &[Command] = &[
+const HELP: Command = Command {
+    name: "help",
+    arity: 2,
+    flags: &[Loading, Stale],
+    categories: &["slow"],
+    summary: "Lists the subcommands.",
+    of_server: true,
+    ..ROW
+};
+
+static TOKEN: &[Command] = &[
     Command {
-        name: "help",
-        arity: 2,
-        flags: &[Loading, Stale],
-        categories: &["slow"],
-        summary: "Lists the subcommands.",
+        name: "create",
+        arity: -3,
+        summary: "Makes a token for a user.",
         of_server: true,
-        ..ROW
+        ..JOB
     },
+    HELP,
+    Command { name: "revoke", arity: 3, summary: "Ends a token.", of_server: true, ..JOB },
+];
+
+static MERGE: &[Command] = &[
+    HELP,
     Command {
         name: "now",
         arity: 2,

@@ -11,13 +11,13 @@ const FIRST_PART: usize = 64 << 10;
 const MAX_LINE: usize = 1024;
 const MAX_TYPED: usize = 64 << 20;
 
-pub(super) const MALFORMED: Error = Error::Malformed("there is no command where one belongs");
+pub(crate) const MALFORMED: Error = Error::Malformed("there is no command where one belongs");
 
 /// A command.
-pub(super) type Words = Vec<Vec<u8>>;
+pub(crate) type Words = Vec<Vec<u8>>;
 
 /// Reads commands.
-pub(super) struct Reader<R> {
+pub(crate) struct Reader<R> {
     input: R,
     /// Bytes read so far, and lines if they are typed.
     pub position: u64,
@@ -27,12 +27,12 @@ pub(super) struct Reader<R> {
 }
 
 impl<R: BufRead> Reader<R> {
-    pub(super) fn new(input: R, position: u64, typed: bool) -> Reader<R> {
+    pub(crate) fn new(input: R, position: u64, typed: bool) -> Reader<R> {
         Reader { input, position, lines: 0, typed }
     }
 
     /// The next command; `None` at the end.
-    pub(super) fn command(&mut self) -> Result<Option<Words>, Error> {
+    pub(crate) fn command(&mut self) -> Result<Option<Words>, Error> {
         loop {
             let first = match self.input.fill_buf()? {
                 [] => return Ok(None),

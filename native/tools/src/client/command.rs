@@ -1,14 +1,14 @@
 //! Commands as they are sent.
 
 /// Appends a string with its length.
-pub(super) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
+pub(crate) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
     put_number(out, b'$', word.len());
     out.extend_from_slice(word);
     out.extend_from_slice(b"\r\n");
 }
 
 /// Appends how many strings a command has.
-pub(super) fn put_count(out: &mut Vec<u8>, words: usize) {
+pub(crate) fn put_count(out: &mut Vec<u8>, words: usize) {
     put_number(out, b'*', words);
 }
 
@@ -19,7 +19,7 @@ fn put_number(out: &mut Vec<u8>, mark: u8, number: usize) {
 }
 
 /// A command.
-pub(super) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+pub(crate) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut out = Vec::new();
     put_count(&mut out, words.len());
     words.iter().for_each(|word| put_word(&mut out, word.as_ref()));
@@ -28,7 +28,7 @@ pub(super) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
 
 /// A command but for one of its words, which may be large, so that no copy of it is made: what stands in front
 /// of it, and behind it.
-pub(super) fn encode_around(words: &[&[u8]], large: usize) -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn encode_around(words: &[&[u8]], large: usize) -> (Vec<u8>, Vec<u8>) {
     let (mut front, mut behind) = (Vec::new(), b"\r\n".to_vec());
     put_count(&mut front, words.len());
     words[..large].iter().for_each(|word| put_word(&mut front, word));

@@ -1,6 +1,9 @@
 //! Counting replies in RESP2 without decoding them.
 
-use crate::Failure;
+use std::io::{Error, Result};
+
+/// The longest line that describes a value.
+const MAX_LINE: usize = 1 << 20;
 
 /// Where a stream of replies is, wherever it was cut.
 #[derive(Default)]
@@ -14,8 +17,8 @@ pub struct Replies {
 }
 
 impl Replies {
-    pub fn awaited(&self) -> u64 {
-        self.awaited
+    pub fn are_complete(&self) -> bool {
+        self.awaited == 0 && self.skip == 0
     }
 
     pub fn await_more(&mut self, replies: u32) {
@@ -23,14 +26,18 @@ impl Replies {
     }
 
     /// Takes in what has been received. Fails when one of the replies is an error.
-    pub fn take(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
+    pub fn take(&mut self, mut bytes: &[u8]) -> Result<()> {
         loop {
             let skipped = self.skip.min(bytes.len());
             self.skip -= skipped;
             bytes = &bytes[skipped..];
             let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
                 self.line.extend_from_slice(bytes);
-                return Ok(());
+                return if self.line.len() > MAX_LINE {
+                    Err(Error::other("the reply is no RESP"))
+                } else {
+                    Ok(())
+                };
             };
             let (line, rest) = bytes.split_at(end + 1);
             bytes = rest;
@@ -45,15 +52,22 @@ impl Replies {
     }
 
     /// Notes a value's first line.
-    fn value(&mut self, line: &[u8]) -> Result<(), Failure> {
+    fn value(&mut self, line: &[u8]) -> Result<()> {
         match line[0] {
             b'+' | b':' => {}
             // A missing value has the length -1.
             b'$' => self.skip = length(line).map_or(0, |length| length + 2),
             b'*' => self.awaited += length(line).unwrap_or_default() as u64,
-            _ => return Err(format!("the server replied {:?}", line.escape_ascii()).into()),
+            _ => {
+                return Err(Error::other(format!(
+                    "the server replied {}",
+                    String::from_utf8_lossy(line).trim_end()
+                )));
+            }
         }
-        self.awaited -= 1;
+        let awaited = self.awaited.checked_sub(1);
+        self.awaited =
+            awaited.ok_or_else(|| Error::other("the command has more than one reply"))?;
         Ok(())
     }
 }
@@ -71,7 +85,7 @@ mod tests {
     use super::*;
 
     const STREAM: &[u8] =
-        b"+OK\r\n$5\r\na\r\nbc\r\n$-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n*0\r\n:7\r\n";
+        b"+OK\r\n$5\r\na\r\nbc\r\n$-1\r\n*2\r\n:1\r\n*1\r\n$0\r\n\r\n*0\r\n$2\r\nab\r\n";
 
     #[test]
     fn replies_are_counted_wherever_they_are_cut() {
@@ -80,10 +94,10 @@ mod tests {
                 let mut replies = Replies::default();
                 replies.await_more(6);
                 for part in [&STREAM[..first], &STREAM[first..second], &STREAM[second..]] {
-                    assert!(replies.awaited() > 0);
+                    assert!(!replies.are_complete());
                     replies.take(part).expect("no error");
                 }
-                assert_eq!(replies.awaited(), 0);
+                assert!(replies.are_complete());
             }
         }
     }

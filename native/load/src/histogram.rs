@@ -35,6 +35,12 @@ impl Histogram {
         self.count += other.count;
     }
 
+    /// The share (0 to 1) of all times that do not exceed this one; 1 without times.
+    pub fn share_within(&self, time: Duration) -> f64 {
+        let within: u64 = self.buckets[..=bucket(time.as_nanos() as u64)].iter().sum();
+        if within == self.count { 1.0 } else { within as f64 / self.count as f64 }
+    }
+
     /// A time that the share `quantile` (0 to 1) of all times does not exceed; zero without times.
     pub fn quantile(&self, quantile: f64) -> Duration {
         let rank = (self.count as f64 * quantile).ceil() as u64;
@@ -80,6 +86,7 @@ mod tests {
         let mut histogram = Histogram::default();
         assert_eq!(histogram.quantile(0.5), Duration::ZERO);
         (1..=100).for_each(|us| histogram.add(Duration::from_micros(us)));
+        assert_eq!(histogram.share_within(Duration::from_micros(25)), 0.25);
         let mut other = Histogram::default();
         other.add(Duration::from_secs(1));
         histogram.merge(&other);

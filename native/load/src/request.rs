@@ -1,6 +1,6 @@
 //! Requests that are made once, and differ in their random numbers.
 
-use ferric_harness::rng::Rng;
+use fastrand::Rng;
 
 use super::Load;
 
@@ -17,28 +17,32 @@ pub struct Pipeline {
     /// Where the numbers are.
     numbers: Vec<usize>,
     below: u64,
-    depth: u32,
+    commands: u32,
     rng: Rng,
 }
 
 impl Pipeline {
     pub fn new(load: &Load<'_>, rng: Rng) -> Pipeline {
         let data = "x".repeat(load.value as usize);
-        let words: Vec<String> = load.words.iter().map(|word| word.replace(DATA, &data)).collect();
-        let mut request = format!("*{}\r\n", words.len());
-        for word in words {
-            request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
+        let request = |words: &[&str]| {
+            let head = format!("*{}\r\n", words.len());
+            let words = words.iter().map(|word| word.replace(DATA, &data));
+            words.fold(head, |request, word| request + &format!("${}\r\n{word}\r\n", word.len()))
+        };
+        let (mut text, mut commands) =
+            (request(load.words).repeat(load.depth as usize), load.depth);
+        if !load.closing.is_empty() {
+            text += &request(load.closing);
+            commands += 1;
         }
-        let text = request.repeat(load.depth as usize);
         let numbers = text.match_indices(NUMBER).map(|(at, _)| at).collect();
-        let (below, depth) = (load.numbers, load.depth);
-        Pipeline { bytes: text.into_bytes(), numbers, below, depth, rng }
+        Pipeline { bytes: text.into_bytes(), numbers, below: load.numbers.max(1), commands, rng }
     }
 
     /// Draws the numbers anew; returns the length in bytes.
     pub fn renew(&mut self) -> usize {
         for at in &self.numbers {
-            let mut number = self.rng.below(self.below);
+            let mut number = self.rng.u64(..self.below);
             for digit in self.bytes[*at..*at + DIGITS].iter_mut().rev() {
                 *digit = b'0' + (number % 10) as u8;
                 number /= 10;
@@ -51,8 +55,8 @@ impl Pipeline {
         &self.bytes
     }
 
-    pub fn depth(&self) -> u32 {
-        self.depth
+    pub fn commands(&self) -> u32 {
+        self.commands
     }
 }
 
@@ -63,8 +67,8 @@ mod tests {
     #[test]
     fn each_number_is_drawn_for_itself() {
         let words = ["SET", "key:__rand_int__", "__data__"];
-        let load = Load { words: &words, value: 3, numbers: 1000, depth: 2, clients: 1 };
-        let mut pipeline = Pipeline::new(&load, Rng::new(1));
+        let load = Load { words: &words, value: 3, numbers: 1000, depth: 2, closing: &[] };
+        let mut pipeline = Pipeline::new(&load, Rng::with_seed(1));
         let length = pipeline.renew();
         let text = String::from_utf8(pipeline.bytes().to_vec()).expect("text");
         assert_eq!((length, text.matches("\r\n$16\r\nkey:000000000").count()), (text.len(), 2));

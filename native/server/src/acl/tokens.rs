@@ -1,0 +1,207 @@
+//! Tokens: secrets that stand for a user, for clients that are not to have its password (`FERRICSTORE.TOKEN`).
+//!
+//! Each is a key of the reserved key space, so it is as durable as data, is on all nodes of a cluster, and expires like any
+//! key. The key has the token's SHA-256, never the token. The value is a digest that ties the token to one of the user's
+//! passwords, then the user's name: taking a password away ends the tokens that were made while it was the newest.
+
+use std::sync::Arc;
+
+use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_commands::families::help;
+use ferric_engine::Op;
+use ferric_values::pattern::is_option;
+use ferric_values::string;
+use sha2::{Digest, Sha256};
+
+use super::Account;
+use super::password::Password;
+use crate::context::{Args, Context, Fault, Functions, Outcome};
+
+/// What runs the commands.
+pub(crate) const FUNCTIONS: Functions = &[
+    ("ferricstore.token|create", create),
+    ("ferricstore.token|help", print_help),
+    ("ferricstore.token|revoke", revoke),
+];
+
+/// What a token begins with, so that people and secret scanners know one.
+const PREFIX: &str = "fst_";
+const RANDOM_BYTES: usize = 24;
+const DIGEST_BYTES: usize = 32;
+/// The longest life that can be asked for: a hundred years.
+const MAX_SECONDS: i64 = 100 * 366 * 86_400;
+
+const HELP: &[&str] = &[
+    "CREATE <user> [EX <seconds>]",
+    "    A token that logs in as the user: with AUTH <token>, or over HTTP as a bearer token.",
+    "REVOKE <token>",
+    "    Ends a token. Taking away a password ends all that were made while it was the newest.",
+];
+
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    help(ctx.reply, "FERRICSTORE.TOKEN", HELP)
+}
+
+/// `FERRICSTORE.TOKEN CREATE user [EX seconds]`
+fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let expiry_ms = match args[3..] {
+        [] => 0,
+        [option, seconds] if is_option(option, "ex") => match parse_i64_or_fault(seconds)? {
+            seconds @ 1..=MAX_SECONDS => ctx.now_ms() + seconds.unsigned_abs() * 1000,
+            _ => {
+                return Err(Fault::error("ERR invalid expire time in 'ferricstore.token' command"));
+            }
+        },
+        _ => return Err(Fault::error("ERR syntax error")),
+    };
+    let account = ctx.caller.server.acl().find(args[2]);
+    let user = account.ok_or(Fault::error("ERR there is no such user"))?.user();
+    let password = user.passwords.last();
+    let password = password.ok_or(Fault::error("ERR a token needs a user that has a password"))?;
+    let mut random = [0; RANDOM_BYTES];
+    getrandom::fill(&mut random)
+        .map_err(|_| Fault::error("ERR the system has no random numbers"))?;
+    let token = format!("{PREFIX}{}", random.map(|byte| format!("{byte:02x}")).concat());
+    let (name, value) =
+        (key_of(token.as_bytes()), [&tie(token.as_bytes(), password), args[2]].concat());
+    let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
+    ctx.access.acquire(&key)?.write(&[Op::Put {
+        key,
+        meta: string::meta(expiry_ms),
+        value: &value,
+    }])?;
+    ctx.reply.bulk_str(&token);
+    Ok(())
+}
+
+/// `FERRICSTORE.TOKEN REVOKE token`
+fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if !is_token(args[2]) {
+        return Err(Fault::error("ERR that is no token"));
+    }
+    let name = key_of(args[2]);
+    let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
+    let mut locked = ctx.access.acquire(&key)?;
+    let exists = locked.get(&key)?.is_some();
+    if exists {
+        locked.write(&[Op::Delete { key }])?;
+    }
+    ctx.reply.integer(exists.into());
+    Ok(())
+}
+
+/// Whether a word has the form of a token.
+pub(crate) fn is_token(word: &[u8]) -> bool {
+    word.len() == PREFIX.len() + 2 * RANDOM_BYTES && word.starts_with(PREFIX.as_bytes())
+}
+
+/// The user that a word stands for, if it is a token that is still good.
+///
+/// # Errors
+/// The store cannot tell now.
+pub(crate) fn holder(
+    ctx: &mut Context<'_, '_>,
+    token: &[u8],
+) -> Result<Option<Arc<Account>>, Fault> {
+    if !is_token(token) {
+        return Ok(None);
+    }
+    let name = key_of(token);
+    let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
+    let value = ctx.access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned());
+    let Some((tied, name)) = value.as_deref().and_then(<[u8]>::split_first_chunk::<DIGEST_BYTES>)
+    else {
+        return Ok(None);
+    };
+    Ok(ctx.caller.server.acl().find(name).filter(|account| {
+        let user = account.user();
+        user.enabled && user.passwords.iter().any(|password| tie(token, password) == *tied)
+    }))
+}
+
+fn key_of(token: &[u8]) -> Vec<u8> {
+    [b"tokens/", &Sha256::digest(token)[..]].concat()
+}
+
+/// With the token in it, so that it is of no help to somebody who reads the store and guesses passwords.
+fn tie(token: &[u8], password: &Password) -> [u8; DIGEST_BYTES] {
+    Sha256::new().chain_update(token).chain_update(password.to_string()).finalize().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::clock::wall_clock_us;
+    use crate::options::ServerOptions;
+    use crate::testing::{Fixture, local_peer};
+
+    const USER: &str = "ACL SETUSER shop on >word +acl|whoami";
+
+    fn create(fixture: &mut Fixture, options: &str) -> String {
+        let reply = fixture.run(&format!("FERRICSTORE.TOKEN CREATE shop{options}"));
+        reply.lines().nth(1).unwrap_or_else(|| panic!("{reply}")).to_owned()
+    }
+
+    /// Whether a new client becomes the user by a token, so many seconds from now.
+    fn admits(fixture: &Fixture, token: &str, seconds: u64) -> bool {
+        let mut session = fixture.server.connect(local_peer(7)).expect("accepted");
+        let (mut input, mut out) = (format!("AUTH {token}\r\nACL WHOAMI\r\n"), Vec::new());
+        let now_us = wall_clock_us() + seconds * 1_000_000;
+        loop {
+            let progress =
+                fixture.server.execute_at(&mut session, input.as_bytes(), &mut out, true, now_us);
+            input.clear();
+            match progress.next {
+                crate::Next::Cold => fixture.fetch(progress.missing),
+                crate::Next::Read => break,
+                _ => {}
+            }
+        }
+        let is_admitted = out == b"+OK\r\n$4\r\nshop\r\n";
+        assert!(is_admitted || out.starts_with(b"-WRONGPASS"), "{}", out.escape_ascii());
+        is_admitted
+    }
+
+    #[test]
+    fn a_token_outlasts_a_flush_and_a_restart_until_it_is_revoked_or_expires() {
+        let mut fixture = Fixture::new();
+        fixture.run(USER);
+        let (lasting, brief) = (create(&mut fixture, ""), create(&mut fixture, " EX 3600"));
+        assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
+        fixture.run("FLUSHALL");
+        let mut fixture = fixture.reopened(ServerOptions::default());
+        fixture.run(USER);
+        assert!(admits(&fixture, &brief, 0));
+        assert!(!admits(&fixture, &brief, 3601) && admits(&fixture, &lasting, 3601));
+        let revoke = format!("FERRICSTORE.TOKEN REVOKE {lasting}");
+        assert_eq!([fixture.run(&revoke), fixture.run(&revoke)], [":1\r\n", ":0\r\n"]);
+        assert!(!admits(&fixture, &lasting, 0));
+    }
+
+    #[test]
+    fn a_token_is_as_good_as_its_user_and_password() {
+        let mut fixture = Fixture::new();
+        fixture.run(USER);
+        let token = create(&mut fixture, "");
+        for (rule, is_good) in [("off", false), ("on", true), (">next", true), ("<word", false)] {
+            fixture.run(&format!("ACL SETUSER shop {rule}"));
+            assert_eq!(admits(&fixture, &token, 0), is_good, "{rule}");
+        }
+    }
+
+    #[test]
+    fn what_makes_no_token_is_refused() {
+        let mut fixture = Fixture::new();
+        fixture.run(USER);
+        for (words, error) in [
+            ("CREATE nobody", "no such user"),
+            ("CREATE default", "has a password"),
+            ("CREATE shop EX 0", "invalid expire time"),
+            ("CREATE shop EX 9223372036854775807", "invalid expire time"),
+            ("CREATE shop PX 5", "syntax error"),
+            ("REVOKE word", "no token"),
+        ] {
+            let reply = fixture.run(&format!("FERRICSTORE.TOKEN {words}"));
+            assert!(reply.contains(error), "{words}: {reply}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The keys that commands name most often (`FERRICSTORE.HOTKEYS`).
+//!
+//! Commands are sampled only for a while after somebody has asked; else they cost one load. The counts are a Misra-Gries
+//! summary: memory is bounded, and a key that has more than one in [`KEYS`] of the samples is always among them.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use ferric_commands::Args;
+use ferric_commands::table::{CommandEntry, keys_of};
+use parking_lot::Mutex;
+
+/// One command in so many is looked at.
+const ONE_IN: u8 = 8;
+/// Keys that are counted at a time.
+const KEYS: usize = 1024;
+/// Words of a command among which keys are looked for, and bytes that are kept of a key.
+const WORDS: usize = 256;
+const KEY_BYTES: usize = 256;
+/// For how long commands are sampled after a question.
+const SAMPLED_MS: u64 = 60_000;
+/// Counts that span more time than this are scaled down to half of it, so that what was hot long ago fades.
+const SPAN_MS: u64 = 10_000;
+
+/// A database and a key in it.
+type Name = (u16, Box<[u8]>);
+
+/// The counts, and whether anybody wants them.
+#[derive(Default)]
+pub(crate) struct HotKeys {
+    on: AtomicBool,
+    samples: Mutex<Samples>,
+}
+
+#[derive(Default)]
+struct Samples {
+    counts: HashMap<Name, u64>,
+    since_ms: u64,
+    until_ms: u64,
+}
+
+impl HotKeys {
+    /// Whether the command at hand is one to give to [`HotKeys::count`].
+    #[inline]
+    pub(crate) fn wants_sample(&self) -> bool {
+        self.on.load(Relaxed) && fastrand::u8(..ONE_IN) == 0
+    }
+
+    /// Counts a command's keys. It never waits: the caller may have a shard locked.
+    #[cold]
+    pub(crate) fn count(&self, db: u16, (entry, args): (&CommandEntry, Args<'_>), now_ms: u64) {
+        let Some(mut samples) = self.samples.try_lock() else { return };
+        if now_ms > samples.until_ms {
+            self.on.store(false, Relaxed);
+        } else if args.len() <= WORDS {
+            samples.fade(now_ms);
+            for key in keys_of(entry, args).unwrap_or_default() {
+                let key = args[key.position];
+                samples.add((db, key[..key.len().min(KEY_BYTES)].into()));
+            }
+        }
+    }
+
+    /// The hottest keys with their commands a second, and has commands sampled from now on.
+    pub(crate) fn hottest(&self, count: usize, now_ms: u64) -> Vec<(Name, u64)> {
+        let mut samples = self.samples.lock();
+        if now_ms > samples.until_ms {
+            *samples = Samples { since_ms: now_ms, ..Samples::default() };
+        }
+        samples.until_ms = now_ms + SAMPLED_MS;
+        self.on.store(true, Relaxed);
+        samples.fade(now_ms);
+        let span_ms = now_ms.saturating_sub(samples.since_ms).max(1);
+        let mut all: Vec<(&Name, &u64)> = samples.counts.iter().collect();
+        all.sort_unstable_by_key(|(_, count)| std::cmp::Reverse(*count));
+        let rate = |count: u64| (count * u64::from(ONE_IN) * 1000).div_ceil(span_ms);
+        all.into_iter().take(count).map(|(name, count)| (name.clone(), rate(*count))).collect()
+    }
+}
+
+impl Samples {
+    fn add(&mut self, name: Name) {
+        *self.counts.entry(name).or_default() += 1;
+        if self.counts.len() > KEYS {
+            self.lower(|count| count - 1);
+        }
+    }
+
+    fn fade(&mut self, now_ms: u64) {
+        let span_ms = now_ms.saturating_sub(self.since_ms);
+        if span_ms > SPAN_MS {
+            self.lower(|count| count * (SPAN_MS / 2) / span_ms);
+            self.since_ms = now_ms - SPAN_MS / 2;
+        }
+    }
+
+    fn lower(&mut self, lowered: impl Fn(u64) -> u64) {
+        self.counts.retain(|_, count| {
+            *count = lowered(*count);
+            *count > 0
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferric_commands::table::named_by;
+
+    use super::*;
+    use crate::testing::Fixture;
+
+    fn get(hot: &HotKeys, key: &str, now_ms: u64) {
+        let words = [b"GET", key.as_bytes()];
+        hot.count(3, (named_by(&words).expect("GET"), &words), now_ms);
+    }
+
+    #[test]
+    fn a_hot_key_stands_out_among_many_and_fades() {
+        let hot = HotKeys::default();
+        assert_eq!(hot.hottest(1, 1000), []);
+        for n in 0..20_000 {
+            get(&hot, &if n % 20 == 0 { "hot".into() } else { n.to_string() }, 1500);
+        }
+        assert!(hot.samples.lock().counts.len() <= KEYS);
+        let [((3, key), rate)] = &hot.hottest(1, 2000)[..] else { panic!("one key") };
+        assert!(**key == *b"hot" && (7800..=8000).contains(rate), "{rate}");
+        assert!((1..10).any(|n| hot.hottest(1, n * 11_000).is_empty()));
+    }
+
+    #[test]
+    fn sampling_ends_when_nobody_asks() {
+        let hot = HotKeys::default();
+        let samples = || (0..1000).any(|_| hot.wants_sample());
+        assert!(!samples());
+        hot.hottest(1, 1);
+        assert!(samples());
+        get(&hot, "late", SAMPLED_MS + 2);
+        assert!(!samples());
+    }
+
+    #[test]
+    fn commands_in_transactions_count_as_well() {
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.run("FERRICSTORE.HOTKEYS"), "*0\r\n");
+        for _ in 0..300 {
+            ["GET alone", "MULTI", "GET queued", "EXEC"]
+                .iter()
+                .for_each(|line| drop(fixture.run(line)));
+        }
+        let reply = fixture.run("FERRICSTORE.HOTKEYS COUNT 5");
+        assert!(
+            reply.starts_with("*2\r\n") && reply.contains("alone") && reply.contains("queued"),
+            "{reply}"
+        );
+    }
+}

@@ -1,0 +1,151 @@
+//! The command line of `bench`.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use ferric_load::Length;
+use lexopt::{Parser, ValueExt};
+
+use crate::Outcome;
+use crate::arguments::{Word, next_word};
+use crate::client::Endpoint;
+
+pub(super) const HELP: &str = "\
+bench [options] [COMMAND [ARGUMENT...]]
+
+Loads a server from one thread, and shows requests a second and latencies. The tests write keys that begin with
+bench: and leave them there. In a COMMAND, __rand_int__ is a random number and __data__ the value.
+
+    -h HOST  -p PORT  -s SOCKET  -u URL  -a PASSWORD  --user NAME
+                        the server, as for cli; without TLS
+    --against ADDRESS   a second server, HOST:PORT or a URL: both are measured in turn and compared
+    -t TEST,TEST...     set, get (both by default), ping, incr, lpush, rpop, sadd, hset, zadd, xadd
+    -c CLIENTS          connections (50)
+    -P COMMANDS         that each sends at once (1); a latency is that of all of them
+    -d BYTES            of a value (64)
+    -r KEYS             random numbers are below this (100000)
+    --seconds N         length of a run (2); or -n REQUESTS
+    --runs N            runs of which the median rate is taken (3)
+    --then 'COMMAND'    ends each pipeline and is not counted, such as 'WAIT 1 0'
+    -q                  no histograms
+    --csv               a line for each test and server
+";
+
+/// Names of tests, and their commands.
+const TESTS: [(&str, &str); 10] = [
+    ("set", "SET bench:key:__rand_int__ __data__"),
+    ("get", "GET bench:key:__rand_int__"),
+    ("ping", "PING"),
+    ("incr", "INCR bench:counter:__rand_int__"),
+    ("lpush", "LPUSH bench:list __data__"),
+    ("rpop", "RPOP bench:list"),
+    ("sadd", "SADD bench:set __rand_int__"),
+    ("hset", "HSET bench:hash __rand_int__ __data__"),
+    ("zadd", "ZADD bench:zset __rand_int__ __rand_int__"),
+    ("xadd", "XADD bench:stream MAXLEN ~ 100000 * field __data__"),
+];
+
+/// Bytes of requests that all clients together may keep ready.
+const MAX_PREPARED: u128 = 4 << 30;
+
+/// How results are shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Output {
+    Histograms,
+    Table,
+    Csv,
+}
+
+pub(super) struct Options {
+    pub servers: Vec<Endpoint>,
+    pub commands: Vec<Vec<String>>,
+    pub closing: String,
+    pub clients: u32,
+    pub depth: u32,
+    pub value: u32,
+    pub numbers: u32,
+    pub length: Length,
+    pub runs: u32,
+    pub output: Output,
+}
+
+/// Understands the words behind `bench`; `None` asks for help.
+pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+    let mut options = Options {
+        servers: vec![Endpoint::default()],
+        commands: tests("set,get")?,
+        closing: String::new(),
+        clients: 50,
+        depth: 1,
+        value: 64,
+        numbers: 100_000,
+        length: Length::Time(Duration::from_secs(2)),
+        runs: 3,
+        output: Output::Histograms,
+    };
+    let mut parser = Parser::from_args(words);
+    while let Some(word) = next_word(&mut parser)? {
+        match word {
+            Word::Option(option) if option == "--help" => return Ok(None),
+            Word::Option(option) => options.take(&option, &mut parser)?,
+            Word::Other(first) => {
+                let words = std::iter::once(first).chain(parser.raw_args()?);
+                options.commands = vec![words.map(ValueExt::string).collect::<Result<_, _>>()?];
+            }
+        }
+    }
+    options.servers[0].complete();
+    if options.servers.iter().any(|server| server.tls.is_some()) {
+        return Err("TLS is not measured: use the server's plain port".into());
+    }
+    // A request has some dozens of bytes beside its value.
+    let each = u128::from(options.value) + 64;
+    if u128::from(options.clients) * u128::from(options.depth) * each > MAX_PREPARED {
+        return Err("clients, pipeline and value together come to more than 4 GiB".into());
+    }
+    Ok(Some(options))
+}
+
+impl Options {
+    fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<()> {
+        let mut count = || -> Outcome<u32> {
+            let count = parser.value()?.parse().ok().filter(|count| *count > 0);
+            Ok(count
+                .ok_or_else(|| format!("{option} takes a whole number from 1 to {}", u32::MAX))?)
+        };
+        match option {
+            "-c" => self.clients = count()?,
+            "-P" => self.depth = count()?,
+            "-d" => self.value = count()?,
+            "-r" => self.numbers = count()?,
+            "-n" => self.length = Length::Requests(count()?.into()),
+            "--seconds" => self.length = Length::Time(Duration::from_secs(count()?.into())),
+            "--runs" => self.runs = count()?,
+            "-t" => self.commands = tests(&parser.value()?.string()?)?,
+            "--then" => self.closing = parser.value()?.string()?,
+            "-q" => self.output = Output::Table,
+            "--csv" => self.output = Output::Csv,
+            "--against" => {
+                let mut other = Endpoint::default();
+                other.take_address(&parser.value()?.string()?)?;
+                self.servers.push(other);
+            }
+            _ => self.servers[0].take(option, parser)?,
+        }
+        Ok(())
+    }
+}
+
+fn tests(names: &str) -> Result<Vec<Vec<String>>, String> {
+    let command = |name: &str| match TESTS
+        .iter()
+        .find(|(known, _)| known.eq_ignore_ascii_case(name.trim()))
+    {
+        Some((_, command)) => Ok(command.split(' ').map(str::to_owned).collect()),
+        None => Err(format!(
+            "there is no test {name:?}, but {}",
+            TESTS.map(|(name, _)| name).join(", ")
+        )),
+    };
+    names.split(',').map(command).collect()
+}

@@ -1,0 +1,126 @@
+//! Commands one after another, and what they change about the connection, so that a new one can be made like it.
+
+use std::io::{self, Write, stdout};
+
+use ferric_resp::Value;
+
+use super::format::Format;
+use super::options::Options;
+use crate::Outcome;
+use crate::client::command::encode;
+use crate::client::{Connection, Endpoint};
+
+/// Commands whose reply is a text for people, and is shown without quotes.
+const TEXTS: [&str; 8] = [
+    "info",
+    "lolwut",
+    "client list",
+    "client info",
+    "cluster info",
+    "memory doctor",
+    "latency doctor",
+    "latency graph",
+];
+/// After these the server goes on sending.
+const ENDLESS: [&str; 4] = ["subscribe", "psubscribe", "ssubscribe", "monitor"];
+
+pub(super) struct Session {
+    pub connection: Connection,
+    endpoint: Endpoint,
+    format: Format,
+    in_transaction: bool,
+    is_watching: bool,
+}
+
+impl Session {
+    pub(super) fn new(connection: Connection, options: &Options) -> Session {
+        let (endpoint, format) = (options.endpoint.clone(), options.format);
+        Session { connection, endpoint, format, in_transaction: false, is_watching: false }
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.in_transaction
+    }
+
+    pub(super) fn prompt(&self) -> String {
+        let db =
+            if self.endpoint.db == 0 { String::new() } else { format!("[{}]", self.endpoint.db) };
+        format!("{}{db}{}> ", self.endpoint, if self.in_transaction { "(TX)" } else { "" })
+    }
+
+    /// Connects anew if the server has closed the connection. No command is ever sent twice.
+    ///
+    /// # Errors
+    /// It cannot be reached, or the next command would count on a transaction that is gone.
+    pub(super) fn revive(&mut self) -> Outcome<()> {
+        if self.connection.has_ended() {
+            self.connection = Connection::open(&self.endpoint)?;
+            if std::mem::take(&mut self.in_transaction) | std::mem::take(&mut self.is_watching) {
+                return Err("the connection has ended, and its transaction with it; the command was not sent".into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a command, which has at least one word, and prints its reply; false if that is an error.
+    pub(super) fn run(&mut self, words: &[Vec<u8>]) -> io::Result<bool> {
+        let names: Vec<String> =
+            words.iter().take(2).map(|word| String::from_utf8_lossy(word).to_lowercase()).collect();
+        let name = &*names[0];
+        let is_text = TEXTS.contains(&name) || TEXTS.contains(&&*names.join(" "));
+        self.connection.send(&encode(words))?;
+        let is_queued = self.in_transaction;
+        // Each channel that is left has a reply of its own, which in RESP3 is a message.
+        let leaves = name.ends_with("unsubscribe") && !is_queued;
+        let mut awaited = if leaves { (words.len() - 1).max(1) } else { 1 };
+        if matches!(name, "exec" | "discard" | "reset") {
+            (self.in_transaction, self.is_watching) = (false, false);
+        }
+        while awaited > 0 {
+            let reply = match self.connection.reply() {
+                Err(_) if name == "shutdown" => break,
+                reply => reply?,
+            };
+            self.show(&reply, is_text)?;
+            match reply {
+                Value::Error(_) => return Ok(false),
+                Value::Push(_) if !leaves => {}
+                _ if ENDLESS.contains(&name) && !is_queued => {}
+                _ => awaited -= 1,
+            }
+        }
+        if !self.in_transaction {
+            self.follow(name, &words[1..]);
+        }
+        Ok(true)
+    }
+
+    fn show(&self, reply: &Value, is_text: bool) -> io::Result<()> {
+        let text = match (reply, self.format) {
+            (Value::Bulk(text) | Value::Verbatim { text, .. }, Format::Human | Format::Raw)
+                if is_text =>
+            {
+                text.clone()
+            }
+            _ => [self.format.of(reply), b"\n".to_vec()].concat(),
+        };
+        stdout().write_all(&text)?;
+        stdout().flush()
+    }
+
+    /// Notes what a command has changed that has succeeded.
+    fn follow(&mut self, name: &str, arguments: &[Vec<u8>]) {
+        let endpoint = &mut self.endpoint;
+        match (name, arguments) {
+            ("multi", _) => self.in_transaction = true,
+            ("watch" | "unwatch", _) => self.is_watching = name == "watch",
+            ("select", [db]) => endpoint.db = String::from_utf8_lossy(db).parse().unwrap_or(0),
+            ("hello", [version, ..]) => endpoint.resp3 = version == b"3",
+            ("auth", [user @ .., password]) => {
+                (endpoint.user, endpoint.password) = (user.first().cloned(), Some(password.clone()))
+            }
+            ("reset", _) => (endpoint.db, endpoint.resp3, endpoint.password) = (0, false, None),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! A connection on which one thread sends commands and reads replies.
+
+use std::borrow::Cow;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use ferric_resp::Value;
+use socket2::Socket;
+
+use super::command::encode;
+use super::{Endpoint, tls};
+use crate::Outcome;
+
+/// How long connecting, a handshake and a login may take, each.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest line that describes a value.
+const MAX_LINE: u64 = 1 << 20;
+
+trait Stream: Read + Write {}
+impl<S: Read + Write> Stream for S {}
+
+/// A connection that has logged in and chosen its database.
+pub(crate) struct Connection {
+    stream: BufReader<Box<dyn Stream>>,
+    /// What is below the stream.
+    socket: Socket,
+}
+
+impl Connection {
+    /// Connects.
+    ///
+    /// # Errors
+    /// A sentence that names the server.
+    pub(crate) fn open(endpoint: &Endpoint) -> Outcome<Connection> {
+        Connection::log_in(endpoint)
+            .map_err(|error| format!("cannot connect to {endpoint}: {error}").into())
+    }
+
+    fn log_in(endpoint: &Endpoint) -> Outcome<Connection> {
+        let socket = connect(endpoint)?;
+        socket.set_read_timeout(Some(PATIENCE))?;
+        let stream: Box<dyn Stream> = match &endpoint.tls {
+            Some(settings) => {
+                Box::new(tls::secure(socket.try_clone()?.into(), endpoint.place().0, settings)?)
+            }
+            None => Box::new(socket.try_clone()?),
+        };
+        let mut connection = Connection { stream: BufReader::new(stream), socket };
+        if let Some(password) = &endpoint.password {
+            let words = [Some(&b"AUTH"[..]), endpoint.user.as_deref(), Some(password)];
+            connection.ask(&words.into_iter().flatten().collect::<Vec<_>>())?;
+        }
+        if endpoint.db != 0 {
+            connection.ask(&["SELECT", &endpoint.db.to_string()])?;
+        }
+        if endpoint.resp3 {
+            connection.ask(&["HELLO", "3"])?;
+        }
+        connection.socket.set_read_timeout(None)?;
+        Ok(connection)
+    }
+
+    /// Sends commands that are encoded.
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let stream = self.stream.get_mut();
+        let sent = stream.write_all(bytes).and_then(|()| stream.flush());
+        sent.map_err(|error| io::Error::other(format!("the connection has ended: {error}")))
+    }
+
+    /// Waits for the next reply or message.
+    pub(crate) fn reply(&mut self) -> io::Result<Value> {
+        read_value(&mut self.stream)
+    }
+
+    /// Runs a command.
+    ///
+    /// # Errors
+    /// That of the connection, or the one that the server replies.
+    pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Value> {
+        self.send(&encode(words))?;
+        match self.reply()? {
+            error @ Value::Error(_) => Err(text(&error).into()),
+            value => Ok(value),
+        }
+    }
+
+    /// Whether the server is known to have closed it.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        let looked = self.socket.set_nonblocking(true).and_then(|()| self.stream.fill_buf());
+        let has_ended =
+            looked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, <[u8]>::is_empty);
+        has_ended || self.socket.set_nonblocking(false).is_err()
+    }
+
+    /// Its socket, if it has no TLS.
+    pub(crate) fn into_socket(self) -> OwnedFd {
+        self.socket.into()
+    }
+}
+
+fn connect(endpoint: &Endpoint) -> io::Result<Socket> {
+    if let Some(path) = &endpoint.socket {
+        return Ok(UnixStream::connect(path)?.into());
+    }
+    let mut failure = ErrorKind::NotFound.into();
+    for address in endpoint.place().to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, PATIENCE) {
+            Ok(stream) => return stream.set_nodelay(true).map(|()| stream.into()),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Finds the end of a value before it is decoded, so that a long one is not decoded again with each piece that comes.
+fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
+    let closed =
+        || io::Error::new(ErrorKind::UnexpectedEof, "the server has closed the connection");
+    let (mut bytes, mut awaited) = (Vec::new(), 1u64);
+    while awaited > 0 {
+        let start = bytes.len();
+        input.take(MAX_LINE).read_until(b'\n', &mut bytes)?;
+        let (kind, digits) = bytes[start..].split_first().ok_or_else(closed)?;
+        let length =
+            str::from_utf8(digits).ok().and_then(|digits| digits.trim_end().parse::<u32>().ok());
+        match (kind, length.map(u64::from)) {
+            (b'$' | b'=' | b'!', Some(length)) => {
+                _ = input.take(length + 2).read_to_end(&mut bytes)?
+            }
+            (b'*' | b'~' | b'>', Some(length)) => awaited += length,
+            (b'%', Some(length)) => awaited += 2 * length,
+            // Attributes stand before the value that they are about.
+            (b'|', Some(length)) => awaited += 2 * length + 1,
+            _ => {}
+        }
+        awaited -= 1;
+    }
+    let parsed = Value::parse(&bytes)
+        .map_err(|error| io::Error::other(format!("the reply is no RESP: {error}")));
+    Ok(parsed?.ok_or_else(closed)?.0)
+}
+
+/// The text of a value that is one; else nothing.
+pub(crate) fn text(value: &Value) -> Cow<'_, str> {
+    match value {
+        Value::Simple(text)
+        | Value::Error(text)
+        | Value::Bulk(text)
+        | Value::Verbatim { text, .. } => String::from_utf8_lossy(text),
+        _ => "".into(),
+    }
+}
+
+/// The elements of an array or the like; else none.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(items) | Value::Set(items) | Value::Push(items) => items,
+        _ => &[],
+    }
+}
+
+/// Names and values of a map, which in RESP2 is an array.
+pub(crate) fn pairs(value: &Value) -> Vec<(&Value, &Value)> {
+    match value {
+        Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
+        _ => items(value).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_read_to_its_end_and_no_further() {
+        let bytes = b"|1\r\n+a\r\n:1\r\n%1\r\n$4\r\n*1\r\n\r\n*2\r\n$-1\r\n*0\r\n";
+        let mut input = &[&bytes[..], b"+next\r\n"].concat()[..];
+        assert_eq!(pairs(&read_value(&mut input).expect("a map")).len(), 1);
+        assert_eq!(input, b"+next\r\n");
+        assert!((0..bytes.len()).all(|cut| read_value(&mut &bytes[..cut]).is_err()));
+        assert!(read_value(&mut &b"HTTP/1.1 400\r\n"[..]).is_err());
+    }
+}

@@ -1,0 +1,150 @@
+//! Where a server is and how to log in, from the options that redis-cli has for it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use lexopt::{Parser, ValueExt};
+use percent_encoding::percent_decode_str;
+
+use super::tls;
+use crate::{Outcome, variables};
+
+const DEFAULT_PORT: u16 = 6379;
+
+/// A server, and who to be there.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    host: Option<String>,
+    port: Option<u16>,
+    pub socket: Option<PathBuf>,
+    pub user: Option<Vec<u8>>,
+    pub password: Option<Vec<u8>>,
+    pub db: u32,
+    pub resp3: bool,
+    pub tls: Option<tls::Settings>,
+}
+
+impl Endpoint {
+    /// Takes an option, written with its dashes, and its value.
+    ///
+    /// # Errors
+    /// It is none of ours, or its value is wrong.
+    pub(crate) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<()> {
+        match option {
+            "-h" | "--host" => self.host = Some(parser.value()?.string()?),
+            "-p" | "--port" => self.port = Some(parser.value()?.parse()?),
+            "-s" => self.socket = Some(parser.value()?.into()),
+            "-u" => self.take_address(&parser.value()?.string()?)?,
+            "-a" | "--pass" | "--password" => {
+                self.password = Some(parser.value()?.into_encoded_bytes())
+            }
+            "--user" => self.user = Some(parser.value()?.into_encoded_bytes()),
+            "--tls" => _ = self.tls.get_or_insert_default(),
+            "--cacert" => {
+                self.tls.get_or_insert_default().authorities = Some(parser.value()?.into())
+            }
+            "--cert" => self.tls.get_or_insert_default().certificate = Some(parser.value()?.into()),
+            "--key" => self.tls.get_or_insert_default().key = Some(parser.value()?.into()),
+            "--sni" => self.tls.get_or_insert_default().name = Some(parser.value()?.string()?),
+            _ => return Err(format!("unknown option {option}; --help lists them").into()),
+        }
+        Ok(())
+    }
+
+    /// Takes `[redis[s]://][[user:]password@]host[:port][/db]`, a port alone, or the path of a socket.
+    ///
+    /// # Errors
+    /// Which part is wrong. The text is not repeated, since it may have a password.
+    pub(crate) fn take_address(&mut self, address: &str) -> Outcome<()> {
+        let (scheme, rest) = address.split_once("://").unwrap_or(("redis", address));
+        match scheme {
+            "redis" | "valkey" | "unix" => {}
+            "rediss" | "valkeys" => _ = self.tls.get_or_insert_default(),
+            _ => return Err("an address begins with redis:// or rediss://".into()),
+        }
+        if address.starts_with('/') || scheme == "unix" {
+            self.socket = Some(rest.into());
+            return Ok(());
+        }
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let (user, password) = login.split_once(':').unwrap_or(("", login));
+        for (field, text) in [(&mut self.user, user), (&mut self.password, password)] {
+            if !text.is_empty() {
+                *field = Some(percent_decode_str(text).collect());
+            }
+        }
+        let (place, db) = rest.split_once('/').unwrap_or((rest, ""));
+        if !db.is_empty() {
+            self.db = db.parse().map_err(|_| "the database in the address is no number")?;
+        }
+        let (host, port) = match place.rsplit_once(':') {
+            Some(parts) if !place.ends_with(']') => parts,
+            _ if place.bytes().all(|byte| byte.is_ascii_digit()) => ("", place),
+            _ => (place, ""),
+        };
+        self.host = Some(host.trim_matches(['[', ']']).to_owned()).filter(|host| !host.is_empty());
+        if !port.is_empty() {
+            self.port = Some(port.parse().map_err(|_| "the port in the address is none")?);
+        }
+        Ok(())
+    }
+
+    /// Fills in from the environment what was not said. The server's own password goes to no other server.
+    pub(crate) fn complete(&mut self) {
+        let mut password = std::env::var("REDISCLI_AUTH").ok();
+        if self.host.is_none() && self.port.is_none() && self.socket.is_none() {
+            let name = if self.tls.is_some() { "TLS_PORT" } else { "PORT" };
+            self.host = Some(variables::own_host(&["BIND"]));
+            self.port = Some(variables::port(name, DEFAULT_PORT));
+            if self.port == Some(0) {
+                self.socket = variables::text("UNIX_SOCKET").map(PathBuf::from);
+            }
+            password = password.or_else(|| variables::text("PASSWORD"));
+        }
+        self.password = self.password.take().or(password.map(String::into_bytes));
+    }
+
+    /// Host and port.
+    pub(crate) fn place(&self) -> (&str, u16) {
+        (self.host.as_deref().unwrap_or("127.0.0.1"), self.port.unwrap_or(DEFAULT_PORT))
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.socket, self.place()) {
+            (Some(path), _) => write!(f, "{}", path.display()),
+            (None, (host, port)) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            (None, (host, port)) => write!(f, "{host}:{port}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(address: &str) -> Option<Endpoint> {
+        let mut endpoint = Endpoint::default();
+        endpoint.take_address(address).ok().map(|()| endpoint)
+    }
+
+    #[test]
+    fn addresses_as_people_write_them() {
+        for (address, place) in [
+            ("7000", "127.0.0.1:7000"),
+            (":7000", "127.0.0.1:7000"),
+            ("store", "store:6379"),
+            ("redis://store:1/", "store:1"),
+            ("[::1]", "[::1]:6379"),
+            ("redis://[::1]:2/3", "[::1]:2"),
+            ("unix:///run/a.sock", "/run/a.sock"),
+        ] {
+            assert_eq!(parsed(address).expect(address).to_string(), place);
+        }
+        let all = parsed("rediss://shop:a%2Fb@c@store/5").expect("an address");
+        assert_eq!((all.user, all.password), (Some(b"shop".to_vec()), Some(b"a/b@c".to_vec())));
+        assert!(all.db == 5 && all.tls.is_some());
+        assert_eq!(["http://a", "a:b", "a:70000", "a/b"].map(parsed), [None, None, None, None]);
+    }
+}

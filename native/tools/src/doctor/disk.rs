@@ -1,0 +1,132 @@
+//! Where the data are, and how they get there.
+
+use std::io::Result;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use ferric_engine::io::{Io, OpenMode, PosixIo, UringIo};
+use ferric_load::Histogram;
+
+use super::finding::{Finding, Read};
+use crate::show::size;
+
+const BLOCK: u64 = 4096;
+/// Most syncs that are timed, and for how long.
+const SYNCS: u64 = 200;
+const TIMED: Duration = Duration::from_secs(2);
+/// Local NVMe disks are well below this, network disks mostly above.
+const SLOW_SYNC: Duration = Duration::from_millis(2);
+/// Some segments, and room to merge them.
+const LITTLE_ROOM: u64 = 1 << 30;
+
+pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec<Finding> {
+    // A start makes the directory if it is not there.
+    let dir = data.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
+    let mounts = read(Path::new("/proc/self/mounts")).unwrap_or_default();
+    let room = PosixIo.free_space(&dir).ok().map(|free| {
+        Finding::new("room", format!("{} free", size(free)))
+            .advise_if(free < LITTLE_ROOM, "Make room: writes are refused when there is none, and merging needs some to free more.")
+    });
+    [Some(io_uring(backend, read)), file_system(&dir, &mounts), room, Some(sync_time(&dir))]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
+    // Some sandboxes kill the process that asks, which is what that setting is for.
+    if backend == Some("posix") {
+        return Finding::new("io_uring", "not tried")
+            .advise("Unset FERRICSTORE_IO to have it used where it is allowed.");
+    }
+    let Err(error) = UringIo::new() else { return Finding::new("io_uring", "allowed") };
+    let remedy = match read(Path::new("/proc/sys/kernel/io_uring_disabled")) {
+        Some(switch) if switch.trim() != "0" => {
+            "The kernel has it off: sysctl kernel.io_uring_disabled=0"
+        }
+        _ => {
+            "In a container: --security-opt seccomp=deploy/seccomp.json\nWithout it writes are as durable, and reads from disk slower."
+        }
+    };
+    let finding = Finding::new("io_uring", format!("refused: {error}"));
+    if backend.is_some_and(|name| name.ends_with("uring")) {
+        finding.problem(remedy)
+    } else {
+        finding.advise(remedy)
+    }
+}
+
+/// `mounts` is in the form of fstab(5); of several at one place the last one counts.
+fn file_system(dir: &Path, mounts: &str) -> Option<Finding> {
+    let mounts = mounts.lines().filter_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
+        [_, place, kind, options, ..] => Some((place.replace("\\040", " "), kind, options)),
+        _ => None,
+    });
+    let (place, kind, options) = mounts
+        .filter(|(place, ..)| dir.starts_with(place))
+        .max_by_key(|(place, ..)| place.len())?;
+    let finding = Finding::new("file system", format!("{kind}, mounted at {place}"));
+    Some(match kind {
+        "overlay" | "fuse.fuse-overlayfs" | "aufs" => finding.problem("The data go with the container. Mount a volume at the data directory."),
+        "tmpfs" | "ramfs" => finding.problem("The data are in memory and go with it. Put FERRICSTORE_DATA_DIR on a disk."),
+        _ if options.split(',').any(|option| matches!(option, "nobarrier" | "barrier=0")) => {
+            finding.problem("Without barriers a power cut can lose what was synced. Mount it without that option.")
+        }
+        _ => {
+            let is_far = ["nfs", "cifs", "smb", "ceph", "9p", "virtiofs", "fuse"].iter().any(|far| kind.starts_with(far));
+            finding.advise_if(is_far, "Each sync goes through a network or another process. Use ext4 or XFS on a local disk.")
+        }
+    })
+}
+
+fn sync_time(dir: &Path) -> Finding {
+    // A hidden name, which a server that starts meanwhile does not take for somebody else's file.
+    let path = dir.join(format!(".doctor-{}", std::process::id()));
+    let times = time_syncs(&path);
+    let _ = PosixIo.remove(&path);
+    match times.map(|times| [0.5, 0.99].map(|share| times.quantile(share))) {
+        Ok([p50, p99]) => Finding::new("sync time", format!("p50 {p50:.1?}, p99 {p99:.1?}"))
+            .advise_if(p50 > SLOW_SYNC, "Each durable write waits this long. Use a local NVMe disk, or pipelines, which share a sync."),
+        Err(error) => Finding::new("data directory", format!("{} cannot be written to: {error}", dir.display()))
+            .problem("Give it to the server's user (chown), or choose another FERRICSTORE_DATA_DIR."),
+    }
+}
+
+/// As the log is written: block after block, into a file that was filled with zeros.
+fn time_syncs(path: &Path) -> Result<Histogram> {
+    let file = PosixIo.open(path, OpenMode::Create)?;
+    file.fill_zero(SYNCS * BLOCK)?;
+    file.sync_data()?;
+    let (mut times, began) = (Histogram::default(), Instant::now());
+    for block in (0..SYNCS).take_while(|_| began.elapsed() < TIMED) {
+        let before = Instant::now();
+        file.write_all_at(&[1; BLOCK as usize], block * BLOCK)?;
+        file.sync_data()?;
+        times.add(before.elapsed());
+    }
+    Ok(times)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Verdict::{Advice, Good, Problem};
+    use super::*;
+
+    #[test]
+    fn the_nearest_mount_decides() {
+        let mounts = "overlay / overlay rw 0 0\ntmpfs /data tmpfs rw 0 0\n/dev/a /data ext4 rw 0 0\n\
+                      host:/ /far\\040away nfs4 rw 0 0\n/dev/b /quick ext4 rw,nobarrier 0 0\n";
+        for (dir, verdict) in [
+            ("/data/store", Good),
+            ("/database", Problem),
+            ("/far away", Advice),
+            ("/quick", Problem),
+        ] {
+            assert_eq!(
+                file_system(Path::new(dir), mounts).map(|it| it.verdict),
+                Some(verdict),
+                "{dir}"
+            );
+        }
+    }
+}

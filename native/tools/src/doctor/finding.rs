@@ -1,0 +1,55 @@
+//! What was found out about one subject.
+
+use std::fmt;
+use std::path::Path;
+
+/// Reads a file of the system as text; `None` if it cannot be read.
+pub(super) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Good,
+    /// It works, and could work better.
+    Advice,
+    /// Data may be lost or exposed, or the server would not start.
+    Problem,
+}
+
+#[derive(Debug)]
+pub(super) struct Finding {
+    pub verdict: Verdict,
+    pub subject: &'static str,
+    found: String,
+    remedy: String,
+}
+
+impl Finding {
+    /// Something that is as it should be, unless more is said.
+    pub(super) fn new(subject: &'static str, found: impl Into<String>) -> Finding {
+        Finding { verdict: Verdict::Good, subject, found: found.into(), remedy: String::new() }
+    }
+
+    pub(super) fn advise(self, remedy: &str) -> Finding {
+        Finding { verdict: Verdict::Advice, remedy: remedy.into(), ..self }
+    }
+
+    pub(super) fn advise_if(self, is_needed: bool, remedy: &str) -> Finding {
+        if is_needed { self.advise(remedy) } else { self }
+    }
+
+    pub(super) fn problem(self, remedy: &str) -> Finding {
+        Finding { verdict: Verdict::Problem, ..self.advise(remedy) }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verdict = match self.verdict {
+            Verdict::Good => "ok",
+            Verdict::Advice => "advice",
+            Verdict::Problem => "PROBLEM",
+        };
+        writeln!(f, "{verdict:9}{:16}{}", self.subject, self.found)?;
+        self.remedy.lines().try_for_each(|line| writeln!(f, "{:25}{line}", ""))
+    }
+}

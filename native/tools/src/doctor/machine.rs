@@ -1,0 +1,104 @@
+//! What the kernel gives a process: memory, descriptors, processors. What it does not tell is left out.
+
+use std::path::Path;
+
+use ferric_server::machine::cores;
+
+use super::finding::{Finding, Read};
+
+pub(super) fn examine(read: Read<'_>, cores: usize, clients: u64) -> Vec<Finding> {
+    [swap(read), huge_pages(read), open_files(read, clients), Some(processors(read, cores))]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn swap(read: Read<'_>) -> Option<Finding> {
+    let number = |path: &str| read(Path::new(path))?.trim().parse::<u64>().ok();
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
+    let is_forbidden = number(&format!("/sys/fs/cgroup{group}/memory.swap.max")) == Some(0);
+    if is_forbidden || read(Path::new("/proc/swaps"))?.lines().count() < 2 {
+        return Some(Finding::new("swap", "none"));
+    }
+    let swappiness = number("/proc/sys/vm/swappiness")?;
+    let remedy = "All clients of a thread wait while it gets a page back. sysctl vm.swappiness=0,\nor for a container --memory-swap as large as --memory.";
+    Some(
+        Finding::new("swap", format!("on, swappiness {swappiness}"))
+            .advise_if(swappiness > 1, remedy),
+    )
+}
+
+fn huge_pages(read: Read<'_>) -> Option<Finding> {
+    const SWITCH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+    let choices = read(Path::new(SWITCH))?;
+    let chosen = choices.split(['[', ']']).nth(1)?;
+    let remedy = format!(
+        "The process may hold more memory than it uses, and pause while pages are joined.\necho madvise >{SWITCH}"
+    );
+    Some(Finding::new("huge pages", chosen).advise_if(chosen == "always", &remedy))
+}
+
+/// The start script raises the soft limit to the hard one, of which the store takes an eighth at most.
+fn open_files(read: Read<'_>, clients: u64) -> Option<Finding> {
+    let limits = read(Path::new("/proc/self/limits"))?;
+    let limits = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
+    let hard: u64 = limits.split_whitespace().nth(1)?.parse().ok()?;
+    let needed = clients.saturating_add(128).saturating_mul(8) / 7;
+    let remedy = format!(
+        "Allow {needed} or more: ulimit -Hn, LimitNOFILE= of systemd, --ulimit nofile= of Docker."
+    );
+    Some(
+        Finding::new("open files", format!("{hard}, for up to {clients} clients"))
+            .advise_if(hard < needed, &remedy),
+    )
+}
+
+fn processors(read: Read<'_>, cores: usize) -> Finding {
+    if !cores::is_limited(read) {
+        return Finding::new("processors", format!("{cores}, no CPU quota"));
+    }
+    Finding::new("processors", format!("{cores}, under a CPU quota")).advise(
+        "A server that has used its quota stands still until the next period. Give it whole cores:\n--cpuset-cpus, or on Kubernetes no CPU limit or the static CPU manager.",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Verdict;
+    use super::*;
+
+    /// A file, what it says on a good machine and on a bad one, and the subject that this is about.
+    const FILES: [(&str, &str, &str, &str); 4] = [
+        ("/proc/sys/vm/swappiness", "0\n", "60\n", "swap"),
+        (
+            "/sys/kernel/mm/transparent_hugepage/enabled",
+            "always [madvise]",
+            "[always] madvise",
+            "huge pages",
+        ),
+        (
+            "/proc/self/limits",
+            "Max open files  1024  524288  files",
+            "Max open files  1024  4096  files",
+            "open files",
+        ),
+        ("/sys/fs/cgroup/cpu.max", "max 100000", "50000 100000", "processors"),
+    ];
+
+    #[test]
+    fn each_flaw_gets_its_advice_and_no_other() {
+        for (.., flawed) in FILES {
+            let read = |path: &Path| match FILES.iter().find(|file| Path::new(file.0) == path) {
+                Some((_, good, bad, subject)) => {
+                    Some(if *subject == flawed { bad } else { good }.to_string())
+                }
+                None if path.ends_with("cgroup") => Some("0::/\n".into()),
+                None => path.ends_with("swaps").then(|| "Filename\n/swap\n".into()),
+            };
+            let findings = examine(&read, 4, 10_000);
+            let advised = findings.iter().filter(|finding| finding.verdict != Verdict::Good);
+            assert_eq!(advised.map(|finding| finding.subject).collect::<Vec<_>>(), [flawed]);
+        }
+    }
+}

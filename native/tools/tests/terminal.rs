@@ -1,0 +1,159 @@
+//! `cli`, `bench` and `doctor` as people call them. What `cli` prints is held against redis-cli.
+
+mod support;
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use support::Target;
+
+const TOOL: &str = env!("CARGO_BIN_EXE_ferricstore-tool");
+
+/// Exit status, and all output.
+fn run(command: &mut Command, input: &str) -> (i32, String) {
+    let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("it runs");
+    child.stdin.take().expect("a pipe").write_all(input.as_bytes()).expect("it reads");
+    let output = child.wait_with_output().expect("it ends");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code().expect("an exit status"), text)
+}
+
+fn tool(name: &str, server: &Target, words: &str, input: &str) -> (i32, String) {
+    run(
+        Command::new(TOOL)
+            .args([name, "-p", &server.port.to_string()])
+            .args(words.split_whitespace()),
+        input,
+    )
+}
+
+#[test]
+fn replies_look_as_those_of_redis_cli() {
+    let Some(server) = Target::start("cli-formats") else { return };
+    let commands = r#"FLUSHALL
+        SET k "a\x00\a\b\t\n'\"\\ ü"
+        GET k
+        GET none
+        INCR k
+        RPUSH l 1 2 3 4 5 6 7 8 9 10 11
+        LRANGE l 0 -1
+        LRANGE none 0 -1
+        HSET h a 1 b 2
+        HGETALL h
+        HGETALL none
+        SADD s 1 2
+        SMEMBERS s
+        ZADD z 1.5 m
+        ZRANGE z 0 -1 WITHSCORES
+        XADD x 1-1 f v
+        MULTI
+        XRANGE x - +
+        INCR k
+        MGET none k
+        EXEC
+        SELECT 3
+        INFO cluster
+    "#;
+    for options in ["", "--no-raw", "-3", "-3 --no-raw"] {
+        let mut theirs = Command::new("redis-cli");
+        theirs.args(["-p", &server.port.to_string()]).args(options.split_whitespace());
+        // On a slow machine it says how long a command took.
+        let is_time = |line: &&str| line.starts_with('(') && line.ends_with("s)\n");
+        let expected: String = run(&mut theirs, commands)
+            .1
+            .split_inclusive('\n')
+            .filter(|line| !is_time(line))
+            .collect();
+        assert_eq!(tool("cli", &server, options, commands), (0, expected), "{options}");
+    }
+    assert_eq!(tool("cli", &server, "--csv HMGET h a c", "").1, "\"1\",NULL\n");
+    assert_eq!(tool("cli", &server, "--json HGETALL h", "").1, "{\"a\":\"1\",\"b\":\"2\"}\n");
+}
+
+#[test]
+fn it_serves_in_scripts() {
+    let Some(server) = Target::start("cli-scripts") else { return };
+    let cli = |words: &str, input: &str| tool("cli", &server, words, input);
+    assert_eq!(cli("-n 2 -x SET k", "two\nlines"), (0, "OK\n".into()));
+    assert_eq!([cli("-n 2 GET k", "").1, cli("GET k", "").1], ["two\nlines\n", "\n"]);
+    assert_eq!(cli("-r 3 INCRBY n -1", "").1, "-1\n-2\n-3\n");
+    assert_eq!([cli("NOSUCH", "").0, cli("-e NOSUCH", "").0], [0, 1]);
+    assert_eq!(cli("--eval /dev/stdin a , b c", "return {#KEYS, ARGV[2]}").1, "1\nc\n");
+    assert_eq!(cli("-3", "UNSUBSCRIBE a b\nPING\n").1.lines().last(), Some("PONG"));
+
+    let many: String = (0..20_000).map(|n| format!("SET key:{n} {n}\r\n")).collect();
+    let large = format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$100000\r\n{}\r\n", "x".repeat(100_000));
+    assert_eq!(cli("--pipe", &(many + &large)), (0, "errors: 0, replies: 20001\n".into()));
+    assert_eq!(cli("--pipe", "INCR large\n").0, 1);
+    let (status, text) = cli("--pipe", "PING\nSET \"a\n");
+    assert!(status == 1 && text.contains("replies: 1") && text.contains("line 2"), "{text}");
+    assert_eq!(cli("--scan --pattern key:1999?", "").1.lines().count(), 10);
+    assert!(cli("--bigkeys", "").1.lines().next().is_some_and(|line| line.ends_with("\"large\"")));
+    assert!(cli("--stat -r 1", "").1.contains(" 20003 "));
+    assert_eq!(cli("--latency -r 2 -i 0", "").1.matches("p99").count(), 2);
+}
+
+#[test]
+fn the_password_of_the_own_server_goes_to_no_other() {
+    let Some(server) = Target::start("cli-password") else { return };
+    tool("cli", &server, "CONFIG SET requirepass word", "");
+    let port = server.port.to_string();
+    let own = [("FERRICSTORE_PORT", &*port), ("FERRICSTORE_PASSWORD", "word\n")];
+    assert_eq!(run(Command::new(TOOL).args(["cli", "PING"]).envs(own), "").1, "PONG\n");
+    assert!(
+        run(Command::new(TOOL).args(["cli", "-p", &port, "PING"]).envs(own), "")
+            .1
+            .starts_with("NOAUTH")
+    );
+    let (status, text) = tool("cli", &server, "-a wrong PING", "");
+    assert!(status == 1 && text.contains("WRONGPASS"), "{text}");
+}
+
+#[test]
+fn bench_sends_what_it_counts_to_both_servers() {
+    let Some((one, other)) = Target::start("bench-one").zip(Target::start("bench-other")) else {
+        return;
+    };
+    let words = format!("--against {} -n 1000 -c 5 -P 10 --runs 2 --then PING INCR n", other.port);
+    let (status, text) = tool("bench", &one, &words, "");
+    assert!(status == 0 && text.contains("times as many as") && text.contains("% #"), "{text}");
+    assert_eq!([&one, &other].map(|server| tool("cli", server, "GET n", "").1), ["2000\n"; 2]);
+    for (words, cause) in [
+        ("LPUSH n x", "WRONGTYPE"),
+        ("-c 0", "-c takes"),
+        ("-t nosuch", "no test"),
+        ("-P 4000000000", "4 GiB"),
+    ] {
+        let (status, text) = tool("bench", &one, words, "");
+        assert!(status == 1 && text.contains(cause), "{words}: {text}");
+    }
+}
+
+#[test]
+fn the_doctor_names_what_loses_or_exposes_data() {
+    let doctor = |variables: &[(&str, &str)]| {
+        let variables =
+            variables.iter().map(|(name, value)| (format!("FERRICSTORE_{name}"), value));
+        run(
+            Command::new(TOOL)
+                .arg("doctor")
+                .env("FERRICSTORE_DATA_DIR", "/dev/shm/none/yet")
+                .envs(variables),
+            "",
+        )
+    };
+    let open = ("PROTECTED_MODE", "False");
+    for (variables, line) in [
+        (&[][..], "PROBLEM  file system     tmpfs"),
+        (&[("DATA_DIR", "/proc/data")], "PROBLEM  data directory"),
+        (&[], "advice   protected mode"),
+        (&[open], "PROBLEM  protected mode"),
+        (&[open, ("PASSWORD", "word")], "ok       protected mode"),
+        (&[open, ("PARAMETERS", "user default off")], "ok       protected mode"),
+        (&[open, ("BIND", "127.0.0.1, ::1")], "ok       protected mode"),
+    ] {
+        let (status, text) = doctor(variables);
+        assert!(status == 1 && text.contains(line), "{variables:?}: {text}");
+    }
+}
