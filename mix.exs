@@ -35,7 +35,15 @@ defmodule FerricStore.MixProject do
       deps: deps(),
       # What only some applications need, and others do not have.
       xref: [
-        exclude: [:cowboy_req, :cowboy_router, :cowboy_stream, :ranch, :ranch_ssl, :telemetry]
+        exclude: [
+          :cowboy_clear,
+          :cowboy_req,
+          :cowboy_router,
+          :cowboy_stream,
+          :ranch,
+          :ranch_ssl,
+          :telemetry
+        ]
       ],
       package: package(),
       docs: docs(),
@@ -46,7 +54,7 @@ defmodule FerricStore.MixProject do
   def application do
     [
       mod: {FerricStore.Application, []},
-      extra_applications: [:logger, :crypto, :public_key, :ssl]
+      extra_applications: [:logger, :crypto, :inets, :public_key, :ssl]
     ]
   end
 

@@ -1,7 +1,7 @@
 defmodule FerricStore.ReleaseScripts do
   @moduledoc """
   What Mix leaves to be done in a release: the program that looks after stores has its place beside the start script, no
-  cookie is shipped, OpenSSL comes along, and the scripts that Mix has generated are changed where rel/env.sh.eex cannot
+  cookie is shipped, OpenSSL and the dashboard come along, and the scripts that Mix has generated are changed where rel/env.sh.eex cannot
   reach.
   """
 
@@ -15,6 +15,10 @@ defmodule FerricStore.ReleaseScripts do
       salvage        Copies what is intact in a data directory to a new one
       stat           Describes a data directory
       import         Writes what Redis has saved into the running instance
+      cli            A client for the terminal, like redis-cli
+      bench          Measures a server, or two side by side
+      doctor         Says what to change about this machine and the settings
+      health         Says whether the running instance is ready
       cluster status Says who leads the cluster that the running instance belongs to\
   """
 
@@ -45,6 +49,7 @@ defmodule FerricStore.ReleaseScripts do
     File.rename!(built, Path.join(bin, @tool))
     File.rm!(Path.join([release.path, "releases", "COOKIE"]))
     add_openssl(release)
+    add_dashboard(Path.join([release.path, "lib", "ferricstore-#{version}", "priv", "dashboard"]))
 
     change(Path.join(bin, "#{release.name}"), [
       {@last_help, @last_help <> @tool_help},
@@ -80,6 +85,14 @@ defmodule FerricStore.ReleaseScripts do
     # Where Debian keeps its licence.
     for copyright <- Path.wildcard("/usr/share/doc/libssl3*/copyright"),
         do: File.cp!(copyright, Path.join(folder, "COPYRIGHT"))
+  end
+
+  # A release could always be built without Node.js, and serves data all the same.
+  defp add_dashboard(folder) do
+    case System.cmd(Path.expand("../dashboard/build", __DIR__), [folder], stderr_to_stdout: true) do
+      {_output, 0} -> :ok
+      {output, _status} -> Mix.shell().error("The release has no dashboard: #{output}")
+    end
   end
 
   defp change(file, changes) do

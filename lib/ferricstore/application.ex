@@ -57,13 +57,22 @@ defmodule FerricStore.Application do
     server = [store: FerricStore, on_listening: &announce/1, on_error: &abort/1]
 
     http = Application.fetch_env!(:ferricstore, :http)
-    http_options = [store: FerricStore, on_error: &abort/1] ++ http
+    http_options = [store: FerricStore, on_error: &abort/1, listening?: &listening?/0] ++ http
 
     rest = Application.get_env(:ferricstore, :rest, [])
-    rest_options = [store: FerricStore, on_error: &abort/1] ++ rest
+    tracing = Application.get_env(:ferricstore, :tracing)
+
+    rest_options =
+      [
+        store: FerricStore,
+        on_error: &abort/1,
+        tracing: if(tracing, do: {FerricStore.Tracing, tracing[:ratio]}),
+        leader: if(cluster, do: fn -> http_of_leader(rest[:port]) end)
+      ] ++ rest
 
     [
       FerricStore.Signals,
+      if(tracing, do: {FerricStore.Tracing, Keyword.delete(tracing, :ratio)}),
       if(cluster, do: {FerricStore.Cluster, cluster}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
       # Without a port there is none.
@@ -73,6 +82,23 @@ defmodule FerricStore.Application do
     ]
     |> Enum.reject(&is_nil/1)
   end
+
+  # Nodes tell each other only their port for Redis clients. Where that is the same, they are on different hosts and set up alike.
+  defp http_of_leader(http_port) do
+    own = to_string(Application.fetch_env!(:ferricstore, :server)[:port])
+
+    with %{standing: :follower, leader_address: address} when address != nil <-
+           FerricStore.Cluster.status(),
+         [host, ^own] <- String.split(address, ":") do
+      {host, http_port}
+    else
+      _here_or_unknown -> nil
+    end
+  end
+
+  defp listening?,
+    do:
+      :persistent_term.get({__MODULE__, :listener}, :none) == Process.whereis(FerricStore.Server)
 
   @doc """
   Stops the server as SIGTERM does and runs the release anew, in the same operating system process: whoever watches over
@@ -109,6 +135,7 @@ defmodule FerricStore.Application do
   end
 
   defp announce(places) do
+    :persistent_term.put({__MODULE__, :listener}, self())
     stats = FerricStore.Store.stats(FerricStore)
 
     IO.puts(

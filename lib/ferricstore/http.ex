@@ -8,10 +8,12 @@ defmodule FerricStore.HTTP do
   | `GET /health/ready` | 200, which also says when the disk is full; 503 with the reason while recovering, stopping, or after the log has failed |
   | `GET /health/leader` | 200 on the node of a cluster that leads, and on a server by itself; else 503 |
   | `GET /metrics` | the store's figures in Prometheus's text format |
+  | `GET /` | with `dashboard: true`, `FerricStore.Dashboard` |
   """
 
   use Supervisor
 
+  alias FerricStore.Dashboard
   alias FerricStore.HTTP.{HealthHandler, MetricsHandler}
   alias FerricStore.Server.Listener
 
@@ -20,6 +22,8 @@ defmodule FerricStore.HTTP do
     name: __MODULE__,
     bind: [{127, 0, 0, 1}],
     port: 6380,
+    dashboard: false,
+    listening?: nil,
     on_error: nil
   ]
 
@@ -28,7 +32,8 @@ defmodule FerricStore.HTTP do
 
   @doc """
   A child specification. Options: `:store` (its name), `:bind` (addresses as tuples), `:port` (0 for any that is
-  free), `:name` of this process, and `:on_error`, called with a message when it cannot listen.
+  free), `:name` of this process, `:dashboard`, `:listening?` (says whether clients can connect; until then the store
+  is not ready), and `:on_error`, called with a message when it cannot listen.
   """
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(options) do
@@ -57,21 +62,23 @@ defmodule FerricStore.HTTP do
 
   defp listeners(options) do
     with :ok <- Listener.start_library(:cowboy, "~> 2.9") do
-      protocol = {:cowboy_clear, %{env: %{dispatch: dispatch(options.store)}}}
+      protocol = {:cowboy_clear, %{env: %{dispatch: dispatch(options)}}}
       places = Enum.map(options.bind, &{&1, options.port})
       Listener.child_specs(options.name, places, protocol, @max_connections)
     end
   end
 
-  defp dispatch(store) do
-    :cowboy_router.compile([
-      {:_,
-       [
-         {"/health/live", HealthHandler, %{check: :live, store: store}},
-         {"/health/ready", HealthHandler, %{check: :ready, store: store}},
-         {"/health/leader", HealthHandler, %{check: :leader, store: store}},
-         {"/metrics", MetricsHandler, %{store: store}}
-       ]}
-    ])
+  defp dispatch(%{store: store} = options) do
+    checks =
+      for check <- [:live, :ready, :leader],
+          do:
+            {"/health/#{check}", HealthHandler,
+             %{check: check, store: store, listening?: options.listening?}}
+
+    dashboard = if options.dashboard, do: Dashboard.routes(store), else: []
+
+    :cowboy_router.compile(
+      _: [{"/metrics", MetricsHandler, %{store: store}} | checks] ++ dashboard
+    )
   end
 end

@@ -162,6 +162,10 @@ defmodule FerricStore.Native do
   @spec network_stop(network(), non_neg_integer()) :: :ok
   def network_stop(_network, _patience), do: :erlang.nif_error(:nif_not_loaded)
 
+  @doc "Whether clients have to log in before they can do anything."
+  @spec needs_login(store()) :: boolean()
+  def needs_login(_store), do: :erlang.nif_error(:nif_not_loaded)
+
   @doc "Registers a client. A refused one is sent the reply and disconnected."
   @spec session(store(), map()) :: {:ok, session()} | {:refused, reply :: binary()}
   def session(_store, _client), do: :erlang.nif_error(:nif_not_loaded)
@@ -192,6 +196,10 @@ defmodule FerricStore.Native do
   @doc "As `json_commands/1`, on a dirty scheduler."
   @spec json_commands_dirty(binary()) :: {:ok, [binary()] | [[binary()]]} | {:error, String.t()}
   def json_commands_dirty(_text), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "What is wrong with a text that is to be JSON. Runs on a dirty scheduler."
+  @spec json_error(binary()) :: String.t() | nil
+  def json_error(_text), do: :erlang.nif_error(:nif_not_loaded)
 
   @doc "A reply as JSON; with `encoded?` texts are in base64, but for `OK`."
   @spec json_reply(term(), encoded? :: boolean()) :: binary()
@@ -251,6 +259,10 @@ defmodule FerricStore.Native do
   @doc "The store's counters and sizes; see `FerricStore.HTTP.Metrics` for what they mean."
   @spec stats(store()) :: map()
   def stats(_store), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "The newest entries of the slow log, at most so many: `id`, `at_us`, `micros`, `command` and `address` of each."
+  @spec slow_commands(store(), non_neg_integer()) :: [map()]
+  def slow_commands(_store, _count), do: :erlang.nif_error(:nif_not_loaded)
 
   @doc "The events that an auditor has not been told of yet: Unix times in milliseconds, and lines of text."
   @spec audit(store()) :: [{integer(), String.t()}]

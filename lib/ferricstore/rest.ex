@@ -14,13 +14,14 @@ defmodule FerricStore.REST do
 
       curl localhost:6382/v1/keys/user:1 -X PUT -H 'content-type: application/json' -d '{"name":"Ada"}'
 
-  Users are those of the store: `authorization: Bearer name:password`, or the default user's password alone. A connection has one
-  session with the store for each of them, as a Redis client has.
+  Users are those of the store: `authorization: Bearer name:password`, the default user's password alone, or a token of
+  `FERRICSTORE.TOKEN`.
   """
 
   use Supervisor
 
-  alias FerricStore.REST.{Commands, KeyHandler, KeysHandler, OpenAPI, SubscriptionHandler}
+  alias FerricStore.REST.{Commands, KeyHandler, KeysHandler, NotFoundHandler, OpenAPI}
+  alias FerricStore.REST.{Relay, Spans, SubscriptionHandler}
   alias FerricStore.Server.{Listener, Tls}
 
   @defaults [
@@ -30,13 +31,16 @@ defmodule FerricStore.REST do
     port: 6382,
     tls: nil,
     max_connections: 10_000,
+    tracing: nil,
+    leader: nil,
     on_error: nil
   ]
 
   @doc """
   A child specification. Options: `:store` (its name), `:bind` (addresses as tuples), `:port` (0 for any that is free, nil for none),
   `:tls` (a port for TLS, `port:`, with the settings of `t:FerricStore.Server.Tls.settings/0`, as a map), `:max_connections`, `:name` of
-  this process, and `:on_error`, called with a message when it cannot listen.
+  this process, `:tracing` (the name of a `FerricStore.Tracing`, and the share of requests without a `traceparent` that are traced),
+  `:leader` (see `t:FerricStore.REST.Relay.leader/0`), and `:on_error`, called with a message when it cannot listen.
   """
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(options) do
@@ -60,25 +64,45 @@ defmodule FerricStore.REST do
   @spec port(Supervisor.supervisor()) :: :inet.port_number()
   def port(server \\ __MODULE__), do: Listener.port_of(server)
 
+  @doc "The routes of what is no command, as `:cowboy_router` takes them."
+  @spec routes(atom()) :: [{String.t(), module(), term()}]
+  def routes(store) do
+    [
+      {"/v1/keys", KeysHandler, store},
+      {"/v1/keys/:key", KeyHandler, store},
+      {"/v1/openapi.json", OpenAPI, store},
+      {"/subscribe/:channel", SubscriptionHandler, {store, "SUBSCRIBE"}},
+      {"/psubscribe/:channel", SubscriptionHandler, {store, "PSUBSCRIBE"}}
+    ]
+  end
+
   @impl Supervisor
   def init(listeners), do: Supervisor.init(listeners, strategy: :one_for_one)
 
   defp listeners(options) do
     with :ok <- Listener.start_library(:cowboy, "~> 2.9") do
       protocol = %{
-        env: %{dispatch: dispatch(options.store)},
+        env: %{
+          dispatch:
+            :cowboy_router.compile(_: routes(options.store) ++ [{:_, NotFoundHandler, nil}])
+        },
         # Commands are answered by the connection's own process; what is not one goes on to the routes below.
-        stream_handlers: [Commands, :cowboy_stream_h],
+        stream_handlers: List.wrap(options.tracing && Spans) ++ [Commands, :cowboy_stream_h],
+        ferric_tracing: options.tracing,
+        ferric_leader: options.leader,
         ferric_store: options.store,
+        # Longer than the minute for which balancers keep an idle connection, so that they never send on one that is being closed.
+        request_timeout: 75_000,
         idle_timeout: 300_000,
         max_keepalive: :infinity
       }
 
+      module = if options.leader, do: Relay, else: :cowboy_clear
       most = options.max_connections
       plain = if options.port, do: Enum.map(options.bind, &{&1, options.port}), else: []
 
       with {:ok, plain} <-
-             Listener.child_specs(options.name, plain, {:cowboy_clear, protocol}, most),
+             Listener.child_specs(options.name, plain, {module, protocol}, most),
            {:ok, secured} <- secured(options, protocol, most),
            do: {:ok, plain ++ secured}
     end
@@ -95,18 +119,5 @@ defmodule FerricStore.REST do
       {:error, {setting, allowed}} ->
         {:error, "#{setting} of TLS must be #{allowed}"}
     end
-  end
-
-  defp dispatch(store) do
-    :cowboy_router.compile([
-      {:_,
-       [
-         {"/v1/keys", KeysHandler, store},
-         {"/v1/keys/:key", KeyHandler, store},
-         {"/v1/openapi.json", OpenAPI, store},
-         {"/subscribe/:channel", SubscriptionHandler, {store, "SUBSCRIBE"}},
-         {"/psubscribe/:channel", SubscriptionHandler, {store, "PSUBSCRIBE"}}
-       ]}
-    ])
   end
 end

@@ -4,7 +4,8 @@
 #   CLUSTER_NAME   what the nodes are called, before their number
 #   CLUSTER_DATA   the directory of their data
 
-RELEASE=_build/prod/rel/ferricstore
+source "$ROOT/scripts/lib/waiting.sh"
+
 NODES=(1 2 3)
 
 # run_node <number>: becomes that node.
@@ -21,6 +22,60 @@ run_node() {
   mkdir -p "$RELEASE_TMP"
   exec setpriv --pdeathsig TERM "$RELEASE/bin/ferricstore" start
 }
+
+# start_cluster: instead of setting these, for a cluster that is thrown away. Leaves the number of the LEADER, and NODE_PROCESSES.
+start_cluster() {
+  # Below the ports of ports.sh.
+  CLUSTER_PORT=$((18000 + RANDOM % 1500)) CLUSTER_NAME="node$$_" NODE_PROCESSES=()
+  check_ports
+  mkdir -p target/harness
+  CLUSTER_DATA="$(mktemp -d "$ROOT/target/harness/cluster.XXXXXX")"
+  local node
+  for node in "${NODES[@]}"; do
+    run_node "$node" >"$CLUSTER_DATA/node$node.log" &
+    NODE_PROCESSES[node]=$!
+  done
+  for node in "${NODES[@]}"; do wait_until "node $node is ready" is_ready "$node"; done
+  wait_until "a node leads" note_leader
+}
+
+end_cluster() {
+  { kill -KILL "${NODE_PROCESSES[@]}" && wait "${NODE_PROCESSES[@]}"; } 2>/dev/null || true
+  NODE_PROCESSES=()
+  rm -rf "${CLUSTER_DATA:-}"
+}
+
+# Another server on one of our ports would be written to.
+check_ports() {
+  local port node ports=("$CLUSTER_PORT")
+  for node in "${NODES[@]}"; do ports+=($((CLUSTER_PORT + node)) $((CLUSTER_PORT + 100 + node)) $((CLUSTER_PORT + 200 + node))); done
+  for port in "${ports[@]}"; do
+    # 0A: it listens.
+    if grep -qsE "$(printf '[0-9A-F]+:%04X [0-9A-F]+:0000 0A' "$port")" /proc/net/tcp /proc/net/tcp6; then
+      fail "port $port is in use"
+    fi
+  done
+}
+
+# ask <node> <path>: what its health port answers, if it does.
+ask() {
+  # shellcheck disable=SC2016 # the inner shell's arguments
+  timeout 2 bash -c 'exec 3<>"/dev/tcp/127.0.0.1/$1" && printf "GET %s HTTP/1.0\r\n\r\n" "$2" >&3 && cat <&3' \
+    ask $((CLUSTER_PORT + 100 + $1)) "$2" 2>/dev/null
+}
+
+# Prints the number of the node that leads.
+leader() {
+  local node
+  for node in "${NODES[@]}"; do
+    if [[ "$(ask "$node" /health/leader)" == "HTTP/1.1 200"* ]]; then echo "$node" && return 0; fi
+  done
+  return 1
+}
+
+note_leader() { LEADER="$(leader)"; }
+
+is_ready() { [[ "$(ask "$1" /health/ready)" == "HTTP/1.1 200"* ]]; }
 
 # run_haproxy: becomes HAProxy, which sends clients to the node that leads.
 run_haproxy() {

@@ -23,6 +23,10 @@ if ! command -v cargo >/dev/null 2>&1; then
   export PATH
 fi
 
+# The release that is run: that of the checkout, or the one whose start script HARNESS_SERVER is.
+RELEASE="${HARNESS_SERVER:-$ROOT/_build/prod/rel/ferricstore}"
+RELEASE="${RELEASE%/bin/ferricstore}"
+
 # build_quickly: for what is built to be tried or tested. It takes half of the time that a release takes, mostly because there is
 # no link-time optimisation, and needs more processor time for a command, most of all in pipelines. What the caller has chosen stays.
 build_quickly() {

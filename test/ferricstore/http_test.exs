@@ -20,6 +20,12 @@ defmodule FerricStore.HTTPTest do
     assert body =~ "\nferricstore_up 0\n"
   end
 
+  test "a store that clients cannot connect to yet is not ready" do
+    port = start_http(start_store(), listening?: fn -> false end)
+    assert {503, _body} = get(port, "/health/ready")
+    assert {200, _body} = get(port, "/health/live")
+  end
+
   test "a store that stops is not ready any more" do
     store = start_store()
     port = start_http(store)

@@ -1,27 +1,11 @@
 defmodule FerricStore.RESTTest do
   use ExUnit.Case, async: true
-  import FerricStore.Test.Stores
+  import FerricStore.Test.{HTTP, Stores}
   alias FerricStore.REST
 
   defp start(options \\ []) do
     store = start_store([data_dir: :memory] ++ options)
-    name = Module.concat(store, REST)
-    start_supervised!({REST, store: store, name: name, port: 0}, id: name)
-    {store, REST.port(name)}
-  end
-
-  defp request(port, method, path, body \\ "", headers \\ []) do
-    url = ~c"http://127.0.0.1:#{port}#{path}"
-    headers = for {name, value} <- headers, do: {~c"#{name}", ~c"#{value}"}
-    kind = List.keyfind(headers, ~c"content-type", 0, {nil, ~c"application/json"}) |> elem(1)
-
-    request =
-      if method in [:get, :delete, :head], do: {url, headers}, else: {url, headers, kind, body}
-
-    {:ok, {{_, status, _}, headers, body}} =
-      :httpc.request(method, request, [], body_format: :binary)
-
-    {status, body, Map.new(headers, fn {name, value} -> {to_string(name), to_string(value)} end)}
+    {store, start_rest(store)}
   end
 
   defp post(port, path, body, headers \\ []) do
@@ -88,7 +72,7 @@ defmodule FerricStore.RESTTest do
 
   test "users are those of the store" do
     {store, port} = start(password: "secret")
-    FerricStore.command(store, ["ACL", "SETUSER", "reader", "on", ">word", "~*", "+get"])
+    FerricStore.command(store, ["ACL", "SETUSER", "reader", "on", ">word", "~*", "+@read"])
     assert {401, _} = post(port, "/", ~S(["GET","a"]))
     assert {401, _} = post(port, "/", ~S(["GET","a"]), [{"authorization", "Bearer wrong"}])
     assert {200, _} = post(port, "/", ~S(["SET","a",1]), [{"authorization", "Bearer secret"}])
@@ -101,18 +85,174 @@ defmodule FerricStore.RESTTest do
     assert {401, _, _} = request(port, :get, "/v1/keys/a")
     basic = "Basic " <> Base.encode64("reader:word")
 
-    assert {200, "1", _} =
-             request(port, :get, "/v1/keys/a?x=1", "", [{"authorization", basic}])
-             |> allowed(store)
+    assert {200, "1", _} = request(port, :get, "/v1/keys/a?x=1", "", [{"authorization", basic}])
+
+    for {method, headers} <- [put: [], patch: [], delete: [], put: [{"if-match", "*"}]] do
+      assert {401, _, _} = request(port, method, "/v1/keys/b", "1", headers)
+
+      assert {403, _, _} =
+               request(port, method, "/v1/keys/b", "1", headers ++ bearer("reader:word"))
+    end
   end
 
-  # A resource takes more commands than GET.
-  defp allowed({403, _, _}, store) do
-    assert FerricStore.get("a", store: store) == "1"
-    {200, "1", %{}}
+  test "a login is that of its request, and ends on an open connection when it is taken away" do
+    {store, port} = start(password: "secret")
+    FerricStore.command(store, ~w(ACL SETUSER shop on >word +@all))
+    token = FerricStore.command(store, ~w(FERRICSTORE.TOKEN CREATE shop))
+    socket = connect(port)
+    who = &post(socket, "/acl/whoami", "", &1)
+    assert who.(bearer("secret")) == {200, ~S({"result":"default"})}
+    for headers <- [[], bearer("wrong"), bearer("wrong")], do: assert({401, _} = who.(headers))
+    assert who.(bearer(token)) == {200, ~S({"result":"shop"})}
+    assert FerricStore.command(store, ["FERRICSTORE.TOKEN", "REVOKE", token]) == 1
+    wait_until(fn -> match?({401, _}, who.(bearer(token))) end)
   end
 
-  defp allowed(answer, _store), do: answer
+  test "who guesses is told to wait, and the right password still gets in" do
+    {store, _port} = start(password: "secret")
+    # Addresses of the own machine are not slowed down, so this request is only made up.
+    from_afar =
+      &%{peer: {{192, 0, 2, 1}, 1}, sock: {{192, 0, 2, 2}, 1}, headers: Map.new(bearer(&1))}
+
+    statuses =
+      for _ <- 1..13,
+          {:error, message} = REST.Client.place(store, from_afar.("wrong")),
+          do: REST.Client.status(message)
+
+    assert Enum.dedup(statuses) == [401, 429]
+    assert {:ok, _place} = REST.Client.place(store, from_afar.("secret"))
+  end
+
+  test "a web page runs no commands on a server without a password" do
+    {_store, port} = start()
+    browser = [{"user-agent", "Mozilla/5.0"}, {"accept-language", "en"}]
+
+    for headers <- [
+          browser,
+          [{"sec-fetch-site", "cross-site"} | browser],
+          [{"origin", "https://pages.example"}]
+        ],
+        do: assert({403, _, _} = request(port, :get, "/incr/n?_token=default:any", "", headers))
+
+    assert {405, _, _} = request(port, :options, "/incr/n")
+
+    assert {200, ~S({"result":1}), _} =
+             request(port, :get, "/incr/n", "", [{"sec-fetch-site", "none"} | browser])
+  end
+
+  test "a request leaves nothing behind for the next one" do
+    {_store, port} = start()
+    socket = connect(port)
+
+    for {path, body, status} <- [
+          {"/multi", "", 400},
+          {"/watch/n", "", 400},
+          {"/client/reply/off", "", 400},
+          {"/pipeline", ~S([["MULTI"],[]]), 200},
+          {"/multi-exec", ~S([["INCR","n"],["SELECT",1]]), 400},
+          {"/multi-exec", ~S([["INCR","n"],["EXEC"]]), 400},
+          {"/multi-exec", ~S([["INCR","n"],["NOSUCH"]]), 400},
+          {"/blpop/n/0.01", "", 200}
+        ] do
+      assert {^status, _} = post(socket, path, body)
+      assert post(socket, "/exists/n", "") == {200, ~S({"result":0})}, path <> body
+    end
+  end
+
+  test "a request waits for a key, and takes nothing once its client has left" do
+    {store, port} = start()
+    waiting? = &(FerricStore.command(store, ~w(INFO clients)) =~ "blocked_clients:#{&1}")
+    [leaves, stays] = sockets = [connect(port), connect(port)]
+
+    for {socket, count} <- Enum.with_index(sockets, 1) do
+      :ok = :gen_tcp.send(socket, "GET /blpop/jobs/0 HTTP/1.1\r\nhost: localhost\r\n\r\n")
+      wait_until(fn -> waiting?.(count) end)
+    end
+
+    :gen_tcp.close(leaves)
+    wait_until(fn -> waiting?.(1) end)
+    FerricStore.command(store, ~w(RPUSH jobs one))
+    assert {_, ~S({"result":["jobs","one"]}), _} = read(stays)
+  end
+
+  test "a client that was killed is told so, and connects anew" do
+    {store, port} = start()
+    socket = connect(port)
+    {200, ~S({"result":) <> id} = post(socket, "/client/id", "")
+
+    assert FerricStore.command(store, ["CLIENT", "KILL", "ID", String.trim_trailing(id, "}")]) ==
+             1
+
+    assert {503, _, %{"connection" => "close"}} = request(socket, :get, "/set/a/1")
+  end
+
+  test "a body is asked for only if it is welcome" do
+    {_store, port} = start(password: "secret")
+    announced = &[{"content-length", &1}, {"expect", "100-continue"}]
+
+    for path <- ["/set/a", "/v1/keys/a"] do
+      assert {401, _, _} = request(port, :put, path, "", announced.(10))
+
+      assert {413, _, _} =
+               request(port, :put, path, "", announced.(40_000_000) ++ bearer("secret"))
+
+      assert {100, _, _} = request(port, :put, path, "", announced.(10) ++ bearer("secret"))
+    end
+
+    assert {200, _} = post(port, "/set/a", :binary.copy("x", 3_000_000), bearer("secret"))
+  end
+
+  test "a PUT that is refused changes nothing, and one that is not replaces the time to live" do
+    {store, port} = start()
+    FerricStore.set("text", "1", store: store, ex: 1000)
+    assert {204, _, _} = request(port, :put, "/v1/keys/doc?ttl=1000", "1")
+
+    for {key, ttl, body, status} <- [
+          {"doc", "soon", "2", 400},
+          {"doc", 0, "2", 400},
+          {"doc", 5, "{", 400},
+          {"text", 5, "2", 409}
+        ] do
+      assert {^status, _, _} = request(port, :put, "/v1/keys/#{key}?ttl=#{ttl}", body)
+      assert {200, "1", _} = request(port, :get, "/v1/keys/#{key}")
+      assert FerricStore.command(store, ["TTL", key]) > 5
+    end
+
+    assert {204, _, _} = request(port, :put, "/v1/keys/doc", "2")
+    assert FerricStore.command(store, ["TTL", "doc"]) == -1
+  end
+
+  test "of those who change what they have read, each counts once" do
+    {_store, port} = start()
+    request(port, :put, "/v1/keys/n", "0")
+
+    add = fn _ ->
+      {200, number, %{"etag" => tag}} = request(port, :get, "/v1/keys/n")
+      request(port, :put, "/v1/keys/n", "#{String.to_integer(number) + 1}", [{"if-match", tag}])
+    end
+
+    done =
+      1..200
+      |> Task.async_stream(add, max_concurrency: 10, timeout: :infinity)
+      |> Enum.count(&match?({:ok, {204, _, _}}, &1))
+
+    assert done > 0 and elem(request(port, :get, "/v1/keys/n"), 1) == "#{done}"
+  end
+
+  test "a follower passes connections on, for as long as the other one leads" do
+    {store, port} = start()
+    leader = start_supervised!({Agent, fn -> {"127.0.0.1", port} end})
+
+    follower =
+      start_rest(start_store(data_dir: :memory), leader: fn -> Agent.get(leader, & &1) end)
+
+    socket = connect(follower)
+    assert {200, _} = post(socket, "/set/a/there", "")
+    assert FerricStore.get("a", store: store) == "there"
+    Agent.update(leader, fn _ -> nil end)
+    assert :gen_tcp.recv(socket, 0, 30_000) == {:error, :closed}
+    assert post(follower, "/get/a", "") == {200, ~S({"result":null})}
+  end
 
   test "a key is a resource: bytes and documents, with a time to live, changed only if it is what was read" do
     {store, port} = start()
@@ -154,15 +294,15 @@ defmodule FerricStore.RESTTest do
     {:ok, socket} = :gen_tcp.connect({127, 0, 0, 1}, port, [:binary, active: true])
     :ok = :gen_tcp.send(socket, "GET /subscribe/news HTTP/1.1\r\nhost: localhost\r\n\r\n")
     wait_until(fn -> FerricStore.publish("news", "a\nb", store: store) == 1 end)
-    assert read(socket, "data: b\n\n") =~ "data: subscribe,news,1\n\n"
+    assert await(socket, "data: b\n\n") =~ "data: subscribe,news,1\n\n"
   end
 
-  defp read(socket, last, seen \\ "") do
+  defp await(socket, last, seen \\ "") do
     receive do
       {:tcp, ^socket, data} ->
         if String.contains?(seen <> data, last),
           do: seen <> data,
-          else: read(socket, last, seen <> data)
+          else: await(socket, last, seen <> data)
     after
       5_000 -> flunk("only #{inspect(seen)}")
     end
@@ -186,15 +326,29 @@ defmodule FerricStore.RESTTest do
     assert {200, text, _} = request(port, :get, "/v1/openapi.json")
     assert text =~ ~s("openapi":"3.0.3")
 
-    for {path, methods} <- REST.OpenAPI.document()["paths"],
-        method <- Map.keys(methods),
-        method != "parameters" do
-      path = path |> String.replace("{key}", "a") |> String.replace("{channel}", "a")
-      # Events never end.
-      unless path =~ "subscribe" do
-        {status, _body, _headers} = request(port, String.to_atom(method), path, "1")
-        assert status not in [405, 500], "#{method} #{path}: #{status}"
-      end
+    paths = REST.OpenAPI.document()["paths"]
+
+    routes =
+      for {path, _handler, _state} <- REST.routes(nil),
+          do: String.replace(path, ~r/:(\w+)/, "{\\1}")
+
+    assert Enum.sort(Map.keys(paths)) == Enum.sort(routes ++ ~w(/ /pipeline /multi-exec))
+    assert {404, ~S({"error":) <> _, _} = request(port, :get, "/v1/keys/a/b")
+
+    for {path, methods} <- paths,
+        method <- ~w(put patch get post delete),
+        methods[method] || path =~ "/v1/" do
+      body = if path == "/", do: ~S(["PING"]), else: ~S([["PING"]])
+
+      {status, _body, _headers} =
+        request(port, method, String.replace(path, ~r/{\w+}/, "a"), body)
+
+      described =
+        if methods[method],
+          do: methods[method]["responses"] |> Map.keys() |> Enum.min(),
+          else: "405"
+
+      assert "#{status}" == described, "#{method} #{path}"
     end
   end
 end

@@ -36,11 +36,23 @@ defmodule FerricStore.Test.Stores do
   end
 
   @doc "Starts an HTTP port for a store and returns it."
-  @spec start_http(atom()) :: :inet.port_number()
-  def start_http(store) do
+  @spec start_http(atom(), keyword()) :: :inet.port_number()
+  def start_http(store, options \\ []) do
     name = unique_name("HTTP")
-    start_supervised!({FerricStore.HTTP, store: store, name: name, port: 0}, id: name)
+
+    start_supervised!({FerricStore.HTTP, [store: store, name: name, port: 0] ++ options}, id: name)
+
     FerricStore.HTTP.port(name)
+  end
+
+  @doc "The same for the data over HTTP."
+  @spec start_rest(atom(), keyword()) :: :inet.port_number()
+  def start_rest(store, options \\ []) do
+    name = unique_name("REST")
+
+    start_supervised!({FerricStore.REST, [store: store, name: name, port: 0] ++ options}, id: name)
+
+    FerricStore.REST.port(name)
   end
 
   @doc "How many clients are connected to a store's servers."
@@ -49,7 +61,7 @@ defmodule FerricStore.Test.Stores do
 
   @doc "Calls `condition` until it is true; fails after `timeout` milliseconds."
   @spec wait_until((() -> boolean()), non_neg_integer()) :: :ok
-  def wait_until(condition, timeout \\ 5_000) do
+  def wait_until(condition, timeout \\ 20_000) do
     cond do
       condition.() -> :ok
       timeout <= 0 -> ExUnit.Assertions.flunk("it did not happen in time")

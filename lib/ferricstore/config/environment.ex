@@ -20,6 +20,7 @@ defmodule FerricStore.Config.Environment do
           http: keyword(),
           rest: keyword(),
           cluster: keyword() | nil,
+          tracing: keyword() | nil,
           log_level: Logger.level() | :none | nil,
           warnings: [String.t()]
         ]
@@ -58,6 +59,10 @@ defmodule FerricStore.Config.Environment do
     {:http_port, "HTTP_PORT", nil, :port},
     {:https_port, "HTTPS_PORT", nil, :port},
     {:http_bind, "HTTP_BIND", nil, :addresses},
+    {:dashboard, "DASHBOARD", "auto", {:one_of, [:auto, :on, :off]}},
+    {:otlp_endpoint, "OTLP_ENDPOINT", nil, :url},
+    {:otlp_headers, "OTLP_HEADERS", "", :headers},
+    {:trace_ratio, "TRACE_RATIO", "0.01", :ratio},
     {:unix_socket, "UNIX_SOCKET", nil, :socket_path},
     {:tls_port, "TLS_PORT", nil, :port},
     {:tls_cert_file, "TLS_CERT_FILE", nil, :file},
@@ -85,7 +90,7 @@ defmodule FerricStore.Config.Environment do
   ]
 
   # What they hold must not end up in a log.
-  @secrets [:password, :cookie, :tls_key_file_pass, :parameters]
+  @secrets [:password, :cookie, :tls_key_file_pass, :parameters, :otlp_headers]
 
   @doc "The names of all variables, without what they begin with."
   @spec names() :: [String.t()]
@@ -234,7 +239,8 @@ defmodule FerricStore.Config.Environment do
       ],
       http: [
         bind: values.health_bind || values.bind,
-        port: if(values.health_port > 0, do: values.health_port)
+        port: if(values.health_port > 0, do: values.health_port),
+        dashboard: dashboard?(values)
       ],
       rest: [
         bind: values.http_bind || values.bind,
@@ -242,10 +248,24 @@ defmodule FerricStore.Config.Environment do
         tls: if(values.https_port, do: Map.put(tls_files(values), :port, values.https_port))
       ],
       cluster: cluster,
+      tracing: tracing(values),
       log_level: log_level(values),
       warnings: warnings
     ]
   end
+
+  # It shows data, and takes passwords without TLS: by itself only where the port for Redis clients does the same.
+  defp dashboard?(%{dashboard: :auto, bind: bind} = values) do
+    served? = &(&1 in bind or Tuple.duplicate(0, tuple_size(&1)) in bind)
+    values.port > 0 and Enum.all?(values.health_bind || bind, served?)
+  end
+
+  defp dashboard?(%{dashboard: choice}), do: choice == :on
+
+  defp tracing(%{otlp_endpoint: nil}), do: nil
+
+  defp tracing(values),
+    do: [endpoint: values.otlp_endpoint, headers: values.otlp_headers, ratio: values.trace_ratio]
 
   # What the start was given as a parameter of Redis counts more than a variable of the same meaning.
   defp parameters(values) do

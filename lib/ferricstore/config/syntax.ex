@@ -23,6 +23,9 @@ defmodule FerricStore.Config.Syntax do
           | :node_places
           | :cookie
           | :text
+          | :url
+          | :headers
+          | :ratio
           | {:integer, integer(), integer()}
           | {:one_of, [atom()]}
           | {:bytes, minimum :: String.t()}
@@ -173,6 +176,36 @@ defmodule FerricStore.Config.Syntax do
   end
 
   def parse(:text, text), do: {:ok, text}
+
+  def parse(:url, text) do
+    case URI.new(text) do
+      {:ok, %{scheme: scheme, host: host} = url}
+      when scheme in ["http", "https"] and host not in [nil, ""] ->
+        {:ok, to_string(url)}
+
+      _other ->
+        {:error, "a URL such as http://collector:4318"}
+    end
+  end
+
+  # As OpenTelemetry's own variable has them.
+  def parse(:headers, text) do
+    pairs =
+      for pair <- String.split(text, ",", trim: true),
+          do: Regex.run(~r/\A *([\w.-]+) *= *([ -~]*?) *\z/, URI.decode(pair))
+
+    if nil in pairs,
+      do: {:error, "name=value, or several of them separated by commas"},
+      else: {:ok, for([_pair, name, value] <- pairs, do: {name, value})}
+  end
+
+  def parse(:ratio, text) do
+    case byte_size(text) < 32 and Float.parse("0" <> String.replace(text, " ", "")) do
+      {share, ""} when share <= 1 -> {:ok, share}
+      {percent, "%"} when percent <= 100 -> {:ok, percent / 100}
+      _other -> {:error, "a number from 0 to 1, such as 0.01"}
+    end
+  end
 
   # A line for each, as `ferricstore-tool settings` writes them: a name, a space, and the value as it is.
   def parse(:parameters, text) do

@@ -28,6 +28,9 @@ defmodule FerricStore.Embedded.Session do
   # All commands of a process are for this database, while there is such an entry.
   @scope :ferric_scope
 
+  # The process runs commands for the client at its socket, while there is such an entry.
+  @socket :ferric_socket
+
   @doc """
   Runs a command in the store of this name, which has this handle; returns its reply when what it has written is as durable as the
   store promises.
@@ -131,6 +134,13 @@ defmodule FerricStore.Embedded.Session do
   @spec within?() :: boolean()
   def within?, do: Process.get(@scope) != nil
 
+  @doc "Has the calling process end when its socket is closed while a command waits: what that would take from a list would be lost."
+  @spec watch_socket() :: :ok
+  def watch_socket do
+    Process.put(@socket, true)
+    :ok
+  end
+
   @doc "Forgets the sessions of the calling process."
   @spec forget() :: :ok
   def forget do
@@ -164,14 +174,21 @@ defmodule FerricStore.Embedded.Session do
 
   defp settle({reply, position, :close}, {_store, database, handle, _session}, _arguments) do
     Process.delete(key(handle, database))
-    {reply, position}
+    # Without a reply nothing was run, which must not look like a key that is missing.
+    {reply || {:error, "ERR the client has been disconnected"}, position}
   end
 
   defp call_again({store, _database, handle, session} = place, arguments, timeout) do
     reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
 
+    watches? = Process.get(@socket, false)
+
     outcome =
       case Native.await_news(session, reference) do
+        # Apart from the next one, which is quick only as long as it waits for nothing but the reference.
+        :waiting when watches? ->
+          await_or_hang_up(session, reference, longest(timeout))
+
         :waiting ->
           receive do
             {^reference, outcome} -> outcome
@@ -193,6 +210,29 @@ defmodule FerricStore.Embedded.Session do
 
     Process.demonitor(reference, [:flush])
     if outcome == :done, do: call(place, arguments), else: {{:error, @ended}, 0}
+  end
+
+  defp await_or_hang_up(session, reference, timeout) do
+    receive do
+      {^reference, outcome} ->
+        outcome
+
+      {:DOWN, ^reference, _process, _pid, _reason} ->
+        :ended
+
+      # The last is CLIENT KILL, as a process sees it that traps exits.
+      message
+      when elem(message, 0) in [:tcp_closed, :tcp_error, :ssl_closed, :ssl_error] or
+             elem(message, 2) == {:shutdown, :disconnected} ->
+        Native.session_close(session)
+        # Not by exit/1, which cowboy would catch and report.
+        Process.flag(:trap_exit, false)
+        Process.exit(self(), {:shutdown, :disconnected})
+    after
+      timeout ->
+        Native.end_wait(session)
+        await_or_hang_up(session, reference, :infinity)
+    end
   end
 
   defp longest(:infinity), do: :infinity

@@ -14,6 +14,8 @@ defmodule FerricStore.HTTP.HealthHandler do
   def init(request, %{check: check, store: store} = state) do
     answer = fn ->
       {status, damaged_keys} = Store.health(store)
+      early? = status == :running and state.listening? != nil and not state.listening?.()
+      status = if early?, do: :recovering, else: status
 
       case place(check, Cluster.standing()) do
         :ok -> answer(check, status, damaged_keys)

@@ -122,7 +122,19 @@ defmodule FerricStore.HTTP.Metrics do
       ]),
       metric("cluster_agreed_frames_total", :counter, "Frames that most nodes have.", [
         {"", "", status.agreed}
-      ])
+      ]),
+      metric(
+        "cluster_peer_silence_seconds",
+        :gauge,
+        "On the leader: how long ago each other node was heard.",
+        for(
+          peer <- status.peers,
+          status.standing == :leader,
+          do:
+            {"", labels(peer: peer.name),
+             if(peer.heard_ms, do: peer.heard_ms / 1000, else: :infinity)}
+        )
+      )
     ]
   end
 
@@ -261,6 +273,7 @@ defmodule FerricStore.HTTP.Metrics do
     |> String.replace("\n", "\\n")
   end
 
+  defp number(:infinity), do: "+Inf"
   defp number(value) when is_integer(value), do: Integer.to_string(value)
   defp number(value) when is_float(value), do: Float.to_string(value)
 end

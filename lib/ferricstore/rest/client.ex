@@ -2,8 +2,8 @@ defmodule FerricStore.REST.Client do
   @moduledoc """
   A client that comes over HTTP: who it is, and the session that its connection has for it.
 
-  Sessions are kept by the process that asks, as those of the embedded API are, one for each token. A connection that is used by several users has
-  as many.
+  The session is kept by the process that asks, as those of the embedded API are. It logs in anew when a request has another token, and
+  once a second, so that a password or token that was taken away ends on open connections, too.
   """
 
   alias FerricStore.Embedded.Session
@@ -11,28 +11,50 @@ defmodule FerricStore.REST.Client do
   alias FerricStore.Server.Address
 
   @typedoc "What an error is told with."
-  @type status :: 400 | 401 | 403 | 404 | 409 | 412 | 413 | 429 | 500 | 503
+  @type status :: 400 | 401 | 403 | 429 | 503
 
-  # So many users one connection can be in turn.
-  @most 16
+  # For how long a login counts, in milliseconds.
+  @login_lasts 1_000
+
+  @guessing "WRONGPASS too many failed logins from this address"
 
   @doc "The place where commands of this request run, or why there is none."
   @spec place(Store.name(), map()) :: {:ok, Session.place()} | {:error, String.t()}
-  def place(store, request) do
-    token = token(request)
+  def place(store, request), do: place(store, request, &refuse_pages/1)
 
+  @doc "The same with another rule for who is let in while the store has no password."
+  @spec place(Store.name(), map(), (map() -> :ok | {:error, String.t()})) ::
+          {:ok, Session.place()} | {:error, String.t()}
+  def place(store, request, admit) do
     with {handle, _owner, _parts} <- Store.entry_or_nil(store) do
-      case Process.get({__MODULE__, token}) do
-        {^handle, session} -> {:ok, {store, 0, handle, session}}
-        _none_or_of_before -> connect(store, handle, token, request)
+      case {Native.needs_login(handle), token(request)} do
+        {true, nil} -> {:error, "NOAUTH Authentication required."}
+        {true, token} -> session(store, handle, token, request)
+        {false, token} -> with :ok <- admit.(request), do: session(store, handle, token, request)
       end
     else
       nil -> {:error, "LOADING the store is not open"}
     end
   end
 
+  @doc "Ends the session of the calling process, if it has one. Its next request gets a new one."
+  @spec close() :: :ok
+  def close do
+    case Process.delete(__MODULE__) do
+      {{_, _, _, session}, _token, _until} -> Native.session_close(session)
+      nil -> :ok
+    end
+  end
+
   @doc "The status that goes with an error's text."
   @spec status(String.t()) :: status()
+  def status(@guessing), do: 429
+  def status("ERR max number of clients reached"), do: 429
+  def status("ERR the client has been disconnected"), do: 503
+  def status("ERR another node leads now" <> _), do: 503
+  def status("ERR the store has been stopped" <> _), do: 503
+  def status("ERR the log could not be synced" <> _), do: 503
+
   def status(message) do
     case message |> String.split(" ", parts: 2) |> hd() do
       code when code in ["NOAUTH", "WRONGPASS"] -> 401
@@ -42,18 +64,40 @@ defmodule FerricStore.REST.Client do
     end
   end
 
-  defp connect(store, handle, token, request) do
-    with {:ok, session} <- open(handle, request),
-         place = {store, 0, handle, session},
-         :ok <- log_in(place, token) do
-      known = for {{__MODULE__, _token} = key, _} <- Process.get(), do: key
-      if length(known) >= @most, do: Enum.each(known, &Process.delete/1)
-      Process.put({__MODULE__, token}, {handle, session})
-      {:ok, place}
+  # Any page that a browser on this machine shows could else run commands: an image at http://localhost:6382/flushall is enough. What
+  # somebody has typed into the address bar comes from the site "none".
+  defp refuse_pages(%{headers: headers}) do
+    browser? = match?(%{"user-agent" => "Mozilla/" <> _, "accept-language" => _}, headers)
+
+    if is_map_key(headers, "origin") or (browser? and headers["sec-fetch-site"] != "none"),
+      do: {:error, "DENIED requests of web pages are refused while the server has no password"},
+      else: :ok
+  end
+
+  defp session(store, handle, token, request) do
+    now = System.monotonic_time(:millisecond)
+
+    case Process.get(__MODULE__) do
+      {{_, _, ^handle, _} = place, ^token, until} when now < until ->
+        {:ok, place}
+
+      {{_, _, ^handle, _} = place, _token, _until} when token != nil ->
+        log_in(place, token, now)
+
+      {{_, _, ^handle, _} = place, nil, _until} ->
+        {:ok, place}
+
+      _none_or_of_somebody_else ->
+        close()
+
+        with {:ok, session} <- open(handle, request),
+             do: log_in({store, 0, handle, session}, token, now)
     end
   end
 
   defp open(handle, request) do
+    Session.watch_socket()
+
     peer = %{
       peer: Address.to_text(request.peer),
       local: Address.to_text(request.sock),
@@ -65,28 +109,39 @@ defmodule FerricStore.REST.Client do
          do: {:error, reply |> String.trim_leading("-") |> String.trim_trailing()}
   end
 
-  defp log_in(_place, nil), do: :ok
+  defp log_in(place, token, now) do
+    Process.put(__MODULE__, {place, token, now + @login_lasts})
 
-  defp log_in(place, token) do
-    credentials =
-      if String.contains?(token, ":"), do: String.split(token, ":", parts: 2), else: [token]
+    case authenticate(place, token) do
+      :ok ->
+        {:ok, place}
 
-    case Session.reply(place, ["AUTH" | credentials]) do
-      :ok -> :ok
-      {:error, message} -> {:error, message}
+      {:error, message} ->
+        close()
+        {:error, message}
     end
   end
 
-  # As a header, or among the parameters, as Upstash has it for who cannot set headers.
-  # Some clients have to be given one even if there is none.
-  defp token(%{headers: %{"authorization" => "Bearer" <> token}}) do
-    with "" <- String.trim_leading(token), do: nil
+  defp authenticate(_place, nil), do: :ok
+
+  defp authenticate(place, token) do
+    words = ["AUTH" | String.split(token, ":", parts: 2)]
+
+    # There is no reply yet for an address that has guessed too often: it has been made to wait, and asks again.
+    with nil <- Session.reply(place, words),
+         {:error, "WRONGPASS" <> _} <- Session.reply(place, words),
+         do: {:error, @guessing}
   end
 
-  defp token(%{headers: %{"authorization" => "Basic " <> encoded}}) do
-    case Base.decode64(encoded) do
-      {:ok, token} -> token
-      :error -> ""
+  # As a header, or among the parameters, as Upstash has it for who cannot set headers.
+  defp token(%{headers: %{"authorization" => value}}) do
+    case String.split(value, " ", parts: 2) do
+      [scheme, token] ->
+        credentials(String.downcase(scheme, :ascii), String.trim_leading(token, " "))
+
+      # Some clients have to be given one even if there is none.
+      [_scheme] ->
+        nil
     end
   end
 
@@ -95,4 +150,14 @@ defmodule FerricStore.REST.Client do
   defp token(%{qs: query}) do
     if query =~ "_token=", do: query |> URI.decode_query() |> Map.get("_token")
   end
+
+  defp credentials("basic", encoded) do
+    case Base.decode64(encoded) do
+      {:ok, ":" <> password} -> "default:" <> password
+      {:ok, token} -> token
+      :error -> ""
+    end
+  end
+
+  defp credentials(_bearer, token), do: token
 end

@@ -5,41 +5,34 @@ defmodule FerricStore.REST.Commands do
   A stream handler of cowboy, see `:cowboy_stream`. What is no command, it leaves to the next one.
   """
 
-  alias FerricStore.Embedded.Session
-  alias FerricStore.Native
-  alias FerricStore.REST.Client
+  alias FerricStore.REST.{Answer, Client, JSON, Runner}
 
-  # The largest body that is taken, in bytes, and what is decoded and encoded on a normal scheduler.
+  # The largest body that is taken, in bytes.
   @most 32 * 1024 * 1024
-  @quick 64 * 1024
 
   @others ["v1", "subscribe", "psubscribe"]
 
   # request: whose body is being read, of which `body` has come
-  defstruct [:request, :store, body: [], size: 0]
+  defstruct [:request, :path, :store, body: [], size: 0]
+
+  @typep state :: %__MODULE__{} | {:next, term()}
 
   @doc false
+  @spec init(term(), map(), map()) :: {list(), state()}
   def init(stream, request, options) do
-    path = for part <- String.split(request.path, "/"), part != "", do: part
-    state = %__MODULE__{request: Map.put(request, :words, path), store: options.ferric_store}
-
-    cond do
-      List.first(path) in @others ->
+    case :binary.split(request.path, "/", [:global, :trim_all]) do
+      [first | _] when first in @others ->
         {commands, next} = :cowboy_stream.init(stream, request, options)
         {commands, {:next, next}}
 
-      not request.has_body ->
-        {answer(state), state}
-
-      is_integer(request.body_length) and request.body_length > @most ->
-        {respond(413, ~s({"error":"ERR the body is larger than #{@most} bytes"})), state}
-
-      true ->
-        {[{:flow, @most}], state}
+      path ->
+        state = %__MODULE__{request: request, path: path, store: options.ferric_store}
+        {begin(request, state), state}
     end
   end
 
   @doc false
+  @spec data(term(), :fin | :nofin, binary(), state()) :: {list(), state()}
   def data(stream, fin, data, {:next, next}) do
     {commands, next} = :cowboy_stream.data(stream, fin, data, next)
     {commands, {:next, next}}
@@ -49,13 +42,14 @@ defmodule FerricStore.REST.Commands do
     state = %{state | body: [state.body, data], size: state.size + byte_size(data)}
 
     cond do
-      state.size > @most -> {respond(413, ~s({"error":"ERR the body is too large"})), state}
+      state.size > @most -> {too_large(state.request), state}
       fin == :fin -> {answer(state), state}
-      true -> {[{:flow, @most}], state}
+      true -> {[], state}
     end
   end
 
   @doc false
+  @spec info(term(), term(), state()) :: {list(), state()}
   def info(stream, message, {:next, next}) do
     {commands, next} = :cowboy_stream.info(stream, message, next)
     {commands, {:next, next}}
@@ -64,133 +58,80 @@ defmodule FerricStore.REST.Commands do
   def info(_stream, _message, state), do: {[], state}
 
   @doc false
+  @spec terminate(term(), term(), state()) :: term()
   def terminate(stream, reason, {:next, next}), do: :cowboy_stream.terminate(stream, reason, next)
   def terminate(_stream, _reason, _state), do: :ok
 
   @doc false
+  @spec early_error(term(), term(), map(), tuple(), map()) :: tuple()
   def early_error(stream, reason, request, response, options),
     do: :cowboy_stream.early_error(stream, reason, request, response, options)
 
-  defp answer(%{request: request, store: store} = state) do
+  defp begin(%{method: method} = request, _state) when method not in ~w(GET POST PUT),
+    do: respond(Answer.only("GET, POST, PUT"), request)
+
+  defp begin(%{has_body: false}, state), do: answer(state)
+
+  defp begin(%{body_length: length} = request, _state) when is_integer(length) and length > @most,
+    do: too_large(request)
+
+  # No body is kept for who cannot log in.
+  defp begin(request, state) do
+    case {Client.place(state.store, request), request.headers} do
+      {{:ok, _place}, %{"expect" => _continue}} -> [{:inform, 100, %{}}, {:flow, @most}]
+      {{:ok, _place}, _headers} -> [{:flow, @most}]
+      {error, _headers} -> respond(error, request)
+    end
+  end
+
+  defp too_large(request),
+    do: respond(Answer.error(413, "ERR the body is larger than #{@most} bytes"), request)
+
+  defp answer(%{request: request} = state) do
     encoded? = request.headers["upstash-encoding"] == "base64"
 
-    with {:ok, place} <- Client.place(store, request),
-         {:ok, result} <- run(place, request, IO.iodata_to_binary(state.body), encoded?) do
-      respond(200, result)
+    with {:ok, place} <- Client.place(state.store, request),
+         {:ok, result} <- run(place, state, IO.iodata_to_binary(state.body), encoded?) do
+      respond({200, %{}, result}, request)
     else
-      {:error, message} ->
-        respond(Client.status(message), ["{\"error\":", json(message, false), "}"])
+      error -> respond(error, request)
     end
   end
 
-  defp run(place, %{words: [], method: "POST"}, body, encoded?) do
-    with {:ok, [word | _] = words} when is_binary(word) <- commands(body),
-         {:ok, reply} <- reply(place, words) do
-      {:ok, ["{\"result\":", json(reply, encoded?), "}"]}
-    else
-      {:ok, _several_or_none} -> {:error, "ERR a command is an array of texts and numbers"}
-      error -> error
-    end
-  end
-
-  defp run(place, %{words: ["pipeline"], method: "POST"}, body, encoded?) do
-    with {:ok, commands} <- several(body) do
-      # All wait for the disk together.
-      {replies, position} =
-        Enum.map_reduce(commands, 0, fn words, position ->
-          {reply, wait} = call(place, words)
-          {reply, max(position, wait)}
-        end)
-
-      with :ok <- durable(place, position), do: {:ok, results(replies, encoded?)}
-    end
-  end
-
-  defp run(place, %{words: ["multi-exec"], method: "POST"}, body, encoded?) do
-    with {:ok, commands} <- several(body),
-         {:ok, :ok} <- reply(place, ["MULTI"]) do
-      refusals =
-        for words <- commands, {{:error, message}, _wait} <- [call(place, words)], do: message
-
-      case {refusals, reply(place, ["EXEC"])} do
-        {[message | _], _aborted} -> {:error, message}
-        {[], {:ok, replies}} -> {:ok, results(replies, encoded?)}
-        {[], error} -> error
-      end
-    end
-  end
-
-  defp run(_place, %{words: []}, _body, _encoded?),
+  defp run(_place, %{path: []}, "", _encoded?),
     do: {:error, "ERR POST a command as a JSON array, or write it as the path: /get/key"}
 
+  defp run(place, %{path: []}, body, encoded?) do
+    with {:ok, words} <- JSON.command(body), do: Runner.one(place, words, encoded?)
+  end
+
+  defp run(place, %{path: ["pipeline"]}, body, encoded?) do
+    with {:ok, commands} <- JSON.commands(body), do: Runner.pipeline(place, commands, encoded?)
+  end
+
+  defp run(place, %{path: ["multi-exec"]}, body, encoded?) do
+    with {:ok, commands} <- JSON.commands(body), do: Runner.transaction(place, commands, encoded?)
+  end
+
   # What follows the path comes behind it, as in /set/key/value?EX=60; a body is the last word before that.
-  defp run(place, %{words: path, qs: query}, body, encoded?) do
-    parameters =
-      for {name, value} <- URI.query_decoder(query),
-          name != "_token",
-          word <- [name, value],
-          word != "",
-          do: word
-
-    words = Enum.map(path, &URI.decode/1) ++ if(body == "", do: [], else: [body]) ++ parameters
-
-    with {:ok, reply} <- reply(place, words),
-         do: {:ok, ["{\"result\":", json(reply, encoded?), "}"]}
+  defp run(place, %{path: path, request: request}, body, encoded?) do
+    words = Enum.map(path, &URI.decode/1) ++ if(body == "", do: [], else: [body])
+    Runner.one(place, words ++ parameters(request.qs), encoded?)
   end
 
-  defp several(body) do
-    case commands(body) do
-      {:ok, [[_ | _] | _] = commands} -> {:ok, commands}
-      {:ok, _one_or_none} -> {:error, "ERR several commands are an array of arrays"}
-      error -> error
-    end
+  defp parameters(""), do: []
+
+  defp parameters(query) do
+    for {name, value} <- URI.query_decoder(query),
+        name != "_token",
+        word <- [name, value],
+        word != "",
+        do: word
   end
 
-  defp reply(place, words) do
-    case call(place, words) do
-      {{:error, message}, _position} -> {:error, message}
-      {reply, position} -> with :ok <- durable(place, position), do: {:ok, reply}
-    end
-  end
-
-  # They would change the session for the next request, or have it wait for messages.
-  defp call(place, [name | _] = words) do
-    if String.upcase(name, :ascii) in ~w(AUTH HELLO QUIT RESET SELECT SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR CLIENT),
-      do: {{:error, "ERR #{name} is not there over HTTP"}, 0},
-      else: Session.call(place, words)
-  end
-
-  defp durable(_place, 0), do: :ok
-  defp durable(place, position), do: Session.await_durable(place, position)
-
-  defp results(replies, encoded?) do
-    items =
-      for reply <- replies do
-        case reply do
-          {:error, message} -> ["{\"error\":", json(message, false), "}"]
-          reply -> ["{\"result\":", json(reply, encoded?), "}"]
-        end
-      end
-
-    ["[", Enum.intersperse(items, ","), "]"]
-  end
-
-  defp commands(body) when byte_size(body) <= @quick, do: Native.json_commands(body)
-  defp commands(body), do: Native.json_commands_dirty(body)
-
-  defp json(reply, encoded?) do
-    if :erlang.external_size(reply) <= @quick,
-      do: Native.json_reply(reply, encoded?),
-      else: Native.json_reply_dirty(reply, encoded?)
-  end
-
-  defp respond(status, body) do
-    headers = %{
-      "content-type" => "application/json",
-      "cache-control" => "no-store",
-      "content-length" => Integer.to_string(IO.iodata_length(body))
-    }
-
-    [{:response, status, headers, body}, :stop]
+  defp respond(answer, request) do
+    {status, headers, body} = Answer.complete(answer)
+    headers = Map.put(headers, "content-length", Integer.to_string(IO.iodata_length(body)))
+    [{:response, status, Answer.for_version(headers, request), body}, :stop]
   end
 end

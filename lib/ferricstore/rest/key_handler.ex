@@ -10,18 +10,19 @@ defmodule FerricStore.REST.KeyHandler do
   | `DELETE` | |
 
   `etag` stands for the value. With `if-match` a change is only made to that one, with `if-none-match: *` only if there is none; else the
-  answer is 412.
+  answer is 412. A document does not replace a value of another type: 409.
   """
 
   alias FerricStore.Embedded.Session
   alias FerricStore.Native
-  alias FerricStore.REST.{Answer, Client}
+  alias FerricStore.REST.{Answer, Client, JSON, Runner}
 
   @most 32 * 1024 * 1024
   # So often a change is tried again that somebody else's has crossed.
   @attempts 10
 
   @doc false
+  @spec init(map(), atom()) :: {:ok, map(), atom()}
   def init(request, store) do
     key = :cowboy_req.binding(:key, request)
     method = :cowboy_req.method(request)
@@ -32,32 +33,33 @@ defmodule FerricStore.REST.KeyHandler do
         handle(method, place, key, body, request)
       end
 
+    answer = with {:error, "WRONGTYPE" <> _ = message} <- answer, do: Answer.error(409, message)
     {:ok, Answer.reply(answer, request), store}
   end
 
   defp handle(method, place, key, _body, request) when method in ["GET", "HEAD"] do
     case read(place, key) do
       nil ->
-        {404, %{}, ~s({"error":"there is no such key"})}
+        Answer.error(404, "there is no such key")
 
       {:error, message} ->
         {:error, message}
 
-      {headers, body} ->
-        if headers["etag"] == :cowboy_req.header("if-none-match", request, nil),
+      {headers, body} = now ->
+        if names?(request.headers["if-none-match"], now),
           do: {304, Map.delete(headers, "content-type"), ""},
           else: {200, headers, body}
     end
   end
 
   defp handle("PUT", place, key, body, request) do
-    write =
-      if :cowboy_req.header("content-type", request, "") =~ "json",
-        do: ["JSON.SET", key, "$", body],
-        else: ["SET", key, body]
+    document? =
+      String.downcase(:cowboy_req.header("content-type", request, "")) =~
+        ~r"^[^;]*[/+]json *(;|$)"
 
-    with {:ok, expiry} <- expiry(key, request),
-         do: change(place, key, [write | expiry], request, @attempts)
+    with {:ok, seconds} <- ttl(URI.decode_query(request.qs)["ttl"]),
+         {:ok, commands} <- putting(key, body, seconds, document?),
+         do: change(place, key, commands, request, @attempts)
   end
 
   defp handle("PATCH", place, key, body, request),
@@ -67,7 +69,7 @@ defmodule FerricStore.REST.KeyHandler do
     do: change(place, key, [["DEL", key]], request, @attempts)
 
   defp handle(_method, _place, _key, _body, _request),
-    do: {405, %{"allow" => "GET, HEAD, PUT, PATCH, DELETE"}, ""}
+    do: Answer.only("GET, HEAD, PUT, PATCH, DELETE")
 
   # The value as it is sent, with what is to be said of it.
   defp read(place, key) do
@@ -79,9 +81,10 @@ defmodule FerricStore.REST.KeyHandler do
         nil
 
       type ->
-        with [ttl, value] when is_integer(ttl) <-
-               together(place, [["PTTL", key], reading(type, key)]),
-             {kind, body} when is_binary(body) <- represent(type, value) do
+        value = Session.reply(place, reading(type, key))
+
+        with ttl when is_integer(ttl) and ttl >= -1 <- Session.reply(place, ["PTTL", key]),
+             {kind, body} when is_binary(kind) <- represent(type, value) do
           headers = %{"content-type" => kind, "ferricstore-type" => type, "etag" => tag(body)}
 
           {if(ttl < 0,
@@ -110,82 +113,86 @@ defmodule FerricStore.REST.KeyHandler do
   defp represent(_type, {:error, message}), do: {:error, message}
   defp represent("ReJSON-RL", document), do: {"application/json", document}
 
-  defp represent("hash", fields),
-    do: {"application/json", fields |> pairs() |> Map.new() |> json()}
+  defp represent(type, fields) when type in ["hash", "zset"],
+    do: {"application/json", fields |> pairs() |> Map.new() |> JSON.encode()}
 
-  defp represent("zset", members) do
-    scores = for {member, score} <- pairs(members), into: %{}, do: {member, score}
-    {"application/json", json(scores)}
-  end
-
-  defp represent(_type, value) when is_list(value), do: {"application/json", json(value)}
+  defp represent(_type, value) when is_list(value), do: {"application/json", JSON.encode(value)}
   defp represent(_type, bytes), do: {"application/octet-stream", bytes}
 
   defp pairs([name, value | rest]), do: [{name, value} | pairs(rest)]
   defp pairs([]), do: []
 
-  defp json(value), do: Native.json_reply_dirty(value, false)
-
   defp tag(body),
     do:
       ~s("#{:sha256 |> :crypto.hash(body) |> binary_part(0, 12) |> Base.encode16(case: :lower)}")
 
+  defp ttl(nil), do: {:ok, nil}
+
+  defp ttl(seconds) do
+    if seconds =~ ~r/\A[1-9]\d{0,11}\z/,
+      do: {:ok, seconds},
+      else: {:error, "ERR ttl is a number of seconds, at least 1"}
+  end
+
+  defp putting(key, bytes, nil, false), do: {:ok, [["SET", key, bytes]]}
+  defp putting(key, bytes, seconds, false), do: {:ok, [["SET", key, bytes, "EX", seconds]]}
+
+  # A transaction goes on after an error, so what could be wrong with the document is looked for before the old one's time is changed.
+  defp putting(key, document, seconds, true) do
+    expiry = if seconds, do: ["EXPIRE", key, seconds], else: ["PERSIST", key]
+
+    case Native.json_error(document) do
+      nil -> {:ok, [["JSON.SET", key, "$", document], expiry]}
+      message -> {:error, message}
+    end
+  end
+
   defp change(_place, _key, _commands, _request, 0),
-    do: {409, %{}, ~s({"error":"others change the key all the time"})}
+    do: Answer.error(409, "others change the key all the time")
 
-  defp change(place, key, commands, request, attempts) do
-    wanted = :cowboy_req.header("if-match", request, nil)
-    unwanted = :cowboy_req.header("if-none-match", request, nil)
-    :ok = Session.reply(place, ["WATCH", key])
-    now = if wanted || unwanted, do: read(place, key)
+  defp change(place, key, [first | more] = commands, request, attempts) do
+    conditions = Map.take(request.headers, ["if-match", "if-none-match"])
 
-    cond do
-      match?({:error, _message}, now) ->
-        now
+    with :ok <- check(place, key, conditions),
+         :ok <- check_type(place, first) do
+      replies =
+        if conditions == %{} and more == [],
+          do: [Session.reply(place, first)],
+          else: Runner.together(place, commands)
 
-      not fits?(now, wanted, unwanted) ->
-        Session.reply(place, ["UNWATCH"])
-        {412, %{}, ~s({"error":"the key has another value"})}
-
-      true ->
-        case together(place, commands) do
-          nil -> change(place, key, commands, request, attempts - 1)
-          {:error, message} -> {:error, message}
-          replies -> Enum.find_value(replies, done(hd(commands), hd(replies)), &error/1)
-        end
+      case replies do
+        nil -> change(place, key, commands, request, attempts - 1)
+        {:error, message} -> {:error, message}
+        [reply | _] -> Enum.find(replies, done(first, reply), &match?({:error, _message}, &1))
+      end
     end
   end
 
-  defp fits?(_now, nil, nil), do: true
-  defp fits?(now, nil, "*"), do: now == nil
-  defp fits?(nil, _wanted, _unwanted), do: false
-  defp fits?(_now, "*", nil), do: true
-  defp fits?({headers, _body}, wanted, nil), do: headers["etag"] == wanted
-  defp fits?({headers, _body}, nil, unwanted), do: headers["etag"] != unwanted
-  defp fits?(now, wanted, unwanted), do: fits?(now, wanted, nil) and fits?(now, nil, unwanted)
+  defp check(_place, _key, conditions) when conditions == %{}, do: :ok
 
-  defp done(["DEL" | _], 0), do: {404, %{}, ~s({"error":"there is no such key"})}
+  defp check(place, key, conditions) do
+    with :ok <- Session.reply(place, ["WATCH", key]),
+         now when now == nil or is_map(elem(now, 0)) <- read(place, key) do
+      if Enum.all?(conditions, fn {name, tags} -> names?(tags, now) == (name == "if-match") end),
+        do: :ok,
+        else: Answer.error(412, "the key has another value")
+    end
+  end
+
+  defp check_type(place, ["JSON." <> _, key | _]) do
+    case Session.reply(place, ["TYPE", key]) do
+      {:error, message} -> {:error, message}
+      type when type in ["none", "ReJSON-RL"] -> :ok
+      _other -> {:error, "WRONGTYPE Operation against a key holding the wrong kind of value"}
+    end
+  end
+
+  defp check_type(_place, _command), do: :ok
+
+  # Whether a header's list of tags has that of the value.
+  defp names?(tags, now) when tags == nil or now == nil, do: false
+  defp names?(tags, {headers, _body}), do: tags == "*" or String.contains?(tags, headers["etag"])
+
+  defp done(["DEL" | _], 0), do: Answer.error(404, "there is no such key")
   defp done(_command, _reply), do: {204, %{}, ""}
-
-  defp error({:error, message}), do: {:error, message}
-  defp error(_reply), do: nil
-
-  defp expiry(key, request) do
-    case List.keyfind(:cowboy_req.parse_qs(request), "ttl", 0) do
-      nil -> {:ok, []}
-      {"ttl", seconds} when is_binary(seconds) -> {:ok, [["EXPIRE", key, seconds]]}
-      _none -> {:error, "ERR ttl is a number of seconds"}
-    end
-  end
-
-  # What EXEC returns: nil if a watched key has changed.
-  defp together(place, commands) do
-    :ok = Session.reply(place, ["MULTI"])
-
-    refusals =
-      for words <- commands, {:error, _} = error <- [Session.reply(place, words)], do: error
-
-    replies = Session.reply(place, ["EXEC"])
-    List.first(refusals) || replies
-  end
 end

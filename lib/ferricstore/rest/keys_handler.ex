@@ -11,6 +11,7 @@ defmodule FerricStore.REST.KeysHandler do
   @words %{"match" => "MATCH", "count" => "COUNT", "type" => "TYPE"}
 
   @doc false
+  @spec init(map(), atom()) :: {:ok, map(), atom()}
   def init(request, store) do
     answer =
       if :cowboy_req.method(request) in ["GET", "HEAD"],
@@ -19,7 +20,7 @@ defmodule FerricStore.REST.KeysHandler do
             {:ok, place} <- Client.place(store, request),
             do: page(place, :cowboy_req.parse_qs(request))
           ),
-        else: {405, %{"allow" => "GET, HEAD"}, ""}
+        else: Answer.only("GET, HEAD")
 
     {:ok, Answer.reply(answer, request), store}
   end

@@ -5,11 +5,12 @@ defmodule FerricStore.REST.OpenAPI do
   alias FerricStore.REST.Answer
 
   @doc false
+  @spec init(map(), atom()) :: {:ok, map(), atom()}
   def init(request, store) do
     answer =
       if :cowboy_req.method(request) in ["GET", "HEAD"],
         do: {200, %{}, Native.json_reply(document(), false)},
-        else: {405, %{"allow" => "GET, HEAD"}, ""}
+        else: Answer.only("GET, HEAD")
 
     {:ok, Answer.reply(answer, request), store}
   end
@@ -30,7 +31,8 @@ defmodule FerricStore.REST.OpenAPI do
           "token" => %{
             "type" => "http",
             "scheme" => "bearer",
-            "description" => "name:password, or the default user's password"
+            "description" =>
+              "name:password, the default user's password, or a token of FERRICSTORE.TOKEN"
           }
         },
         "schemas" => %{
@@ -133,9 +135,11 @@ defmodule FerricStore.REST.OpenAPI do
   defp responses(answers) do
     errors = %{
       "400" => "the request, or Redis's refusal",
-      "401" => "who are you?",
+      "401" => "no login, or a wrong one",
       "403" => "not for this user",
-      "503" => "not now"
+      "413" => "the body has more than 32 MiB",
+      "429" => "too many clients, or too many wrong logins",
+      "503" => "the store cannot serve now"
     }
 
     for {status, text} <- Map.merge(errors, answers),
@@ -146,9 +150,8 @@ defmodule FerricStore.REST.OpenAPI do
   defp changes,
     do: %{
       "204" => "done",
-      "409" => "others change it all the time",
-      "412" => "it has another value",
-      "413" => "too large"
+      "409" => "it is of another type, or others change it all the time",
+      "412" => "it has another value"
     }
 
   defp conditions, do: for(name <- ["if-match", "if-none-match"], do: parameter("header", name))

@@ -8,6 +8,7 @@ defmodule FerricStore.REST.SubscriptionHandler do
   alias FerricStore.REST.{Answer, Client}
 
   @doc false
+  @spec init(map(), {atom(), String.t()}) :: {:cowboy_loop | :ok, map(), Native.session() | nil}
   def init(request, {store, command}) do
     with {:ok, place} <- Client.place(store, request),
          [_subscribe, channel, count] <-
@@ -26,6 +27,7 @@ defmodule FerricStore.REST.SubscriptionHandler do
   end
 
   @doc false
+  @spec info(term(), map(), Native.session()) :: {:ok | :stop, map(), Native.session()}
   def info(:ferric_mail, request, session) do
     pass_on(request, session)
     {:ok, request, session}

@@ -5,7 +5,7 @@
 # not their own.
 server_process() {
   for server_arguments in $(grep -lszxF -e "$RELEASE_NODE" /proc/[0-9]*/cmdline 2>/dev/null); do
-    if cat "$server_arguments" 2>/dev/null | tr '\0' '\n' | grep -xE -A1 -e '--?name' | grep -qxF -e "$RELEASE_NODE"; then
+    if cat "$server_arguments" 2>/dev/null | tr '\0' '\n' | grep -xE -A1 -e '--?s?name' | grep -qxF -e "$RELEASE_NODE"; then
       server_arguments="${server_arguments%/cmdline}"
       printf '%s\n' "${server_arguments#/proc/}"
       return 0

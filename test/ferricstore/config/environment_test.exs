@@ -93,7 +93,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              socket_buffers: 65_536
            ]
 
-    assert settings[:http] == [bind: [{0, 0, 0, 0}], port: 6380]
+    assert settings[:http] == [bind: [{0, 0, 0, 0}], port: 6380, dashboard: true]
     assert settings[:warnings] == []
   end
 
@@ -104,7 +104,7 @@ defmodule FerricStore.Config.EnvironmentTest do
                "FERRICSTORE_HEALTH_BIND" => "127.0.0.1"
              })
 
-    assert settings[:http] == [bind: [{127, 0, 0, 1}], port: 6380]
+    assert settings[:http] == [bind: [{127, 0, 0, 1}], port: 6380, dashboard: true]
     assert settings[:server][:bind] == [{0, 0, 0, 0}]
 
     # Two ports that are none do not clash.

@@ -1,0 +1,100 @@
+import { compact, count, micros, seconds, size } from "../format.js";
+import { Card, Facts, Shares, Table } from "../parts/basics.jsx";
+import { Chart } from "../parts/chart.jsx";
+
+const RATE = { rate: "commands a second" };
+const LATENCY = { p99: "p99", p50: "p50" };
+
+export function Overview({ figures, points }) {
+  const now = points.at(-1);
+  const reads = figures.keyspace_hits + figures.keyspace_misses;
+  const busiest = [...figures.commands].sort((one, other) => other[2] - one[2]).slice(0, 8);
+  return (
+    <>
+      <Facts
+        large
+        facts={{
+          "Commands a second": now ? compact(now.rate) : "–",
+          "Latency, p99": now?.p99 ? micros(now.p99) : "–",
+          Keys: count(figures.keys),
+          Data: size(figures.data_bytes),
+          Clients: count(figures.connections),
+          "Reads that hit": reads ? `${count((100 * figures.keyspace_hits) / reads)} %` : "–",
+        }}
+      />
+      <div class="columns">
+        <Card title="Operations" note="Of all clients, this page included.">
+          <Chart points={points} lines={RATE} format={compact} />
+        </Card>
+        <Card title="Latency" note="Execution, without the wait for the log's sync.">
+          <Chart points={points} lines={LATENCY} format={micros} />
+        </Card>
+        <Memory {...figures} />
+        <Disk {...figures} />
+      </div>
+      <Card title="Commands" note="Those that have taken most time since the start.">
+        <Table
+          columns={["Command", "#Calls", "#Each", "#Failed"]}
+          rows={busiest.map(([name, calls, took, failed]) => [
+            name.replace("|", " ").toUpperCase(),
+            count(calls),
+            micros(took / (calls || 1)),
+            count(failed),
+          ])}
+        />
+      </Card>
+    </>
+  );
+}
+
+function Memory({
+  memory_bytes,
+  max_memory,
+  index_bytes,
+  buffer_bytes,
+  warm_bytes,
+  cache_bytes,
+  cold_segments,
+  tier_cold_reads,
+}) {
+  return (
+    <Card title="Memory" note={`${size(memory_bytes)} of a budget of ${size(max_memory)}.`}>
+      <Shares
+        parts={{
+          "Hot: the open segment": buffer_bytes,
+          "Warm: sealed segments": warm_bytes,
+          "Cache of cold records": cache_bytes,
+          Index: index_bytes,
+          "Large collections": memory_bytes - index_bytes - buffer_bytes - warm_bytes - cache_bytes,
+        }}
+      />
+      <Facts facts={{ "Cold segments": count(cold_segments), "Records read from disk": count(tier_cold_reads) }} />
+    </Card>
+  );
+}
+
+function Disk({ disk_bytes, live_bytes, dead_bytes, last_checkpoint_s, ...more }) {
+  return (
+    <Card title="Disk and compaction" note={`${size(disk_bytes)} in the data directory.`}>
+      <Shares
+        parts={{
+          "Live records": live_bytes,
+          Garbage: dead_bytes,
+          "Preallocated, and checkpoints": disk_bytes - live_bytes - dead_bytes,
+        }}
+      />
+      <Facts
+        facts={{
+          Compaction: more.merge_state,
+          Compacted: size(more.merged_bytes),
+          "Write amplification": more.write_amplification.toFixed(2),
+          "Not synced yet": size(more.durable_lag_bytes),
+          "Records a sync": compact(more.group_records / (more.groups || 1)),
+          "Last checkpoint": last_checkpoint_s
+            ? `${seconds(Math.max(Math.round(Date.now() / 1000 - last_checkpoint_s), 0))} ago`
+            : "none yet",
+        }}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,124 @@
+// What the pages are made of. Text of users only ever becomes a text node.
+
+import { brief, size } from "../format.js";
+
+export const Card = ({ title, note, children }) => (
+  <section class="card" aria-label={title}>
+    <h2>{title}</h2>
+    {note && <p class="note">{note}</p>}
+    {children}
+  </section>
+);
+
+export const Problem = ({ error }) =>
+  error && (
+    <p class="problem" role="alert">
+      {error.message ?? error}
+    </p>
+  );
+
+/** A column whose name begins with # has numbers. */
+export function Table({ columns, rows, empty = "Nothing here." }) {
+  if (!rows?.length) return <p class="note">{rows ? empty : "Loading…"}</p>;
+  const kind = (at) => (columns[at].startsWith("#") ? "number" : undefined);
+  return (
+    <div class="scrolls">
+      <table>
+        <thead>
+          <tr>
+            {columns.map((name, at) => (
+              <th key={name} class={kind(at)}>
+                {name.replace("#", "")}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((cells, row) => (
+            <tr key={row}>
+              {cells.map((cell, at) => (
+                <td key={columns[at]} class={kind(at)}>
+                  {cell}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+/** The rows of `usePages`, and a button for the next ones. */
+export const Pages = ({ pages, columns, cells, empty, label = "Load more" }) => (
+  <>
+    <Problem error={pages.error} />
+    <Table
+      columns={columns}
+      rows={pages.isLoading && !pages.rows.length ? null : pages.rows.map(cells)}
+      empty={empty}
+    />
+    {pages.next && (
+      <button type="button" disabled={pages.isLoading} onClick={pages.more}>
+        {label}
+      </button>
+    )}
+  </>
+);
+
+export const Facts = ({ facts, large }) => (
+  <dl class={large ? "facts large" : "facts"}>
+    {Object.entries(facts).map(([name, value]) => (
+      <div key={name}>
+        <dt>{name}</dt>
+        <dd>{value}</dd>
+      </div>
+    ))}
+  </dl>
+);
+
+/** Bytes by what they are for. */
+export function Shares({ parts }) {
+  const all = Object.entries(parts).map(([name, bytes], at) => ({
+    name,
+    bytes: Math.max(bytes, 0),
+    background: `var(--series-${at})`,
+  }));
+  return (
+    <>
+      <div class="bar">
+        {all.map(({ name, bytes, background }) => (
+          <span key={name} style={{ flexGrow: String(bytes), background }} />
+        ))}
+      </div>
+      <ul class="legend">
+        {all.map(({ name, bytes, background }) => (
+          <li key={name}>
+            <i style={{ background }} />
+            {name}
+            <b>{size(bytes)}</b>
+          </li>
+        ))}
+      </ul>
+    </>
+  );
+}
+
+export const KeyLink = ({ db, name }) => (
+  <a class="key" href={`#keys?${new URLSearchParams({ db, key: name })}`}>
+    {brief(name, 120) || '""'}
+  </a>
+);
+
+export const Database = ({ db }) => (
+  <label>
+    Database
+    <input name="db" type="number" min="0" required defaultValue={db} />
+  </label>
+);
+
+/** A handler that gives `take` the fields of a form. */
+export const submitted = (take) => (event) => {
+  event.preventDefault();
+  take(Object.fromEntries(new FormData(event.currentTarget)));
+};

@@ -1,0 +1,55 @@
+import { useEffect, useRef } from "preact/hooks";
+import uPlot from "uplot";
+import "uplot/dist/uPlot.min.css";
+
+const HEIGHT = 190;
+
+// Asked at each drawing, so that a chart follows a change between light and dark.
+const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(name);
+const clock = (time) => new Date(time * 1000).toTimeString().slice(0, 8);
+
+/** Lines over time: `lines` has the label for each field of the points that is drawn. */
+export function Chart({ points, lines, format }) {
+  const [box, plot] = [useRef(), useRef()];
+  useEffect(() => {
+    const axis = { stroke: colour("--muted"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
+    const value = (_, value) => (value === null ? "" : format(value));
+    const series = Object.values(lines).map((label, at) => ({
+      label,
+      value,
+      width: 2,
+      stroke: colour(`--series-${at}`),
+      points: { show: false },
+    }));
+    const options = {
+      width: box.current.clientWidth,
+      height: HEIGHT,
+      cursor: { drag: { x: false } },
+      scales: { y: { range: (_, _least, most) => [0, (most || 1) * 1.1] } },
+      series: [{ value: (_, time) => (time ? clock(time) : "") }, ...series],
+      axes: [
+        {
+          ...axis,
+          size: 28,
+          space: 90,
+          incrs: [1, 2, 5, 10, 30, 60, 120, 600, 3600, 86400],
+          values: (_, times) => times.map(clock),
+        },
+        { ...axis, size: 60, values: (_, values) => values.map(format) },
+      ],
+    };
+    plot.current = new uPlot(options, [], box.current);
+    const observer = new ResizeObserver(([{ contentRect }]) =>
+      plot.current.setSize({ width: contentRect.width, height: HEIGHT }),
+    );
+    observer.observe(box.current);
+    return () => {
+      observer.disconnect();
+      plot.current.destroy();
+    };
+  }, [box, plot, lines, format]);
+  useEffect(() => {
+    plot.current.setData(["time", ...Object.keys(lines)].map((field) => points.map((point) => point[field])));
+  }, [plot, points, lines]);
+  return <div class="chart" ref={box} />;
+}

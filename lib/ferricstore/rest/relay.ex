@@ -1,0 +1,61 @@
+defmodule FerricStore.REST.Relay do
+  @moduledoc """
+  Decides who serves a new connection: cowboy here, or the node that leads, to which its bytes are then passed on unread.
+
+  A protocol of Ranch, see `:ranch_protocol`.
+  """
+
+  alias FerricStore.Server.Address
+
+  @typedoc "Says where the HTTP port of another node is that leads; `nil` if connections are to be served here."
+  @type leader :: (() -> {host :: String.t(), :inet.port_number()} | nil)
+
+  # In milliseconds: for connecting, and between two looks who leads. One that is frozen never says that it leads no more.
+  @connect 1_000
+  @look 250
+
+  @socket [active: :once, nodelay: true, send_timeout: 30_000, send_timeout_close: true]
+
+  @doc false
+  @spec start_link(term(), module(), map()) :: {:ok, pid()}
+  def start_link(listener, transport, options), do: start_link(listener, nil, transport, options)
+
+  # As Ranch 1 calls it.
+  @doc false
+  @spec start_link(term(), term(), module(), map()) :: {:ok, pid()}
+  def start_link(listener, _socket, transport, %{ferric_leader: leader} = options) do
+    case leader.() do
+      nil -> :cowboy_clear.start_link(listener, transport, options)
+      place -> {:ok, :proc_lib.spawn_link(fn -> connect(listener, place, leader) end)}
+    end
+  end
+
+  defp connect(listener, {host, port} = place, leader) do
+    with {:ok, client} <- :ranch.handshake(listener),
+         {:ok, server} <-
+           :gen_tcp.connect(to_charlist(host), port, [:binary | @socket], @connect),
+         {:ok, from} <- :inet.peername(client),
+         {:ok, to} <- :inet.peername(server),
+         # A client from outside must not pass for one of the leader's own machine.
+         true <- Address.loopback?(from) or not Address.loopback?(to),
+         :ok <- :inet.setopts(client, @socket),
+         do: pass(%{client => server, server => client}, place, leader)
+  end
+
+  defp pass(other, place, leader) do
+    receive do
+      {:tcp, socket, bytes} ->
+        with :ok <- :gen_tcp.send(other[socket], bytes),
+             :ok <- :inet.setopts(socket, active: :once),
+             do: pass(other, place, leader)
+
+      {:tcp_closed, socket} ->
+        :gen_tcp.close(other[socket])
+
+      {:tcp_error, socket, _reason} ->
+        :gen_tcp.close(other[socket])
+    after
+      @look -> if leader.() == place, do: pass(other, place, leader)
+    end
+  end
+end

@@ -1,0 +1,165 @@
+defmodule FerricStore.Tracing do
+  @moduledoc """
+  Sends spans to an OpenTelemetry collector, by OTLP over HTTP, once a second: those of requests over HTTP, and one for each entry of
+  the slow log. RESP has no place for a caller's trace, so each of these is a trace of its own.
+
+  A collector that is slow or away costs spans, and never a request's time: at most 4,096 wait, and what was refused is not sent again.
+  """
+
+  use GenServer
+  require Logger
+  alias FerricStore.{Native, Store}
+  alias FerricStore.Tracing.Span
+
+  @most_waiting 4_096
+  # Entries of the slow log that are looked at each time.
+  @most_slow 256
+  # In milliseconds.
+  @interval 1_000
+  @patience 2_000
+
+  @doc """
+  A child specification. Options: `:endpoint` (the collector's URL, with or without `/v1/traces`), `:headers` (pairs of texts),
+  `:store` (its name), and the `:name` that `record/2` is given.
+  """
+  @spec child_spec(keyword()) :: Supervisor.child_spec()
+  def child_spec(options) do
+    # Supervisors report what they have started, and headers are secrets.
+    %{id: __MODULE__, start: {__MODULE__, :start_link, [fn -> options end]}}
+  end
+
+  @doc false
+  @spec start_link((() -> keyword())) :: GenServer.on_start()
+  def start_link(options), do: GenServer.start_link(__MODULE__, options)
+
+  @doc "Has a span sent that has ended, if there is room for it."
+  @spec record(atom(), Span.t()) :: :ok
+  def record(name, span) do
+    if :ets.info(name, :size) < @most_waiting, do: :ets.insert(name, {span.id, span})
+    :ok
+  end
+
+  @impl GenServer
+  def init(options) do
+    Process.flag(:trap_exit, true)
+
+    options =
+      Keyword.validate!(options.(), [:endpoint, headers: [], store: FerricStore, name: __MODULE__])
+
+    :ets.new(options[:name], [:named_table, :public, write_concurrency: true])
+    Process.send_after(self(), :export, @interval)
+    # newest: the store's process, and the last entry of its slow log that was sent
+    {:ok, options |> Map.new() |> Map.merge(%{newest: {nil, -1}, failing?: false})}
+  end
+
+  @impl GenServer
+  def handle_info(:export, state) do
+    Process.send_after(self(), :export, @interval)
+    {:noreply, export(state)}
+  end
+
+  def handle_info(_other, state), do: {:noreply, state}
+
+  @impl GenServer
+  def terminate(_reason, state), do: export(state)
+
+  @impl GenServer
+  def format_status(_reason, [_dictionary, state]), do: Map.drop(state, [:headers, :endpoint])
+
+  defp export(state) do
+    {slow, state} = slow_commands(Store.entry_or_nil(state.store), state)
+    recorded = for {id, span} <- :ets.tab2list(state.name), :ets.delete(state.name, id), do: span
+
+    case post(slow ++ recorded, state) do
+      :nothing ->
+        state
+
+      :ok ->
+        %{state | failing?: false}
+
+      {:error, reason} ->
+        if not state.failing?,
+          do: Logger.warning("traces are dropped until the collector takes them: #{reason}")
+
+        %{state | failing?: true}
+    end
+  end
+
+  defp slow_commands(nil, state), do: {[], state}
+
+  defp slow_commands({handle, owner, _parts}, state) do
+    # A store that is opened anew counts from the beginning.
+    sent = with {^owner, id} <- state.newest, do: id, else: (_other -> -1)
+
+    case handle |> Native.slow_commands(@most_slow) |> Enum.take_while(&(&1.id > sent)) do
+      [] ->
+        {[], state}
+
+      [newest | _] = entries ->
+        {Enum.map(entries, &span/1), %{state | newest: {owner, newest.id}}}
+    end
+  end
+
+  defp span(%{at_us: at_us} = entry) do
+    name = entry.command |> String.upcase() |> String.replace("|", " ")
+
+    attributes = %{
+      "db.system.name" => "redis",
+      "db.operation.name" => name,
+      "ferricstore.client" => entry.address,
+      "ferricstore.slowlog.id" => entry.id
+    }
+
+    %{
+      Span.new()
+      | name: name,
+        attributes: attributes,
+        start_ns: at_us * 1000,
+        end_ns: (at_us + entry.micros) * 1000
+    }
+  end
+
+  defp post([], _state), do: :nothing
+
+  defp post(spans, state) do
+    {:ok, host} = :inet.gethostname()
+
+    resource = %{
+      "service.name" => "ferricstore",
+      "service.version" => Native.version(),
+      "service.instance.id" => "#{node()}",
+      "host.name" => "#{host}"
+    }
+
+    body = spans |> Span.export(resource) |> Native.json_reply_dirty(false)
+    url = state.endpoint |> String.trim_trailing("/") |> String.replace_suffix("/v1/traces", "")
+
+    headers =
+      for {name, value} <- state.headers, do: {to_charlist(name), :binary.bin_to_list(value)}
+
+    request = {~c"#{url}/v1/traces", headers, ~c"application/json", body}
+
+    case :httpc.request(:post, request, [timeout: @patience, autoredirect: false] ++ tls(url), []) do
+      {:ok, {{_version, status, _words}, _headers, _body}} when status in 200..299 -> :ok
+      {:ok, {{_version, status, _words}, _headers, _body}} -> {:error, "status #{status}"}
+      {:error, reason} -> {:error, inspect(reason)}
+    end
+  rescue
+    # A machine without certificates of authorities, for instance.
+    error -> {:error, Exception.message(error)}
+  end
+
+  defp tls("http:" <> _), do: []
+
+  defp tls(_https) do
+    names = [match_fun: :public_key.pkix_verify_hostname_match_fun(:https)]
+
+    [
+      ssl: [
+        verify: :verify_peer,
+        cacerts: :public_key.cacerts_get(),
+        customize_hostname_check: names
+      ]
+    ]
+  end
+end

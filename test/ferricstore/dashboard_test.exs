@@ -1,0 +1,57 @@
+defmodule FerricStore.DashboardTest do
+  @moduledoc "Who gets what of the dashboard's server. The page itself is tried by scripts/dashboard."
+  use ExUnit.Case, async: true
+  import FerricStore.Test.{HTTP, Stores}
+  alias FerricStore.Config.Environment
+
+  defp run(port, words, headers \\ []),
+    do:
+      request(
+        port,
+        :post,
+        "/dashboard/commands",
+        FerricStore.REST.JSON.encode([words], true),
+        headers
+      )
+
+  test "it reads, for administrators alone, and changes nothing" do
+    store = start_store(data_dir: :memory, password: "secret")
+    port = start_http(store, dashboard: true)
+    FerricStore.command(store, ~w(ACL SETUSER app on >word ~* +@all -@admin))
+    FerricStore.set(<<255>>, "abc", store: store)
+    assert {401, _, _} = request(port, :get, "/dashboard/figures")
+    assert {401, _, _} = run(port, ["STRLEN", <<255>>])
+    assert {403, _, _} = run(port, ["STRLEN", <<255>>], bearer("app:word"))
+
+    for words <- [["FLUSHALL"], ["DEL", <<255>>], ~w(ACL DELUSER app), []],
+        do: assert({403, _, _} = run(port, words, bearer("secret")))
+
+    assert {200, ~S([{"result":3}]), _} = run(port, ["STRLEN", <<255>>], bearer("secret"))
+  end
+
+  test "without a password it is at localhost only, also when protected mode is off" do
+    port = start_http(start_store(data_dir: :memory, protected_mode: false), dashboard: true)
+    assert {200, _, _} = run(port, ["TYPE", "a"])
+
+    assert {403, _, _} =
+             run(port, ["TYPE", "a"], [{"host", "pages.example"} | bearer("default:any")])
+  end
+
+  test "by itself it opens no way to the data that there was not" do
+    for {variables, shown?} <- [
+          {[], true},
+          {[HEALTH_BIND: "127.0.0.1"], true},
+          {[BIND: "127.0.0.1", HEALTH_BIND: "0.0.0.0"], false},
+          {[PORT: "0", UNIX_SOCKET: "/tmp/socket"], false},
+          {[PORT: "0", UNIX_SOCKET: "/tmp/socket", DASHBOARD: "yes"], true},
+          {[DASHBOARD: "false"], false}
+        ] do
+      {:ok, settings} =
+        variables
+        |> Map.new(fn {name, value} -> {"FERRICSTORE_#{name}", value} end)
+        |> Environment.parse()
+
+      assert settings[:http][:dashboard] == shown?, inspect(variables)
+    end
+  end
+end

@@ -1,0 +1,119 @@
+defmodule FerricStore.TracingTest do
+  use ExUnit.Case, async: true
+  import FerricStore.Test.{HTTP, Stores}
+  alias FerricStore.Config.Syntax
+  alias FerricStore.Tracing
+  alias FerricStore.Tracing.Span
+
+  @trace String.duplicate("1f", 16)
+  @parent String.duplicate("2e", 8)
+
+  # The test is the collector.
+  defp start do
+    store = start_store(data_dir: :memory)
+    FerricStore.command(store, ~w(CONFIG SET slowlog-log-slower-than -1))
+    {:ok, collector} = :gen_tcp.listen(0, [:binary, active: false, ip: {127, 0, 0, 1}])
+    {:ok, port} = :inet.port(collector)
+    name = Module.concat(store, Tracing)
+
+    exporter =
+      start_supervised!(
+        {Tracing,
+         store: store,
+         name: name,
+         endpoint: "http://127.0.0.1:#{port}/",
+         headers: [{"api-key", "k"}]}
+      )
+
+    %{
+      store: store,
+      collector: collector,
+      name: name,
+      exporter: exporter,
+      port: start_rest(store, tracing: {name, 0})
+    }
+  end
+
+  defp collect(collector, status \\ 200) do
+    {:ok, socket} = :gen_tcp.accept(collector, 30_000)
+
+    assert {{:http_request, :POST, {:abs_path, "/v1/traces"}, _}, body, %{"api-key" => "k"}} =
+             read(socket)
+
+    :gen_tcp.send(
+      socket,
+      "HTTP/1.1 #{status} So\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+    )
+
+    body
+  end
+
+  test "a request joins its caller's trace, without its key; a refusal of the collector ends nothing" do
+    %{port: port, collector: collector} = start()
+
+    for {path, name, status} <- [
+          {"/get/private", "GET /{command}", 200},
+          {"/v1/keys/private", "GET /v1/keys/{key}", 404}
+        ] do
+      request(port, :get, "/ping")
+      request(port, :get, path, "", [{"traceparent", "00-#{@trace}-#{@parent}-01"}])
+      body = collect(collector, 503)
+      assert [_, _] = String.split(body, "traceId")
+
+      for part <- [
+            ~s("traceId":"#{@trace}"),
+            ~s("parentSpanId":"#{@parent}"),
+            name,
+            ~s("intValue":"#{status}")
+          ],
+          do: assert(body =~ part)
+
+      refute body =~ "private"
+    end
+  end
+
+  test "each slow command is sent once" do
+    %{store: store, collector: collector} = start()
+    FerricStore.command(store, ~w(CONFIG SET slowlog-log-slower-than 0))
+    assert collect(collector) =~ "CONFIG SET"
+    FerricStore.command(store, ~w(GET private))
+    body = collect(collector)
+    assert body =~ ~s("name":"GET")
+    refute body =~ ~r/CONFIG|private/
+  end
+
+  test "spans that cannot be sent do not pile up" do
+    %{name: name, exporter: exporter, collector: collector} = start()
+    :gen_tcp.close(collector)
+    :sys.suspend(exporter)
+    for _ <- 1..5_000, do: Tracing.record(name, Span.new())
+    assert :ets.info(name, :size) == 4_096
+  end
+
+  test "the caller decides, unless its header makes no sense" do
+    assert Span.sample("00-#{@trace}-#{@parent}-00", 1) == nil
+
+    for header <- [nil, "", "00-#{@trace}-0000000000000000-01", "00-#{@trace}-#{@parent}-zz"] do
+      assert %Span{parent: ""} = Span.sample(header, 1)
+      assert Span.sample(header, 0) == nil
+    end
+  end
+
+  test "its settings as people write them" do
+    for text <- ["0.05", ".05", "5 %", "5e-2"],
+        do: assert(Syntax.parse(:ratio, text) == {:ok, 0.05})
+
+    assert Syntax.parse(:headers, "a=Basic%20b==, c = d") ==
+             {:ok, [{"a", "Basic b=="}, {"c", "d"}]}
+
+    for {kind, text} <- [
+          ratio: "2",
+          ratio: "-1",
+          ratio: "all",
+          url: "collector:4318",
+          headers: "a",
+          headers: "a=b%0Ac"
+        ],
+        do: assert({:error, _} = Syntax.parse(kind, text))
+  end
+end
