@@ -1,0 +1,35 @@
+# docker build -t ferricstore .
+# docs/deployment.md says how to run it.
+
+FROM docker.io/library/node:22-bookworm-slim AS node
+
+FROM docker.io/library/rust:1.95-slim-bookworm AS build
+COPY --from=node /usr/local /opt/node
+ENV PATH=$PATH:/opt/node/bin LC_ALL=C.UTF-8 MIX_ENV=prod
+WORKDIR /src
+COPY scripts/lib/setup scripts/lib/environment.sh scripts/lib/
+RUN scripts/lib/setup
+COPY . .
+# A release does without the dashboard if that cannot be built; an image does not.
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
+    mix release ferricstore --path /opt/ferricstore \
+    && test -f /opt/ferricstore/lib/ferricstore-*/priv/dashboard/app.js \
+    && chmod -R a+rX /opt/ferricstore
+
+FROM docker.io/library/debian:bookworm-slim
+LABEL org.opencontainers.image.title=FerricStore \
+      org.opencontainers.image.description="A durable, Redis-compatible data store" \
+      org.opencontainers.image.licenses=Apache-2.0
+RUN useradd --uid 10001 --user-group --no-log-init --home-dir /tmp --shell /usr/sbin/nologin ferricstore \
+    && install -d -o ferricstore -g ferricstore /data
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /opt/ferricstore /opt/ferricstore
+ENV PATH=/opt/ferricstore/bin:/usr/local/bin:/usr/sbin:/usr/bin RELEASE_TMP=/tmp/ferricstore
+# As numbers, so that Kubernetes can tell that it is not root.
+USER 10001:10001
+VOLUME /data
+EXPOSE 6379 6380
+HEALTHCHECK --interval=5s --timeout=6s --start-period=5m CMD ["ferricstore", "health"]
+STOPSIGNAL SIGTERM
+ENTRYPOINT ["ferricstore"]
+CMD ["start"]

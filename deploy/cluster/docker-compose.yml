@@ -1,0 +1,68 @@
+# Three nodes behind HAProxy. In this directory:
+#   FERRICSTORE_PASSWORD=… FERRICSTORE_COOKIE=… docker compose up -d
+# They share one machine and its disk; docs/cluster.md is about three machines.
+x-settings: &settings
+  FERRICSTORE_CLUSTER_NODES: store@node1,store@node2,store@node3
+  FERRICSTORE_COOKIE: ${FERRICSTORE_COOKIE:?choose a secret that only the nodes know}
+  FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
+  FERRICSTORE_HTTP_PORT: "6382"
+  FERRICSTORE_BIND_SCHEDULERS: "off"
+  # Each would take 60 % of the machine otherwise.
+  FERRICSTORE_MAX_MEMORY: ${FERRICSTORE_MAX_MEMORY:-1gb}
+
+x-node: &node
+  image: ferricstore:latest
+  # The first node builds it.
+  pull_policy: never
+  restart: unless-stopped
+  read_only: true
+  tmpfs:
+    - /tmp
+  cap_drop:
+    - ALL
+  security_opt:
+    - no-new-privileges
+    - seccomp=../seccomp.json
+  stop_grace_period: 100s
+
+services:
+  node1:
+    <<: *node
+    build: ../..
+    environment:
+      <<: *settings
+      FERRICSTORE_NODE_NAME: store@node1
+    volumes:
+      - data1:/data
+
+  node2:
+    <<: *node
+    environment:
+      <<: *settings
+      FERRICSTORE_NODE_NAME: store@node2
+    volumes:
+      - data2:/data
+
+  node3:
+    <<: *node
+    environment:
+      <<: *settings
+      FERRICSTORE_NODE_NAME: store@node3
+    volumes:
+      - data3:/data
+
+  haproxy:
+    image: docker.io/library/haproxy:lts
+    restart: unless-stopped
+    # For this machine alone, since a published port passes its firewall. PUBLISH_ON=0.0.0.0 is for all.
+    ports:
+      - ${PUBLISH_ON:-127.0.0.1}:6379:6379 # Redis clients
+      - ${PUBLISH_ON:-127.0.0.1}:6380:6380 # the leader's dashboard
+      - ${PUBLISH_ON:-127.0.0.1}:6382:6382 # data over HTTP
+    volumes:
+      - ./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+
+volumes:
+  data1:
+  data2:
+  data3:

@@ -1,0 +1,19 @@
+{{- if .Values.networkPolicy }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "ferricstore.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "ferricstore.labels" . | nindent 6 }}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "ferricstore.labels" . | nindent 14 }}
+    - ports:
+        - port: {{ .Values.settings.HEALTH_PORT }}
+        {{- range include "ferricstore.ports" . | fromYaml }}
+        - port: {{ . }}
+        {{- end }}
+{{- end }}

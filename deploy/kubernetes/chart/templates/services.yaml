@@ -1,0 +1,27 @@
+# For clients. A node that follows passes them on to the leader.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "ferricstore.labels" . | nindent 4 }}
+spec:
+  type: {{ .Values.serviceType }}
+  selector: {{- include "ferricstore.labels" . | nindent 4 }}
+  ports:
+    {{- range $name, $port := include "ferricstore.ports" . | fromYaml }}
+    - { name: {{ $name }}, port: {{ $port }} }
+    {{- end }}
+---
+# Names for the nodes. None is ready before it has found the others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  labels: {{- include "ferricstore.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "ferricstore.labels" . | nindent 4 }}
+  ports:
+    - { name: health, port: {{ .Values.settings.HEALTH_PORT }} }
+    - { name: cluster, port: {{ .Values.settings.CLUSTER_PORT }} }

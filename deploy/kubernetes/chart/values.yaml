@@ -1,0 +1,86 @@
+# 1, 3 or 5. It cannot be changed later: a cluster keeps the nodes that have founded it.
+replicas: 3
+
+image:
+  repository: ferricstore
+  tag: latest
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# A Secret of yours, by default named as the release. It needs FERRICSTORE_PASSWORD, and for several nodes FERRICSTORE_COOKIE;
+# FERRICSTORE_TLS_KEY_FILE_PASS and FERRICSTORE_OTLP_HEADERS belong there, too.
+secretName: ""
+# A Secret whose keys are files below /etc/ferricstore, for TLS_CERT_FILE, ACL_FILE and the like.
+filesSecretName: ""
+
+# The variables of docs/configuration.md without FERRICSTORE_; "" leaves one at its default. The chart itself sets
+# FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES.
+settings:
+  PORT: 6379
+  HEALTH_PORT: 6380
+  CLUSTER_PORT: 6381
+  DATA_DIR: /data
+  HTTP_PORT: ""
+  HTTPS_PORT: ""
+  TLS_PORT: ""
+  BIND: ""
+  HEALTH_BIND: ""
+  HTTP_BIND: ""
+  UNIX_SOCKET: ""
+  SOCKET_BUFFERS: ""
+  MAXCLIENTS: ""
+  DASHBOARD: ""
+  DURABILITY: ""
+  ELECTION_MS: ""
+  SHARD_COUNT: ""
+  DATABASES: ""
+  IO: ""
+  MAX_MEMORY: ""
+  MAX_DATA: ""
+  EVICTION_POLICY: ""
+  EVICTION_SAMPLES: ""
+  COMPRESSION: ""
+  MERGE_RATE: ""
+  BIND_SCHEDULERS: ""
+  PROTECTED_MODE: ""
+  ACL_FILE: ""
+  DISABLED_COMMANDS: ""
+  SCRIPTING: ""
+  AUDIT: ""
+  TLS_CERT_FILE: ""
+  TLS_KEY_FILE: ""
+  TLS_CA_FILE: ""
+  TLS_AUTH_CLIENTS: ""
+  TLS_PROTOCOLS: ""
+  LOG_LEVEL: ""
+  OTLP_ENDPOINT: ""
+  TRACE_RATIO: ""
+# Redis's parameters, as options of the start: ["--notify-keyspace-events", "KEA"]
+args: []
+
+storage:
+  size: 20Gi
+  className: ""
+
+# The memory budget is 60 % of the limit. There is none for the CPU: a leader that is throttled looks dead.
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+# RuntimeDefault refuses io_uring. With deploy/seccomp.json as /var/lib/kubelet/seccomp/ferricstore.json on each machine:
+# { type: Localhost, localhostProfile: ferricstore.json }
+seccompProfile:
+  type: RuntimeDefault
+
+# No two nodes have the same value of this label. "" lets them share a machine, for a try.
+antiAffinityKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+serviceType: ClusterIP
+clusterDomain: cluster.local
+# Only the nodes reach each other's cluster port and Erlang's.
+networkPolicy: true

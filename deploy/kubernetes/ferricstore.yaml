@@ -1,0 +1,178 @@
+# Three nodes; docs/deployment.md says which Secret they need. Made of the chart by scripts/manifests --write.
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ferricstore
+  labels:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: ferricstore
+      app.kubernetes.io/instance: ferricstore
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: ferricstore
+              app.kubernetes.io/instance: ferricstore
+    - ports:
+        - port: 6380
+        - port: 6379
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ferricstore
+  labels:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: ferricstore
+      app.kubernetes.io/instance: ferricstore
+---
+# For clients. A node that follows passes them on to the leader.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ferricstore
+  labels:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+  ports:
+    - { name: redis, port: 6379 }
+---
+# Names for the nodes. None is ready before it has found the others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ferricstore-nodes
+  labels:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+  ports:
+    - { name: health, port: 6380 }
+    - { name: cluster, port: 6381 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ferricstore
+  labels:
+    app.kubernetes.io/name: ferricstore
+    app.kubernetes.io/instance: ferricstore
+  annotations:
+    ferricstore/nodes: "3"
+spec:
+  replicas: 3
+  serviceName: ferricstore-nodes
+  # The first node does not get ready without the others.
+  podManagementPolicy: Parallel
+  # Time for a node to catch up before an update stops the next one.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: ferricstore
+      app.kubernetes.io/instance: ferricstore
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: ferricstore
+        app.kubernetes.io/instance: ferricstore
+      annotations:
+        prometheus.io/port: "6380"
+        prometheus.io/scrape: "true"
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 100
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: ferricstore
+                  app.kubernetes.io/instance: ferricstore
+      containers:
+        - name: ferricstore
+          image: ferricstore:latest
+          imagePullPolicy: IfNotPresent
+          args: ["start"]
+          envFrom:
+            - secretRef: { name: ferricstore }
+          env:
+            - { name: FERRICSTORE_CLUSTER_PORT, value: "6381" }
+            - { name: FERRICSTORE_DATA_DIR, value: "/data" }
+            - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
+            - { name: FERRICSTORE_PORT, value: "6379" }
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: FERRICSTORE_NODE_NAME
+              value: store@$(POD_NAME).ferricstore-nodes.$(POD_NAMESPACE).svc.cluster.local
+            - name: FERRICSTORE_CLUSTER_NODES
+              value: >-
+                store@ferricstore-0.ferricstore-nodes.$(POD_NAMESPACE).svc.cluster.local
+                store@ferricstore-1.ferricstore-nodes.$(POD_NAMESPACE).svc.cluster.local
+                store@ferricstore-2.ferricstore-nodes.$(POD_NAMESPACE).svc.cluster.local
+          ports:
+            - { name: redis, containerPort: 6379 }
+            - { name: health, containerPort: 6380 }
+          # It answers while the store recovers, however long that takes.
+          livenessProbe:
+            httpGet: { path: /health/live, port: health }
+            timeoutSeconds: 5
+            failureThreshold: 12
+          # An election is over before the Service would lose its nodes.
+          readinessProbe:
+            httpGet: { path: /health/ready, port: health }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources:
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - { name: tmp, emptyDir: {} }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 20Gi

@@ -1,0 +1,18 @@
+# promtool test rules rules_test.yml
+rule_files: [rules.yml]
+tests:
+  - name: only the servers in trouble are named, and no target that is no FerricStore
+    interval: 1m
+    input_series:
+      - { series: 'up{job="a", instance="well"}', values: 1x20 }
+      - { series: 'ferricstore_up{job="a", instance="well"}', values: 0 0 1x18 }
+      - { series: 'up{job="a", instance="gone"}', values: 1 1 0x18 }
+      - { series: 'ferricstore_up{job="a", instance="gone"}', values: 1 1 stale }
+      - { series: 'ferricstore_up{job="a", instance="failed"}', values: 1 0x19 }
+      - { series: 'up{job="b", instance="other"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreUnreachable", instance="gone"}', value: 1 }
+          - { labels: '{alertname="FerricStoreNotServing", instance="failed"}', value: 1 }

@@ -1,0 +1,29 @@
+# One node:  FERRICSTORE_PASSWORD=… docker compose up -d
+# Three behind HAProxy are in deploy/cluster.
+services:
+  ferricstore:
+    build: .
+    image: ferricstore:latest
+    restart: unless-stopped
+    environment:
+      FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
+      FERRICSTORE_HTTP_PORT: "6382"
+    # For this machine alone, since a published port passes its firewall. PUBLISH_ON=0.0.0.0 is for all.
+    ports:
+      - ${PUBLISH_ON:-127.0.0.1}:6379:6379 # Redis clients
+      - ${PUBLISH_ON:-127.0.0.1}:6380:6380 # dashboard, health, metrics
+      - ${PUBLISH_ON:-127.0.0.1}:6382:6382 # data over HTTP
+    volumes:
+      - data:/data
+    read_only: true
+    tmpfs:
+      - /tmp
+    cap_drop:
+      - ALL
+    security_opt:
+      - no-new-privileges
+      - seccomp=./deploy/seccomp.json
+    stop_grace_period: 100s
+
+volumes:
+  data:

@@ -1,0 +1,47 @@
+defmodule FerricStore.DeployTest do
+  @moduledoc "What is in deploy/ names the variables and metrics that there are."
+  use ExUnit.Case, async: true
+  import FerricStore.Test.Stores
+  alias FerricStore.Config.Environment
+  alias FerricStore.HTTP.Metrics
+
+  defp found(pattern, text),
+    do: pattern |> Regex.scan(text, capture: :all_but_first) |> List.flatten() |> Enum.uniq()
+
+  test "the chart's values have all settings" do
+    named =
+      found(
+        ~r/(?:^  |FERRICSTORE_)([A-Z_]{2,})/m,
+        File.read!("deploy/kubernetes/chart/values.yaml")
+      )
+
+    assert Enum.sort(named) == Enum.sort(Environment.names() -- ["PARAMETERS"])
+  end
+
+  test "alerts and panels ask for metrics of the server" do
+    cluster = %{
+      standing: :leader,
+      leader: "a",
+      term: 1,
+      last: 1,
+      agreed: 1,
+      peers: [%{name: "b", heard_ms: nil}]
+    }
+
+    store = start_store(data_dir: :memory)
+    FerricStore.get("a", store: store)
+
+    served =
+      found(
+        ~r/^(ferricstore_\w+)/m,
+        to_string([Metrics.render(FerricStore.Store.stats(store)), Metrics.cluster(cluster)])
+      )
+
+    for file <- ~w(rules.yml grafana.json) do
+      assert [_ | _] =
+               asked = found(~r/(ferricstore_\w+)/, File.read!("deploy/monitoring/#{file}"))
+
+      assert asked -- served == []
+    end
+  end
+end
