@@ -13,10 +13,14 @@ export function Chart({ points, lines, format }) {
   const [box, plot] = [useRef(), useRef()];
   useEffect(() => {
     const axis = { stroke: colour("--muted"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
-    const value = (_, value) => (value === null ? "" : format(value));
+    // The legend has the point below the pointer, else the newest.
+    const shown = (write) => (chart, _value, line, at) => {
+      const value = chart.data?.[line]?.at(at ?? -1) ?? null;
+      return value === null ? "–" : write(value);
+    };
     const series = Object.values(lines).map((label, at) => ({
       label,
-      value,
+      value: shown(format),
       width: 2,
       stroke: colour(`--series-${at}`),
       points: { show: false },
@@ -26,7 +30,7 @@ export function Chart({ points, lines, format }) {
       height: HEIGHT,
       cursor: { drag: { x: false } },
       scales: { y: { range: (_, _least, most) => [0, (most || 1) * 1.1] } },
-      series: [{ value: (_, time) => (time ? clock(time) : "") }, ...series],
+      series: [{ value: shown(clock) }, ...series],
       axes: [
         {
           ...axis,

@@ -17,6 +17,9 @@ use crate::record::{Kind, View};
 use crate::shard::{Shard, Space};
 use crate::spaces::SpaceTable;
 
+/// Records that are looked at behind one that has to wait for the disk.
+const LOOKAHEAD: usize = 256;
+
 /// The records of a value cannot be followed: the store lacks something that it should have.
 #[derive(Debug, thiserror::Error)]
 #[error("the records of a value do not lead to one another: {0}")]
@@ -30,14 +33,16 @@ enum Entered {
 }
 
 impl Access<'_> {
-    /// Enters the record at `address`. Waits for what has to be read from disk.
+    /// Enters the record at `address`. Waits for what has to be read from disk, and then has that read with it
+    /// which the `following` records replace: one read after another would make a follower far slower than its leader.
     ///
     /// # Errors
     /// See [`Inconsistent`].
-    pub(crate) fn enter_record(
+    pub(crate) fn enter_record<'r>(
         &mut self,
         address: u64,
         record: &View<'_>,
+        following: &(impl Iterator<Item = (u64, View<'r>)> + Clone),
     ) -> Result<(), Inconsistent> {
         match record.header.kind {
             Kind::Spaces => return self.enter_table(address, record.value),
@@ -61,12 +66,32 @@ impl Access<'_> {
                 Ok(Entered::Unknown) => break,
                 Err(ReadError::Cold) => {
                     drop(locked);
+                    // With little room they may have pushed this one out again.
+                    if attempts == 0 {
+                        self.note_replaced(following.clone());
+                    }
                     self.wait_for_missing(attempts);
                 }
                 Err(error) => return Err(Inconsistent(error.to_string())),
             }
         }
         self.enter_followed(address, record)
+    }
+
+    /// Notes as missing what these records replace that is on disk only.
+    fn note_replaced<'r>(&mut self, records: impl Iterator<Item = (u64, View<'r>)>) {
+        for (_, record) in records.take(LOOKAHEAD) {
+            if self.is_note_full() {
+                return;
+            }
+            let shard = self.core.shard_of(record.key);
+            let any = self.key(0, shard, record.key);
+            let mut locked = self.lock(&any);
+            if let Some(space) = locked.space_with(record.header.space) {
+                // Whatever else is wrong with it is met in its turn.
+                let _ = locked.locate(&locked.key(space, shard, record.key));
+            }
+        }
     }
 
     /// Enters a value with all records that the one at `address` leads to.

@@ -54,13 +54,14 @@ impl Engine {
         let core = self.core();
         for Received { at, records, mark, written_ms } in received {
             core.time.follow(*written_ms);
-            let records = frame::records(frames, at.address, *records);
+            let mut records = frame::records(frames, at.address, *records);
             let mut access = self.enter(*written_ms);
             access.set_commits(true);
             let mut ahead = records.clone();
             let space =
                 records.clone().next().and_then(|(_, it)| access.large_space(it.header.space));
-            for (number, (address, record)) in records.enumerate() {
+            for number in 0.. {
+                let Some((address, record)) = records.next() else { break };
                 if let Some(space) = space
                     && number % WINDOW == 0
                 {
@@ -71,7 +72,7 @@ impl Engine {
                     access.warm_up(&hints);
                 }
                 access.keep_locked(true);
-                let entered = access.enter_record(address, &record);
+                let entered = access.enter_record(address, &record, &records);
                 entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
             }
             drop(access);

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd, ReceiveError};
@@ -320,6 +321,33 @@ fn a_leader_with_little_memory_merges_again_and_again() {
         pair.on_both(merge);
     }
     assert_eq!(get(&pair.follower.engine, &[7]), get(&pair.leader.engine, &[7]));
+}
+
+/// Neighbours on disk are one read if they are asked for together.
+#[test]
+fn a_follower_reads_together_what_a_frame_replaces() {
+    let mut pair = Pair::new();
+    pair.follower =
+        Node::with_memory(5 << 20, SimIo::new(), Some(pair.leader.engine.identity()), None);
+    let names: Vec<[u8; 2]> = (0..4000).map(u16::to_be_bytes).collect();
+    let set = |pair: &mut Pair, names: &[[u8; 2]], value: &[u8]| {
+        let changes: Vec<_> = names.iter().map(|name| (&name[..], Some(value))).collect();
+        let lsn = crate::common::write(&pair.leader.engine, 0, &changes).expect("written");
+        pair.settle(lsn, 9);
+    };
+    names.chunks(50).for_each(|names| set(&mut pair, names, &[1; 1000]));
+    let end = Instant::now() + Duration::from_secs(60);
+    while pair.follower.engine.stats().cold_segments < 20 {
+        assert!(Instant::now() < end, "{:?}", pair.follower.engine.stats());
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    set(&mut pair, &names[..200], b"new");
+    let stats = pair.follower.engine.stats();
+    assert!(stats.fetch_reads * 2 < stats.fetched, "{stats:?}");
+    assert_eq!(
+        (stats.keys, get(&pair.follower.engine, &names[199])),
+        (4000, Some(b"new".to_vec()))
+    );
 }
 
 #[test]
