@@ -66,7 +66,7 @@ defmodule FerricStore.MixProject do
   # files and need no manager. An application may have its own, or none.
   defp deps do
     cond do
-      not dependency?() ->
+      not dependency?() and not packaging?() ->
         for name <- [:ranch, :cowlib, :cowboy], do: {name, path: "deps/#{name}", compile: "true"}
 
       Code.ensure_loaded?(Hex) ->
@@ -79,6 +79,9 @@ defmodule FerricStore.MixProject do
 
   # Then the project around it is being looked at.
   defp dependency?, do: Mix.Project.get() not in [nil, __MODULE__]
+
+  # A package names what its users may need, not what this checkout has.
+  defp packaging?, do: List.first(System.argv()) in ["hex.build", "hex.publish"]
 
   defp package do
     [
