@@ -20,8 +20,8 @@ defmodule FerricStore.REST do
 
   use Supervisor
 
-  alias FerricStore.REST.{Commands, KeyHandler, KeysHandler, NotFoundHandler, OpenAPI}
-  alias FerricStore.REST.{Relay, Spans, SubscriptionHandler}
+  alias FerricStore.REST.{KeysHandler, NotFoundHandler, OpenAPI}
+  alias FerricStore.REST.{Relay, Spans, StreamHandler, SubscriptionHandler}
   alias FerricStore.Server.{Listener, Tls}
 
   @defaults [
@@ -64,12 +64,11 @@ defmodule FerricStore.REST do
   @spec port(Supervisor.supervisor()) :: :inet.port_number()
   def port(server \\ __MODULE__), do: Listener.port_of(server)
 
-  @doc "The routes of what is no command, as `:cowboy_router` takes them."
+  @doc "The routes of what `FerricStore.REST.StreamHandler` does not answer, as `:cowboy_router` takes them."
   @spec routes(atom()) :: [{String.t(), module(), term()}]
   def routes(store) do
     [
       {"/v1/keys", KeysHandler, store},
-      {"/v1/keys/:key", KeyHandler, store},
       {"/v1/openapi.json", OpenAPI, store},
       {"/subscribe/:channel", SubscriptionHandler, {store, "SUBSCRIBE"}},
       {"/psubscribe/:channel", SubscriptionHandler, {store, "PSUBSCRIBE"}}
@@ -86,8 +85,7 @@ defmodule FerricStore.REST do
           dispatch:
             :cowboy_router.compile(_: routes(options.store) ++ [{:_, NotFoundHandler, nil}])
         },
-        # Commands are answered by the connection's own process; what is not one goes on to the routes below.
-        stream_handlers: List.wrap(options.tracing && Spans) ++ [Commands, :cowboy_stream_h],
+        stream_handlers: List.wrap(options.tracing && Spans) ++ [StreamHandler, :cowboy_stream_h],
         ferric_tracing: options.tracing,
         ferric_leader: options.leader,
         ferric_store: options.store,

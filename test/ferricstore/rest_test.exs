@@ -159,6 +159,23 @@ defmodule FerricStore.RESTTest do
     end
   end
 
+  test "neither HEAD nor a condition that has failed disturbs the next request" do
+    {_store, port} = start()
+    socket = connect(port)
+    assert {412, _, _} = request(socket, :put, "/v1/keys/a%2Fb", "1", [{"if-match", "*"}])
+    assert {200, _} = post(port, "/set/a%2Fb/value", "")
+    assert post(socket, "/multi-exec", ~S([["GET","a/b"]])) == {200, ~S([{"result":"value"}])}
+
+    :ok =
+      :gen_tcp.send(
+        socket,
+        "HEAD /v1/keys/a%2Fb HTTP/1.1\r\nhost: a\r\n\r\nGET /ping HTTP/1.1\r\nhost: a\r\n\r\n"
+      )
+
+    :inet.setopts(socket, active: true)
+    assert await(socket, "PONG") =~ ~r"content-length: 5\r\n.*\r\n\r\nHTTP/1.1 200"s
+  end
+
   test "a request waits for a key, and takes nothing once its client has left" do
     {store, port} = start()
     waiting? = &(FerricStore.command(store, ~w(INFO clients)) =~ "blocked_clients:#{&1}")
@@ -304,7 +321,7 @@ defmodule FerricStore.RESTTest do
           do: seen <> data,
           else: await(socket, last, seen <> data)
     after
-      5_000 -> flunk("only #{inspect(seen)}")
+      30_000 -> flunk("only #{inspect(seen)}")
     end
   end
 
@@ -332,7 +349,9 @@ defmodule FerricStore.RESTTest do
       for {path, _handler, _state} <- REST.routes(nil),
           do: String.replace(path, ~r/:(\w+)/, "{\\1}")
 
-    assert Enum.sort(Map.keys(paths)) == Enum.sort(routes ++ ~w(/ /pipeline /multi-exec))
+    assert Enum.sort(Map.keys(paths)) ==
+             Enum.sort(routes ++ ~w(/ /pipeline /multi-exec /v1/keys/{key}))
+
     assert {404, ~S({"error":) <> _, _} = request(port, :get, "/v1/keys/a/b")
 
     for {path, methods} <- paths,

@@ -17,24 +17,15 @@ defmodule FerricStore.REST.KeyHandler do
   alias FerricStore.Native
   alias FerricStore.REST.{Answer, Client, JSON, Runner}
 
-  @most 32 * 1024 * 1024
   # So often a change is tried again that somebody else's has crossed.
   @attempts 10
 
-  @doc false
-  @spec init(map(), atom()) :: {:ok, map(), atom()}
-  def init(request, store) do
-    key = :cowboy_req.binding(:key, request)
-    method = :cowboy_req.method(request)
-
-    answer =
-      with {:ok, place} <- Client.place(store, request),
-           {:ok, body, request} <- Answer.body(request, @most) do
-        handle(method, place, key, body, request)
-      end
-
-    answer = with {:error, "WRONGTYPE" <> _ = message} <- answer, do: Answer.error(409, message)
-    {:ok, Answer.reply(answer, request), store}
+  @doc "The answer to a request about a key."
+  @spec answer(Session.place(), binary(), body :: binary(), map()) :: Answer.t()
+  def answer(place, key, body, request) do
+    with {:error, "WRONGTYPE" <> _ = message} <-
+           handle(request.method, place, key, body, request),
+         do: Answer.error(409, message)
   end
 
   defp handle(method, place, key, _body, request) when method in ["GET", "HEAD"] do
@@ -165,6 +156,11 @@ defmodule FerricStore.REST.KeyHandler do
         {:error, message} -> {:error, message}
         [reply | _] -> Enum.find(replies, done(first, reply), &match?({:error, _message}, &1))
       end
+    else
+      refusal ->
+        # The key may be watched, which the next request must not find.
+        Client.close()
+        refusal
     end
   end
 

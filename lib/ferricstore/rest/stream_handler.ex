@@ -1,11 +1,11 @@
-defmodule FerricStore.REST.Commands do
+defmodule FerricStore.REST.StreamHandler do
   @moduledoc """
-  Requests that are commands, answered by the process of their connection: no other one is started for them.
+  Commands and requests about one key, answered by the process of their connection: they cost neither a process nor a login of their own.
 
-  A stream handler of cowboy, see `:cowboy_stream`. What is no command, it leaves to the next one.
+  A stream handler of cowboy, see `:cowboy_stream`. All else it leaves to the next one.
   """
 
-  alias FerricStore.REST.{Answer, Client, JSON, Runner}
+  alias FerricStore.REST.{Answer, Client, JSON, KeyHandler, Runner}
 
   # The largest body that is taken, in bytes.
   @most 32 * 1024 * 1024
@@ -21,13 +21,15 @@ defmodule FerricStore.REST.Commands do
   @spec init(term(), map(), map()) :: {list(), state()}
   def init(stream, request, options) do
     case :binary.split(request.path, "/", [:global, :trim_all]) do
+      ["v1", "keys", key] ->
+        begin(request, {:key, URI.decode(key)}, options)
+
       [first | _] when first in @others ->
         {commands, next} = :cowboy_stream.init(stream, request, options)
         {commands, {:next, next}}
 
       path ->
-        state = %__MODULE__{request: request, path: path, store: options.ferric_store}
-        {begin(request, state), state}
+        begin(request, path, options)
     end
   end
 
@@ -67,8 +69,14 @@ defmodule FerricStore.REST.Commands do
   def early_error(stream, reason, request, response, options),
     do: :cowboy_stream.early_error(stream, reason, request, response, options)
 
-  defp begin(%{method: method} = request, _state) when method not in ~w(GET POST PUT),
-    do: respond(Answer.only("GET, POST, PUT"), request)
+  defp begin(request, path, options) do
+    state = %__MODULE__{request: request, path: path, store: options.ferric_store}
+    {begin(request, state), state}
+  end
+
+  defp begin(%{method: method} = request, state)
+       when is_list(state.path) and method not in ~w(GET POST PUT),
+       do: respond(Answer.only("GET, POST, PUT"), request)
 
   defp begin(%{has_body: false}, state), do: answer(state)
 
@@ -94,9 +102,12 @@ defmodule FerricStore.REST.Commands do
          {:ok, result} <- run(place, state, IO.iodata_to_binary(state.body), encoded?) do
       respond({200, %{}, result}, request)
     else
-      error -> respond(error, request)
+      answer -> respond(answer, request)
     end
   end
+
+  defp run(place, %{path: {:key, key}} = state, body, _encoded?),
+    do: KeyHandler.answer(place, key, body, state.request)
 
   defp run(_place, %{path: []}, "", _encoded?),
     do: {:error, "ERR POST a command as a JSON array, or write it as the path: /get/key"}
@@ -131,7 +142,12 @@ defmodule FerricStore.REST.Commands do
 
   defp respond(answer, request) do
     {status, headers, body} = Answer.complete(answer)
-    headers = Map.put(headers, "content-length", Integer.to_string(IO.iodata_length(body)))
+    length = body |> IO.iodata_length() |> Integer.to_string()
+
+    headers =
+      if status in [204, 304], do: headers, else: Map.put(headers, "content-length", length)
+
+    body = if request.method == "HEAD", do: "", else: body
     [{:response, status, Answer.for_version(headers, request), body}, :stop]
   end
 end
