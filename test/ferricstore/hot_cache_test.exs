@@ -32,12 +32,12 @@ defmodule FerricStore.HotCacheTest do
   test "what expires is not there any more, a field neither" do
     store = start_store(data_dir: :memory)
     options = [store: store, cache: true]
-    :ok = FerricStore.set("key", "value", px: 60, store: store)
+    :ok = FerricStore.set("key", "value", px: 2_000, store: store)
     FerricStore.hset("hash", %{"a" => 1, "b" => 2}, store: store)
-    [true] = FerricStore.hpexpire("hash", 60, "a", store: store)
+    [true] = FerricStore.hpexpire("hash", 2_000, "a", store: store)
     assert FerricStore.get("key", options) == "value"
     assert map_size(FerricStore.hgetall("hash", options)) == 2
-    Process.sleep(100)
+    Process.sleep(2_050)
     assert FerricStore.get("key", options) == nil
     assert FerricStore.hgetall("hash", options) == %{"b" => "2"}
   end

@@ -8,7 +8,7 @@ defmodule FerricStore.ServerTest do
     test = self()
     addresses = [{127, 0, 0, 1}, {0, 0, 0, 0, 0, 0, 0, 1}]
     server = start_server(store, bind: addresses, on_listening: &send(test, {:places, &1}))
-    assert_receive {:places, ["127.0.0.1:" <> _port, "[::1]:" <> ipv6_port]}, 5_000
+    assert_receive {:places, ["127.0.0.1:" <> _port, "[::1]:" <> ipv6_port]}
 
     assert_reply(connect(Server.port(server)), ["PING"], "+PONG\r\n")
     ipv6 = {{0, 0, 0, 0, 0, 0, 0, 1}, String.to_integer(ipv6_port)}
@@ -20,7 +20,7 @@ defmodule FerricStore.ServerTest do
     port = Server.port(start_server(store))
     test = self()
     start_server(store, port: port, on_error: &send(test, {:error, &1}))
-    assert_receive {:error, message}, 5_000
+    assert_receive {:error, message}
     assert message == "cannot listen on 127.0.0.1:#{port}: address already in use"
   end
 
@@ -59,7 +59,10 @@ defmodule FerricStore.ServerTest do
       server = start_server(store)
       port = Server.port(server)
       writers = for n <- 1..8, do: Task.async(fn -> write_until_closed(connect(port), n, 0) end)
-      Process.sleep(300)
+
+      wait_until(fn ->
+        Enum.all?(1..8, &(FerricStore.get("writer:#{&1}", store: store) not in [nil, "0", "1"]))
+      end)
 
       :ok = stop_supervised(server)
       :ok = stop_supervised(store)

@@ -90,7 +90,7 @@ defmodule FerricStore.StoreTest do
 
       Process.flag(:trap_exit, true)
       assert {:ok, _pid} = Store.start_link(options)
-      assert_receive {:failed, message}, 5_000
+      assert_receive {:failed, message}
       assert message =~ directory
     end
 

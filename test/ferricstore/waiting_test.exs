@@ -39,7 +39,7 @@ defmodule FerricStore.WaitingTest do
     kill(store)
 
     for _number <- 1..@waiting do
-      assert_receive {:answer, {:error, "ERR the store has been stopped" <> _rest}}, 5_000
+      assert_receive {:answer, {:error, "ERR the store has been stopped" <> _rest}}
     end
 
     assert FerricStore.set("a", "1", store: store) == :ok
@@ -51,7 +51,7 @@ defmodule FerricStore.WaitingTest do
     :ok = stop_supervised(store)
 
     for _number <- 1..@waiting do
-      assert_receive {:answer, {:error, "ERR the store has been stopped" <> _rest}}, 5_000
+      assert_receive {:answer, {:error, "ERR the store has been stopped" <> _rest}}
     end
   end
 
@@ -72,7 +72,7 @@ defmodule FerricStore.WaitingTest do
     kill(store)
 
     for writer <- 1..@waiting do
-      assert_receive {:answers, ^writer, answers}, 10_000
+      assert_receive {:answers, ^writer, answers}
 
       assert Enum.all?(answers, fn {_, answer} -> answer == :ok or match?({:error, _}, answer) end)
 

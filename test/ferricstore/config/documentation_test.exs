@@ -16,7 +16,7 @@ defmodule FerricStore.Config.DocumentationTest do
 
   test "the README names some of them" do
     named = Regex.scan(~r/FERRICSTORE_(\w+)/, File.read!("README.md"), capture: :all_but_first)
-    assert named != [] and List.flatten(named) -- Environment.names() == []
+    assert named != [] and Enum.uniq(List.flatten(named)) -- Environment.names() == []
   end
 
   test "each is an option of the start as well" do

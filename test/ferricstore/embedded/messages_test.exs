@@ -29,7 +29,7 @@ defmodule FerricStore.Embedded.MessagesTest do
     :ok = FerricStore.subscribe("a", store: store)
     :ok = FerricStore.psubscribe("b*", store: store)
     Process.exit(Store.owner(store), :kill)
-    assert_receive :ferric_resubscribed, 5_000
+    assert_receive :ferric_resubscribed
     assert FerricStore.publish("a", 1, store: store) == 1
     assert FerricStore.publish("b1", 2, store: store) == 1
     assert_receive {:ferric_message, "a", "1"}
@@ -43,7 +43,7 @@ defmodule FerricStore.Embedded.MessagesTest do
     :ok = FerricStore.set("user:1", "x", store: store, db: 2, px: 20)
     assert_receive {:ferric_event, "user:1", "set"}
     assert_receive {:ferric_event, "user:1", "expire"}
-    assert_receive {:ferric_event, "user:1", "expired"}, 3_000
+    assert_receive {:ferric_event, "user:1", "expired"}
     refute_received {:ferric_event, _, _}
   end
 end

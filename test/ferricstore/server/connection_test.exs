@@ -103,7 +103,7 @@ defmodule FerricStore.Server.ConnectionTest do
       server = start_server(store, on_shutdown: fn -> send(test, :shutdown) end)
       client = connect(Server.port(server))
       :ok = :gen_tcp.send(client, encode(["SHUTDOWN"]))
-      assert_receive :shutdown, 5_000
+      assert_receive :shutdown
       assert {:error, :timeout} = :gen_tcp.recv(client, 0, 100)
       :ok = stop_supervised(server)
       assert_closed(client)
@@ -167,7 +167,7 @@ defmodule FerricStore.Server.ConnectionTest do
     place = {{127, 0, 0, 1}, 0}
     {:ok, listener} = Listener.open(make_ref(), place, {Reporter, self()}, options)
     _client = connect(Listener.port(listener))
-    assert_receive {:accepted, socket_options}, 5_000
+    assert_receive {:accepted, socket_options}
     assert socket_options[:nodelay] and socket_options[:keepalive]
     # Linux reports twice what was asked for.
     assert socket_options[:recbuf] in [65_536, 131_072]
