@@ -9,7 +9,7 @@ use ferric_engine::Engine;
 use ferric_engine::replica::ReceiveError;
 
 use crate::Host;
-use crate::node::Event;
+use crate::event::Event;
 use crate::shared::Shared;
 
 /// Time between two looks whether the disk has room again.

@@ -12,6 +12,7 @@
 
 mod clock;
 mod copy;
+mod event;
 mod follower;
 mod founding;
 mod greeting;

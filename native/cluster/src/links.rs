@@ -10,8 +10,8 @@ use ferric_consensus::{Message, wire};
 use ferric_engine::replica::FrameAt;
 use socket2::SockRef;
 
+use crate::event::Event;
 use crate::greeting::{Handshake, Purpose};
-use crate::node::Event;
 use crate::shared::Shared;
 
 /// Messages that wait for one connection. Further ones are dropped: they are sent again, if they are still of use.

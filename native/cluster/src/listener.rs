@@ -9,8 +9,8 @@ use std::time::Duration;
 use ferric_consensus::wire::{self, Awaited, Packet};
 
 use crate::copy;
+use crate::event::Event;
 use crate::greeting::{Handshake, Purpose};
-use crate::node::Event;
 use crate::shared::Shared;
 
 /// Time between two looks whether the node has ended.

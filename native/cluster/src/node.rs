@@ -13,10 +13,11 @@ use std::time::Duration;
 use ferric_consensus::member::{Member, MemberError, MemberFile};
 use ferric_consensus::{Actions, Frame, FrameId, Log, Message, ReplicaSet, Role};
 use ferric_engine::Engine;
-use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::replica::{Agreement, Identity};
 use parking_lot::{Condvar, Mutex};
 
 use crate::clock::now_ms;
+use crate::event::Event;
 use crate::follower::{Follower, Job};
 use crate::greeting::Greeting;
 use crate::links::Link;
@@ -33,33 +34,6 @@ const HAND_OVER_MS: u64 = 8000;
 const LEAST_TICK: Duration = Duration::from_millis(1);
 /// Longer than the thread of a node that has ended listens on.
 const FREED_MS: u64 = 1000;
-
-/// What the node's thread hears.
-pub(crate) enum Event {
-    /// Another node has said who it is.
-    Met(Greeting),
-    /// A message with its frames.
-    Message(Box<Message>, Vec<u8>),
-    /// The store is about to write a frame of its own.
-    Sealed(FrameAt),
-    /// The store's disk has all frames up to this number, which is of this incarnation.
-    Written(u64, u32),
-    /// The store takes writes of this incarnation.
-    Prepared(u32),
-    /// The store cannot go on with what others write.
-    Lost(String),
-    /// Another store is whole in the directory of this name, and has this frame. Told whether the node goes on with it.
-    Copied(FrameId, &'static str, SyncSender<bool>),
-    /// The store is open.
-    Attached(Arc<Engine>),
-    /// The store is about to be closed: that it takes nothing more is no reason to open it anew.
-    Closing,
-    /// The store is closed; told when nobody uses it any more.
-    Detach(SyncSender<()>),
-    /// Another node is to lead, since this one stops; told whether one can.
-    HandOver(SyncSender<bool>),
-    Stop,
-}
 
 /// What a store needs to be a member's.
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::Settings;
 use crate::clock::now_ms;
+use crate::event::Event;
 use crate::greeting::Greeting;
-use crate::node::Event;
 
 /// A node's place in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

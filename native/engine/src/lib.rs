@@ -14,6 +14,7 @@ extern crate self as ferric_engine;
 
 mod access;
 mod address;
+mod agreement;
 mod allocator;
 mod backup;
 mod cache;

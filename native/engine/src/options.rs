@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::agreement::Agreement;
 use crate::clock::{Clock, SystemClock};
 use crate::error::OpenError;
 use crate::io::Io;
-use crate::log::Agreement;
 use crate::object::{Codec, NoObjects};
 use crate::observer::{Observer, Unobserved};
 use crate::record::compressed::Compression;

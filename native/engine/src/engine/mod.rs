@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::Lsn;
 use crate::access::Access;
+use crate::agreement::LogEnd;
 use crate::backup::{Backup, BackupDone, Companion};
 use crate::core::Core;
 use crate::damage::DamagedKey;
@@ -24,7 +25,6 @@ use crate::objects;
 use crate::options::{Durability, Options};
 use crate::record::manifest::Identity;
 use crate::recovery::{self, Recovered, Report};
-use crate::replica::LogEnd;
 use crate::stats::Stats;
 use crate::sweep::Sweeper;
 use threads::Threads;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::committer::{Committer, Durable, FrameKind};
-use super::publish::FrameAt;
 use super::tail::Sealed;
 use super::{Buffer, Log, Mark, Memory, numbering};
+use crate::agreement::FrameAt;
 use crate::io::{File, is_full, lacks_descriptors};
 use crate::record::frame::{self, BLOCK, Frame};
 use crate::replica::ReceiveError;

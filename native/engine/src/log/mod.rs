@@ -26,6 +26,7 @@ use std::time::Duration;
 use crossbeam_epoch::Guard;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::agreement::Agreement;
 pub(crate) use buffer::Buffer;
 pub(crate) use committer::{Committer, commit_here, run as run_committer};
 pub(crate) use extend::Extension;
@@ -36,7 +37,6 @@ pub(crate) use follow::Received;
 use handover::Handover;
 use publish::Pending;
 pub(crate) use publish::Unagreed;
-pub use publish::{Agreement, FrameAt};
 use reservation::{Claim, Reservation};
 pub(crate) use segments::{Memory, Place, SegmentState, Segments};
 use tail::Sealed;

@@ -1,48 +1,16 @@
 //! What is durable, and who hears of it: the one place that says so.
 //!
 //! A store by itself says so when its own disk has a frame. Where several stores have the same log, it takes most of
-//! them, this one included: then frames that are written here wait for an [`Agreement`].
+//! them, this one included: then frames that are written here wait for an [`Agreement`](crate::agreement::Agreement).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use super::{Log, Mark};
 use crate::Lsn;
+use crate::agreement::FrameAt;
 use crate::record::frame::{Frame, Incarnation};
 use crate::stats::Counters;
-
-/// A frame of the log: what one group commit writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameAt {
-    /// Consecutive, from 1.
-    pub number: u64,
-    /// The incarnation of the log that it was written in.
-    pub incarnation: u32,
-    /// Where it begins.
-    pub address: Lsn,
-    /// Its length, without the padding behind it.
-    pub len: u64,
-}
-
-impl FrameAt {
-    pub(crate) fn of(frame: &Frame) -> FrameAt {
-        let Frame { number, incarnation, address, .. } = *frame;
-        FrameAt { number, incarnation, address, len: frame.len }
-    }
-}
-
-/// Finds out which frames most of the stores have that share a log, and tells [`Engine::agree`].
-///
-/// [`Engine::agree`]: crate::Engine::agree
-pub trait Agreement: Send + Sync + 'static {
-    /// The store is about to write a frame of its own. It can be read by now, see [`Engine::read_frame`].
-    ///
-    /// [`Engine::read_frame`]: crate::Engine::read_frame
-    fn sealed(&self, frame: FrameAt);
-
-    /// The store's disk has all frames up to this number, which is of this incarnation.
-    fn written(&self, number: u64, incarnation: u32);
-}
 
 /// What is on this store's disk and not agreed on.
 #[derive(Default)]

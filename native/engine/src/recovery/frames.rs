@@ -8,11 +8,11 @@ use std::sync::Arc;
 use super::chain::Chain;
 use super::inventory::SegmentFile;
 use crate::Lsn;
+use crate::agreement::{FrameAt, LogEnd};
 use crate::error::OpenError;
 use crate::io::File;
-use crate::log::{FrameAt, Mark, Unagreed};
+use crate::log::{Mark, Unagreed};
 use crate::record::frame::{BLOCK, Frame, HEADER};
-use crate::replica::LogEnd;
 
 /// Bytes of the log, from its end, whose frames are listed: other stores may lack so much without getting a copy. And most
 /// frames.

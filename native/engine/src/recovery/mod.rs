@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use crate::agreement::LogEnd;
 use crate::cache::chunks::Chunks;
 use crate::chains::HeapGauge;
 use crate::checkpoint::Checkpointer;
@@ -33,7 +34,6 @@ use crate::maintain::Start;
 use crate::options::Options;
 use crate::record::frame::{BLOCK, Incarnation};
 use crate::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest, VERSION};
-use crate::replica::LogEnd;
 use crate::trash::{Trash, TrashBin, trash};
 use chain::Chain;
 use frames::SharedEnd;

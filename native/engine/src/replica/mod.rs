@@ -16,24 +16,13 @@ use std::ops::Range;
 
 use crossbeam_epoch as epoch;
 
-pub use crate::log::{Agreement, FrameAt};
+pub use crate::agreement::{Agreement, FrameAt, LogEnd};
 pub use crate::record::manifest::Identity;
 pub use receive::ReceiveError;
 
 use crate::Lsn;
 use crate::engine::Engine;
 use crate::error::{CloseError, Failure};
-
-/// The end of a store's log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogEnd {
-    /// Number and incarnation of the frame before the first one in `frames`; zeros if there is none.
-    pub before: (u64, u32),
-    /// All frames behind that.
-    pub frames: Vec<FrameAt>,
-    /// The store knows that most stores have the frames up to this number.
-    pub agreed: u64,
-}
 
 impl Engine {
     /// Merging leaves the log alone from `address` on: other stores may lack it.

@@ -4,17 +4,14 @@
 //! store's own, so nothing may name them there. And a store may not merge away what the leader goes on to name: so the leader
 //! merges segments of the log first, and says in the log which it still has. The others merge those that it no longer has.
 
+mod stored;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
 use crate::Lsn;
-use crate::address::{Region, region};
-use crate::core::Core;
-use crate::error::WriteError;
-use crate::log::SegmentState;
-use crate::meta::Meta;
 use crate::record::u64_at;
 
 /// The key, in the reserved key space, of the list of segments.
@@ -77,70 +74,6 @@ impl Lasting {
     /// Whether no other store lacks frames before `end`.
     pub(crate) fn may_go(&self, end: Lsn) -> bool {
         end <= self.wanted_from.load(Ordering::Relaxed)
-    }
-}
-
-impl Core {
-    /// Whether a record that is logged now may name the one at `address`.
-    pub(crate) fn may_be_named(&self, address: u64) -> bool {
-        !self.log.is_shared() || self.is_everywhere(address)
-    }
-
-    fn is_everywhere(&self, address: u64) -> bool {
-        region(address) == Region::Log
-            && self.log.segments.number_of(address).is_some_and(|number| self.lasting.has(number))
-    }
-
-    /// Logs that this store has merged the segments `gone`, which are still there. For a thread that may wait.
-    ///
-    /// # Errors
-    /// See [`WriteError`]; then they must stay.
-    pub(crate) fn log_segments_without(&self, gone: &[u64]) -> Result<(), WriteError> {
-        let in_log =
-            |state: &SegmentState| region(self.log.segments.start(state.number)) == Region::Log;
-        let states: Vec<SegmentState> =
-            self.log.segments.states().into_iter().filter(in_log).collect();
-        let next = states.last().map_or(0, |last| last.number);
-        let numbers = states.iter().map(|state| state.number);
-        let is_kept =
-            |number: &u64| *number < next && !gone.contains(number) && self.lasting.has(*number);
-        let kept = Kept { next, numbers: numbers.filter(is_kept).collect() };
-        let mut access = crate::Access::new(self, self.time.now_ms());
-        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
-        let mut attempts = 0;
-        loop {
-            let put = access.lock(&key).put(&key, Meta::default(), &kept.encode());
-            match put {
-                // The list before may be on disk only.
-                Err(WriteError::Cold) => access.wait_for_missing(attempts),
-                outcome => break outcome?,
-            }
-            attempts += 1;
-        }
-        drop(access);
-        *self.lasting.kept.write() = kept;
-        Ok(())
-    }
-
-    /// Reads the list of a store that was just opened. For a thread that may wait.
-    pub(crate) fn read_lasting(&self) -> Result<(), String> {
-        let mut access = crate::Access::new(self, self.time.now_ms());
-        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
-        for attempts in 0.. {
-            let mut locked = access.lock(&key);
-            match locked.get(&key) {
-                Ok(entry) => {
-                    entry.iter().for_each(|entry| self.lasting.set(&entry.image()));
-                    break;
-                }
-                Err(crate::ReadError::Cold) => {
-                    drop(locked);
-                    access.wait_for_missing(attempts);
-                }
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        Ok(())
     }
 }
 

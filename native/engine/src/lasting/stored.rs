@@ -1,0 +1,72 @@
+//! The list of these segments as a record of the store, and what follows from it.
+
+use super::{KEY, Kept};
+use crate::address::{Region, region};
+use crate::core::Core;
+use crate::error::WriteError;
+use crate::log::SegmentState;
+use crate::meta::Meta;
+
+impl Core {
+    /// Whether a record that is logged now may name the one at `address`.
+    pub(crate) fn may_be_named(&self, address: u64) -> bool {
+        !self.log.is_shared() || self.is_everywhere(address)
+    }
+
+    fn is_everywhere(&self, address: u64) -> bool {
+        region(address) == Region::Log
+            && self.log.segments.number_of(address).is_some_and(|number| self.lasting.has(number))
+    }
+
+    /// Logs that this store has merged the segments `gone`, which are still there. For a thread that may wait.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; then they must stay.
+    pub(crate) fn log_segments_without(&self, gone: &[u64]) -> Result<(), WriteError> {
+        let in_log =
+            |state: &SegmentState| region(self.log.segments.start(state.number)) == Region::Log;
+        let states: Vec<SegmentState> =
+            self.log.segments.states().into_iter().filter(in_log).collect();
+        let next = states.last().map_or(0, |last| last.number);
+        let numbers = states.iter().map(|state| state.number);
+        let is_kept =
+            |number: &u64| *number < next && !gone.contains(number) && self.lasting.has(*number);
+        let kept = Kept { next, numbers: numbers.filter(is_kept).collect() };
+        let mut access = crate::Access::new(self, self.time.now_ms());
+        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
+        let mut attempts = 0;
+        loop {
+            let put = access.lock(&key).put(&key, Meta::default(), &kept.encode());
+            match put {
+                // The list before may be on disk only.
+                Err(WriteError::Cold) => access.wait_for_missing(attempts),
+                outcome => break outcome?,
+            }
+            attempts += 1;
+        }
+        drop(access);
+        *self.lasting.kept.write() = kept;
+        Ok(())
+    }
+
+    /// Reads the list of a store that was just opened. For a thread that may wait.
+    pub(crate) fn read_lasting(&self) -> Result<(), String> {
+        let mut access = crate::Access::new(self, self.time.now_ms());
+        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
+        for attempts in 0.. {
+            let mut locked = access.lock(&key);
+            match locked.get(&key) {
+                Ok(entry) => {
+                    entry.iter().for_each(|entry| self.lasting.set(&entry.image()));
+                    break;
+                }
+                Err(crate::ReadError::Cold) => {
+                    drop(locked);
+                    access.wait_for_missing(attempts);
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+}
