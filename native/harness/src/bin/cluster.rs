@@ -7,8 +7,8 @@ use std::time::Duration;
 use ferric_harness::cluster::Failure;
 use ferric_harness::cluster::faults::Kind;
 use ferric_harness::cluster::network::{self, Network};
-use ferric_harness::cluster::outage;
 use ferric_harness::cluster::test::{self, Plan};
+use ferric_harness::cluster::{cases, outage};
 use ferric_harness::disk::NOT_ALLOWED_STATUS;
 use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
@@ -28,6 +28,8 @@ are told the truth and nothing that was acknowledged is lost.
   --server PATH     the start script of a release
   --keep            leaves logs and data in any case
   --expect-loss     nodes acknowledge before they sync; succeeds if the checks notice what that loses
+
+  --case NAME       single situations instead: crash-writers, eviction, empty-disk, huge-frame, or all
 
   --outage NAME     measures how long nobody is served when this happens to the leader: kill, freeze, stop, alone
   --follower        the same when it happens to a follower
@@ -52,7 +54,7 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let options = Options::from_process(
-        &["seconds", "seed", "fault", "clients", "server", "outage", "times"],
+        &["seconds", "seed", "fault", "clients", "server", "case", "outage", "times"],
         &["loopback", "expect-loss", "follower", "clocks", "keep"],
     )?;
     let plan = plan(&options)?;
@@ -60,7 +62,13 @@ fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
         return Ok(work(&options, &plan, Network::namespaces()?, Path::new(&dir))?);
     }
     let mut scratch = Scratch::new("cluster")?;
-    let status = if options.has("loopback") {
+    let status = if let Some(names) = options.text("case") {
+        let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
+        let outcome = cases::run(names, &plan.release, scratch.path(), &mut Rng::new(seed));
+        outcome
+            .inspect_err(|why| println!("seed {seed}: {why}"))
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    } else if options.has("loopback") {
         work(&options, &plan, Network::loopback()?, scratch.path())?
     } else {
         match network::enter(scratch.path()) {

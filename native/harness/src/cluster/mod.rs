@@ -10,6 +10,7 @@
 //! cannot be cut.
 
 mod caller;
+pub mod cases;
 pub mod faults;
 mod keys;
 mod large;

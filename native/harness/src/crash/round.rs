@@ -11,6 +11,7 @@ use super::dump::dump;
 use super::journal::Journal;
 use super::load::Load;
 use super::{reader, writer};
+use crate::client::{Client, ClientError};
 use crate::rng::Rng;
 use crate::server::{Durability, Product, Server, ServerError, Settings};
 
@@ -161,7 +162,7 @@ impl Test {
             self.interrupt_a_start()?;
         }
         let server = Server::start(random_settings(&self.plan, &self.data_dir, &mut self.rng))?;
-        self.check(&server)?;
+        self.check(server.connect())?;
         Ok(server)
     }
 
@@ -173,9 +174,10 @@ impl Test {
         Ok(())
     }
 
-    fn check(&mut self, server: &Server) -> Result<(), Failure> {
+    /// Holds what a server has against what the clients of the last load were told.
+    pub(crate) fn check(&mut self, client: Result<Client, ClientError>) -> Result<(), Failure> {
         let failed = |error| Failure::Broken(format!("reading what survived: {error}"));
-        let mut client = server.connect().map_err(failed)?;
+        let mut client = client.map_err(failed)?;
         let found = dump(&mut client, self.plan.writers).map_err(failed)?;
         if let Some(last) = self.last.take() {
             let checked = check(&found, &self.journals, &self.shared, &last.load, last.promise);
@@ -196,12 +198,15 @@ impl Test {
         self.outcome.reads += load.reads();
         self.outcome.terminated += u64::from(stop == Stop::Terminate);
     }
-}
 
-impl Rounds for Test {
-    fn round(&mut self, stop: Stop) -> Result<(), Failure> {
-        let server = self.start_and_check()?;
-        let load = Load::new(server.port(), self.plan.writers);
+    /// Writes and reads at a port for a while, and has `end` stop the server in the middle of that.
+    pub(crate) fn under_load(
+        &mut self,
+        port: u16,
+        stop: Stop,
+        end: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let load = Load::new(port, self.plan.writers);
         let time = Duration::from_millis(self.rng.between(LOAD_MS.0, LOAD_MS.1));
         let seeds: Vec<Rng> =
             (0..self.plan.writers + self.plan.readers).map(|_| self.rng.fork()).collect();
@@ -219,7 +224,7 @@ impl Rounds for Test {
             thread::sleep(time);
             load.stop();
             let at = Instant::now();
-            let stopped = end(server, stop).map(|()| at);
+            let stopped = end().map(|()| at);
             let results: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
             (stopped, results)
         });
@@ -235,6 +240,13 @@ impl Rounds for Test {
         };
         self.last = Some(Last { load, promise, clean: stop == Stop::Terminate });
         Ok(())
+    }
+}
+
+impl Rounds for Test {
+    fn round(&mut self, stop: Stop) -> Result<(), Failure> {
+        let server = self.start_and_check()?;
+        self.under_load(server.port(), stop, || end(server, stop))
     }
 
     fn finish(&mut self) -> Result<(), Failure> {
