@@ -45,7 +45,7 @@ fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
             "The kernel has it off: sysctl kernel.io_uring_disabled=0"
         }
         _ => {
-            "In a container: --security-opt seccomp=deploy/seccomp.json\nWithout it writes are as durable, and reads from disk slower."
+            "In a container: --security-opt seccomp=deploy/seccomp.json\nWithout it writes are as durable, and slower."
         }
     };
     let finding = Finding::new("io_uring", format!("refused: {error}"));
