@@ -1,6 +1,6 @@
 use std::time::{Duration, Instant};
 
-use ferric_engine::Compression;
+use ferric_engine::{Compression, ManualClock};
 use ferric_server::testing::{Fixture, encode, local_peer};
 
 use super::*;
@@ -110,13 +110,16 @@ fn a_transaction_that_adds_data_is_refused_as_a_whole() {
 
 #[test]
 fn the_key_that_was_not_used_for_longest_goes() {
-    let fixture = Fixture::asynchronous();
+    // The engine's own thread brings the times of use up to date, so its clock has to agree with those of the writes.
+    let now_ms = 1_000_000_000_000;
+    let clock = Arc::new(ManualClock::new(now_ms + 300_000));
+    let fixture = Fixture::with(Default::default(), |engine| engine.clock = clock);
     let (eviction, wanted) = (Eviction::default(), Wanted::default());
     eviction.set_policy(4);
+    eviction.set_samples(64);
     assert_eq!(eviction.policy().name, "allkeys-lru");
     let engine = fixture.server.engine();
     let name = |n: u32| format!("key:{n}").into_bytes();
-    let now_ms = 1_000_000_000_000;
     for n in 0..300 {
         let mut access = engine.enter(now_ms + u64::from(n) * 1000);
         let name = name(n);
@@ -135,9 +138,12 @@ fn the_key_that_was_not_used_for_longest_goes() {
         let key = access.key(0, crate::slot::shard_of(&name, 3), &name);
         access.lock(&key).about(&key).expect("in memory").is_some()
     };
-    // Each shard gives up its own oldest: nearly the oldest hundred of all.
-    assert!((0..50).filter(|n| is_there(*n)).count() < 10);
-    assert!((200..300).all(is_there));
+    // Chance chooses the shard, and that gives up its own oldest.
+    for shard in 0..3 {
+        let keys = (0..300).filter(|n| crate::slot::shard_of(&name(*n), 3) == shard);
+        assert!(keys.map(&mut is_there).is_sorted(), "shard {shard}");
+    }
+    assert_eq!((0..300).filter(|n| is_there(*n)).count(), 200);
 }
 
 #[test]
