@@ -62,7 +62,10 @@ impl Redis {
         socket.write_all(&request).expect("redis-server reads");
         let (mut bytes, mut part) = (Vec::new(), vec![0; 1 << 16]);
         loop {
-            let count = socket.read(&mut part).expect("redis-server replies");
+            let count = match socket.read(&mut part) {
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+                count => count.expect("redis-server replies"),
+            };
             assert!(count > 0, "redis-server has gone");
             bytes.extend_from_slice(&part[..count]);
             if let Some((reply, _)) = Reply::parse(&bytes).expect("RESP") {

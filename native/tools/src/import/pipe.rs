@@ -306,7 +306,7 @@ struct Buffer {
 }
 
 impl Buffer {
-    fn reply(&mut self, input: &mut TcpStream) -> io::Result<Value> {
+    fn reply(&mut self, input: &mut impl Read) -> io::Result<Value> {
         const OK: &[u8] = b"+OK\r\n";
         loop {
             let rest = &self.bytes[self.taken..];
@@ -325,13 +325,38 @@ impl Buffer {
         }
     }
 
-    fn fill(&mut self, input: &mut TcpStream) -> io::Result<()> {
+    fn fill(&mut self, input: &mut impl Read) -> io::Result<()> {
         self.bytes.drain(..self.taken);
         self.taken = 0;
         let filled = self.bytes.len();
         self.bytes.resize(filled + WRITE_SIZE, 0);
         let count = input.read(&mut self.bytes[filled..]);
         self.bytes.truncate(filled + count.as_ref().copied().unwrap_or(0));
-        if count? == 0 { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+        match count {
+            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
+            // After Ctrl-Z and `fg`, the kernel does not go on with a read that has a time limit.
+            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
+            count => count.map(drop),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Has nothing but this error, once.
+    struct Failing(Option<ErrorKind>);
+
+    impl Read for Failing {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            self.0.take().map_or(Ok(0), |kind| Err(kind.into()))
+        }
+    }
+
+    #[test]
+    fn an_import_that_was_suspended_goes_on() {
+        let mut input = b":1".chain(Failing(Some(ErrorKind::Interrupted))).chain(&b"2\r\n"[..]);
+        assert_eq!(Buffer::default().reply(&mut input).unwrap(), Value::Integer(12));
     }
 }

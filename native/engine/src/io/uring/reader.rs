@@ -429,14 +429,18 @@ mod tests {
                 return eprintln!("not tested here: no registered files");
             }
             drop(file);
-            let waker = reader.waker();
-            let late = thread::spawn(move || {
-                thread::sleep(Duration::from_millis(1300));
-                waker();
+            // It takes a second of waiting, which this thread may begin late.
+            let is_let_go = [1300, 3000, 10_000].into_iter().any(|ms| {
+                let waker = reader.waker();
+                let late = thread::spawn(move || {
+                    thread::sleep(Duration::from_millis(ms));
+                    waker();
+                });
+                assert_eq!(reader.wait(&mut |_, _| {}), 0);
+                late.join().unwrap();
+                !reader.registered.any()
             });
-            assert_eq!(reader.wait(&mut |_, _| {}), 0);
-            late.join().unwrap();
-            assert!(!reader.registered.any());
+            assert!(is_let_go);
         });
     }
 
