@@ -15,14 +15,6 @@ pub const MAX_COPY: usize = 256 << 10;
 /// Keys that a command may visit on a normal scheduler.
 pub const MAX_KEYS: usize = 1000;
 
-/// What has been done under the lock.
-enum Read<R, F> {
-    /// All there was to do.
-    Done(R),
-    /// What is to be done has been copied.
-    Large(Snapshot, F),
-}
-
 /// How a command looks keys up: whether that counts as use, and how much it may do in one go.
 /// Taken from the context before shards are locked, because the lock borrows part of it.
 #[derive(Clone, Copy)]
@@ -74,8 +66,24 @@ impl<'c> Lookup<'c> {
         key: &Key,
         use_entry: impl FnOnce(Option<Entry<'_>>) -> Result<R, Fault>,
     ) -> Result<R, Fault> {
+        let (mut use_entry, mut result) = (Some(use_entry), None);
+        self.show(access, key, &mut |entry| result = use_entry.take().map(|it| it(entry)))?;
+        result.expect("the entry has been shown once")
+    }
+
+    /// [`Lookup::view`] without a virtual call. Each use compiles the whole way to a key once more, which is worth it for GET.
+    ///
+    /// # Errors
+    /// As for [`Lookup::view`].
+    #[inline]
+    pub fn view_inline<R>(
+        &self,
+        access: &mut Access<'_>,
+        key: &Key,
+        use_entry: impl FnOnce(Option<Entry<'_>>) -> Result<R, Fault>,
+    ) -> Result<R, Fault> {
         if self.long {
-            return self.view_long(access, key, use_entry);
+            return self.view(access, key, use_entry);
         }
         access.read(key, self.touch, |entry| {
             self.count(key, entry.is_some());
@@ -83,24 +91,25 @@ impl<'c> Lookup<'c> {
         })?
     }
 
-    /// [`Lookup::view`] by a command that takes long.
-    fn view_long<R>(
+    /// Calls `use_entry` once, unless the key cannot be read. Not generic: a hundred commands share this code.
+    fn show(
         &self,
         access: &mut Access<'_>,
         key: &Key,
-        use_entry: impl FnOnce(Option<Entry<'_>>) -> Result<R, Fault>,
-    ) -> Result<R, Fault> {
-        let read = access.read(key, self.touch, |entry| {
+        use_entry: &mut dyn FnMut(Option<Entry<'_>>),
+    ) -> Result<(), ReadError> {
+        let large = access.read(key, self.touch, |entry| {
             self.count(key, entry.is_some());
-            match entry.as_ref().and_then(Snapshot::of_large) {
-                Some(snapshot) => Read::Large(snapshot, use_entry),
-                None => Read::Done(use_entry(entry)),
+            let large = entry.as_ref().filter(|_| self.long).and_then(Snapshot::of_large);
+            if large.is_none() {
+                use_entry(entry);
             }
+            large
         })?;
-        match read {
-            Read::Done(result) => result,
-            Read::Large(snapshot, use_entry) => use_entry(Some(snapshot.entry())),
+        if let Some(snapshot) = large {
+            use_entry(Some(snapshot.entry()));
         }
+        Ok(())
     }
 
     /// The values of these keys for a command that only reads them: if it takes long, copies, and the

@@ -170,16 +170,16 @@ fn find<'v>(
 /// Sorts by distance, if that is wanted, and keeps as many as are wanted.
 fn arrange(found: &mut Vec<Found<'_>>, options: &Options<'_>) {
     let count = options.count.unwrap_or(found.len()).min(found.len());
-    let ascending = |a: &Found<'_>, b: &Found<'_>| {
-        a.distance.partial_cmp(&b.distance).unwrap_or(Ordering::Equal)
-    };
-    let descending = |a: &Found<'_>, b: &Found<'_>| ascending(b, a);
-    match options.descending {
-        Some(false) if count < found.len() => sort_first(found, count, &ascending),
-        Some(true) if count < found.len() => sort_first(found, count, &descending),
-        Some(false) => found.sort_by(ascending),
-        Some(true) => found.sort_by(descending),
-        None => {}
+    if let Some(descending) = options.descending {
+        let compare = |a: &Found<'_>, b: &Found<'_>| {
+            let order = a.distance.partial_cmp(&b.distance).unwrap_or(Ordering::Equal);
+            if descending { order.reverse() } else { order }
+        };
+        if count < found.len() {
+            sort_first(found, count, &compare);
+        } else {
+            found.sort_by(compare);
+        }
     }
     found.truncate(count);
 }

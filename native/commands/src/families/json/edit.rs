@@ -80,20 +80,38 @@ pub(super) fn each<T>(
     limit: Limit,
     mut change: impl FnMut(&mut Draft, &mut Budget, Place<'_>) -> Result<T, Fault>,
 ) -> Result<Vec<T>, Fault> {
+    let mut results: Vec<Option<T>> = Vec::new();
+    each_numbered(draft, root, path, budget, limit, &mut |number, draft, budget, place| {
+        results.resize_with(results.len().max(number + 1), || None);
+        results[number] = Some(change(draft, budget, place)?);
+        Ok(())
+    })?;
+    Ok(results.into_iter().flatten().collect())
+}
+
+/// Changes the match that has this number in the order of its path.
+type ChangeMatch<'c> = dyn FnMut(usize, &mut Draft, &mut Budget, Place<'_>) -> Outcome + 'c;
+
+/// The part of [`each`] that is compiled only once.
+fn each_numbered(
+    draft: &mut Draft,
+    root: &Json,
+    path: &Path,
+    budget: &mut Budget,
+    limit: Limit,
+    change: &mut ChangeMatch<'_>,
+) -> Outcome {
     let root = draft.root(root).clone();
     let matches = path.find(&root, budget)?;
     let mut places: Vec<_> = matches.locations().enumerate().collect();
     if !path.is_disjoint() {
         places.sort_by_key(|(_, location)| Reverse(location.len()));
     }
-    let mut results = Vec::with_capacity(places.len());
     for (number, location) in places {
         // There is nothing where a match was only if something else has been put there.
         let Some(value) = draft.at(&root, &location).cloned() else { continue };
-        let place = Place { location: &location, value: &value };
-        results.push((number, change(draft, budget, place)?));
+        change(number, draft, budget, Place { location: &location, value: &value })?;
         limit.check(draft.len())?;
     }
-    results.sort_by_key(|(number, _)| *number);
-    Ok(results.into_iter().map(|(_, result)| result).collect())
+    Ok(())
 }

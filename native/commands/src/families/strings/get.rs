@@ -12,7 +12,7 @@ use crate::stored::{Lookup, MAX_COPY, commit_as};
 pub fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view(access, &key, |entry| {
+    lookup.view_inline(access, &key, |entry| {
         match string::check(entry)? {
             Some(entry) => {
                 lookup.bound(entry.value.len(), MAX_COPY)?;
