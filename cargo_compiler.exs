@@ -9,6 +9,8 @@ defmodule Mix.Tasks.Compile.Cargo do
   `FERRICSTORE_LIBRARY` names a library that is built already, for machines without a Rust toolchain: one that `scripts/package` has
   made, with its checksum in a file beside it.
 
+  `FERRIC_PROFILE=quick` builds in a third of the time, and what it builds is slower.
+
   Cargo decides what has to be built. It is not even asked when no Rust source is newer than what is installed and
   the environment has the same settings for it, because a call that finds nothing to do still costs a few tenths of a
   second. Cargo's own output goes to the terminal unchanged; when it fails, so does the compilation.
@@ -19,6 +21,7 @@ defmodule Mix.Tasks.Compile.Cargo do
   @library "libferric_nif.so"
   @products %{"ferric-nif" => @library, "ferric-tools" => "ferricstore-tool"}
   @ready "FERRICSTORE_LIBRARY"
+  @profile "FERRIC_PROFILE"
   @root __DIR__
 
   @impl Mix.Task.Compiler
@@ -60,7 +63,8 @@ defmodule Mix.Tasks.Compile.Cargo do
   @spec settings(%{String.t() => String.t()}) :: String.t()
   def settings(environment) do
     for {name, value} <- Enum.sort(environment),
-        String.starts_with?(name, "CARGO_PROFILE_RELEASE_") or name in ~w(CFLAGS RUSTFLAGS),
+        String.starts_with?(name, ["CARGO_PROFILE_RELEASE_", "CARGO_PROFILE_QUICK_"]) or
+          name in [@profile, "CFLAGS", "RUSTFLAGS"],
         into: "",
         do: "#{name}=#{value}\n"
   end
@@ -149,7 +153,8 @@ defmodule Mix.Tasks.Compile.Cargo do
 
         # A package lacks the crates that only tests need, so cargo has to take them out of its list.
         whole? = File.dir?(Path.join(@root, "native/harness"))
-        arguments = ["build", "--release"] ++ if(whole?, do: ["--locked"], else: []) ++ packages
+        locked = if whole?, do: ["--locked"], else: []
+        arguments = ["build", "--profile", profile()] ++ locked ++ packages
 
         {_output, status} =
           System.cmd(cargo, arguments, cd: @root, into: IO.stream(), stderr_to_stdout: true)
@@ -158,6 +163,7 @@ defmodule Mix.Tasks.Compile.Cargo do
     end
   end
 
+  defp profile, do: if(System.get_env(@profile) == "quick", do: "quick", else: "release")
   defp packages, do: Mix.Project.config()[:cargo_packages]
   defp products, do: Enum.map(packages(), &Map.fetch!(@products, &1))
 
@@ -168,7 +174,7 @@ defmodule Mix.Tasks.Compile.Cargo do
 
   defp built_path(product) do
     target = System.get_env("CARGO_TARGET_DIR") || "target"
-    Path.join([Path.expand(target, @root), "release", product])
+    Path.join([Path.expand(target, @root), profile(), product])
   end
 
   defp mtime(path) do

@@ -27,12 +27,27 @@ fi
 RELEASE="${HARNESS_SERVER:-$ROOT/_build/prod/rel/ferricstore}"
 RELEASE="${RELEASE%/bin/ferricstore}"
 
-# build_quickly: for what is built to be tried or tested. It takes half of the time that a release takes, mostly because there is
-# no link-time optimisation, and needs more processor time for a command, most of all in pipelines. What the caller has chosen stays.
+# build_quickly: for what is built to be tried or tested, by the profile `quick` of Cargo.toml. It takes a third of the time that
+# a release takes, and needs more processor time for a command, most of all in pipelines. What the caller has chosen stays.
 build_quickly() {
-  if [ -z "${CARGO_PROFILE_RELEASE_LTO:-}" ]; then
-    export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=2
+  if [ -z "${FERRIC_PROFILE:-}${CARGO_PROFILE_RELEASE_LTO:-}" ]; then
+    # Zstandard would compile each of its loops several times, for each parameter and for newer processors.
+    export FERRIC_PROFILE=quick CFLAGS="${CFLAGS:+$CFLAGS }-DZSTD_NO_INLINE -DDYNAMIC_BMI2=0"
   fi
+}
+
+# build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so a quick build asks it only when a
+# file, or the list of files in a directory, is newer than the release.
+build_release() {
+  local stamp=_build/prod/rel/ferricstore/.built started
+  local sources=(mix.exs cargo_compiler.exs Cargo.toml Cargo.lock lib config rel native deps dashboard/src)
+  if [ "${FERRIC_PROFILE:-}" = quick ] && [ -e "$stamp" ] && [ -z "$(find "${sources[@]}" -newer "$stamp" -print -quit)" ]; then
+    return 0
+  fi
+  # The time before the build: what is saved while it runs counts as newer.
+  started="$(mktemp)"
+  MIX_ENV=prod mix release ferricstore --overwrite --quiet
+  mv "$started" "$stamp"
 }
 
 # fail <message>: says why on stderr and ends the script.

@@ -8,7 +8,7 @@ prepare_server() {
   if [ -n "${HARNESS_SERVER:-}" ]; then
     SERVER_OPTION=(--server "$HARNESS_SERVER")
   else
-    MIX_ENV=prod mix release ferricstore --overwrite --quiet
+    build_release
   fi
 }
 

@@ -40,6 +40,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
   test "settings are what changes a release" do
     environment = %{"PATH" => "/bin", "CARGO_PROFILE_RELEASE_LTO" => "off", "CFLAGS" => "-O1"}
     assert Cargo.settings(environment) == "CARGO_PROFILE_RELEASE_LTO=off\nCFLAGS=-O1\n"
+    assert Cargo.settings(%{"FERRIC_PROFILE" => "quick"}) == "FERRIC_PROFILE=quick\n"
     assert Cargo.settings(%{"CARGO_PROFILE_DEV_DEBUG" => "true"}) == ""
   end
 

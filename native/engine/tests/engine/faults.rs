@@ -183,21 +183,26 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault, lasting: bool) -> Result<bool,
     Ok(true)
 }
 
-#[test]
-fn every_call_fails_in_turn() {
-    let mut runs = 0;
+fn fail_each_call(lasting: bool) {
     for seed in first_seed()..first_seed() + rounds(1) {
-        for (fault, lasting) in FAULTS.into_iter().flat_map(|f| [(f, false), (f, true)]) {
+        for fault in FAULTS {
             let one = |n| {
                 let more = fail_nth_call(seed, n, fault, lasting);
-                more.unwrap_or_else(|e| {
-                    panic!("seed {seed}, {fault:?} at {n}, lasting {lasting}: {e}")
-                })
+                more.unwrap_or_else(|e| panic!("seed {seed}, {fault:?} at {n}: {e}"))
             };
-            runs += (1..).take_while(|&n| one(n)).count();
+            assert!((1..).take_while(|&n| one(n)).count() > 0, "no call has failed");
         }
     }
-    println!("{runs} runs with a failing call");
+}
+
+#[test]
+fn every_call_fails_in_turn() {
+    fail_each_call(false);
+}
+
+#[test]
+fn every_call_fails_in_turn_and_all_after_it() {
+    fail_each_call(true);
 }
 
 /// A disk with some segments, closed cleanly, and what is on it.
