@@ -30,6 +30,8 @@ const LAST_RETRY: Duration = Duration::from_secs(60);
 const SEALING_AT_END: Duration = Duration::from_secs(2);
 /// A store that is closed gets a checkpoint if so many bytes have been logged, even without a record.
 const FRAMES_WITHOUT_RECORDS: u64 = 1 << 20;
+/// With less free space than this, merging does not wait for more garbage: a fast writer fills it in that time.
+const ROOM_TO_WAIT: u64 = 8 << 30;
 
 /// Told how a checkpoint that was asked for has gone.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
@@ -344,7 +346,9 @@ impl Worker {
             return Ok(());
         }
         self.leave_garbage();
-        let more = self.merge_round(self.effort).map_err(|error| error.to_string())?;
+        let may_wait = self.effort == Effort::Usual && core.log.has_room_for(ROOM_TO_WAIT);
+        let effort = if may_wait { Effort::Patient } else { self.effort };
+        let more = self.merge_round(effort).map_err(|error| error.to_string())?;
         self.more_to_merge = more;
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! What is done once for a segment that takes no more frames: its summary, and its hint block.
 
-use std::sync::Arc;
+use crossbeam_epoch as epoch;
 
 use crate::core::Core;
-use crate::io::{File, Mapping, is_full};
-use crate::log::{Memory, Segments};
+use crate::io::{File, Mapping, is_full, write_in_pieces};
+use crate::log::Segments;
 use crate::record::View;
 use crate::record::frame::{self, BLOCK};
 use crate::record::hint::{Frames, Hint, HintWriter};
@@ -35,16 +35,18 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
     }
     // What is behind the frames does not matter, whether it can be read or not.
     let end = expected.map_or(place.end, |end| end - start);
-    let bytes = Bytes::of(segments, number, &*place.file, end).map_err(failed("reading it"))?;
     let mut writer = HintWriter::default();
-    let frames = each_record(bytes.as_slice(), log_id, start, |address, record| {
-        writer.add(address - start, &record.header, record.key, record.value);
+    let frames = with_bytes(segments, number, &*place.file, end, |bytes| {
+        each_record(bytes, log_id, start, |address, record| {
+            writer.add(address - start, &record.header, record.key, record.value);
+        })
     });
+    let frames = frames.map_err(failed("reading it"))?;
     if expected.is_some_and(|end| end != frames.end) {
         return Err(format!("sealing segment {number:#x}: damaged at address {:#x}", frames.end));
     }
     let (block, summary) = writer.finish(log_id, start, frames);
-    place.file.write_durable(&block, place.end).map_err(|error| {
+    write_in_pieces(&*place.file, &block, place.end).map_err(|error| {
         if is_full(&error) {
             // Merging makes room, and needs the summary for that.
             segments.set_summary(number, summary);
@@ -90,26 +92,21 @@ pub(crate) fn expected_end(
     Ok((header.previous_end != 0).then_some(header.previous_end))
 }
 
-/// The bytes of a sealed segment.
-enum Bytes {
-    /// Of a segment that is served from its mapped file.
-    Present(Arc<Memory>),
-    /// Mapped for the purpose.
-    Mapped(Mapping),
-}
-
-impl Bytes {
-    fn of(segments: &Segments, number: u64, file: &dyn File, end: u64) -> std::io::Result<Bytes> {
-        match segments.memory(number) {
-            Some(memory) if memory.mapped().is_some() => Ok(Bytes::Present(memory)),
-            _ => Ok(Bytes::Mapped(Mapping::read(file, file.len()?.min(end))?)),
-        }
+/// Shows the bytes of a sealed segment up to `end`. The log is written past the page cache, so reading the file means as
+/// much work for the disk as writing it did: that is done only if they are not in memory.
+fn with_bytes<R>(
+    segments: &Segments,
+    number: u64,
+    file: &dyn File,
+    end: u64,
+    show: impl FnOnce(&[u8]) -> R,
+) -> std::io::Result<R> {
+    let guard = epoch::pin();
+    if let Some(memory) = segments.whole_memory(number, &guard) {
+        // SAFETY: the segment is sealed, and no page of it is given back while `guard` lives.
+        let bytes = unsafe { memory.bytes() };
+        return Ok(show(bytes.get(..end as usize).unwrap_or(bytes)));
     }
-
-    fn as_slice(&self) -> &[u8] {
-        match self {
-            Bytes::Present(memory) => memory.mapped().unwrap_or_default(),
-            Bytes::Mapped(mapping) => mapping.as_slice(),
-        }
-    }
+    drop(guard);
+    Ok(show(&Mapping::read(file, file.len()?.min(end))?))
 }

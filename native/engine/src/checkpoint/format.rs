@@ -7,7 +7,7 @@ use std::io::Result as IoResult;
 use std::sync::Arc;
 
 use crate::index::{Slot, TableCopy};
-use crate::io::File;
+use crate::io::{File, SYNC_PIECE};
 use crate::log::Mark;
 use crate::record::frame::Incarnation;
 use crate::record::{u32_at, u64_at};
@@ -31,8 +31,6 @@ const END: usize = 32;
 
 /// Bytes that are written, and read, at once.
 const CHUNK: usize = 1 << 20;
-/// Written bytes that are synced at once: a sync of the log waits for these at most.
-const SYNC_EVERY: u64 = 16 << 20;
 
 /// One table of the index.
 pub(crate) struct Block {
@@ -196,7 +194,7 @@ impl Writer {
         self.file.write_all_at(&self.buffer, self.written)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
-        if self.written - self.synced >= SYNC_EVERY {
+        if self.written - self.synced >= SYNC_PIECE {
             self.file.sync_data()?;
             self.synced = self.written;
         }

@@ -30,6 +30,9 @@ pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
 pub use uring::UringIo;
 
+/// Bytes that work in the background writes between two syncs. A sync of the log may have to wait for as many.
+pub(crate) const SYNC_PIECE: u64 = 1 << 20;
+
 /// How [`Io::open`] opens a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -39,6 +42,13 @@ pub enum OpenMode {
     Write,
     /// New file; it is an error if the name exists.
     Create,
+}
+
+/// [`File::write_durable`] in the background: piece by piece, so that syncs of the log get in between.
+pub(crate) fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
+    let offsets = (offset..).step_by(SYNC_PIECE as usize);
+    let mut pieces = bytes.chunks(SYNC_PIECE as usize).zip(offsets);
+    pieces.try_for_each(|(piece, offset)| file.write_durable(piece, offset))
 }
 
 /// A directory tree: names, and the files behind them.

@@ -8,7 +8,7 @@
 use std::fs;
 use std::io::Result;
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -182,7 +182,12 @@ impl UringFile {
             return None;
         }
         let file = self.writer_for(buf, offset);
-        let result = self.shared.ring.write(file, buf, offset, libc::RWF_DSYNC)?;
+        // While another thread has the ring, a frame still goes past the page cache.
+        let result =
+            self.shared.ring.write(file, buf, offset, libc::RWF_DSYNC).unwrap_or_else(|| {
+                let written = file.write_at(buf, offset)?;
+                file.sync_data().map(|()| written)
+            });
         match result.as_ref().map_err(std::io::Error::raw_os_error) {
             Ok(_) => {}
             Err(Some(libc::EOPNOTSUPP | libc::EINVAL)) => {

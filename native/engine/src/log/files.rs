@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+use memmap2::{Advice, MmapMut};
 use parking_lot::Mutex;
 
 use crate::address::{MERGED, Region, position, region};
-use crate::io::{File, Io, OpenFiles, OpenMode, is_full};
+use crate::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
 use crate::record::segment_header::SegmentHeader;
 
 /// A zero-filled file that waits to become the next segment.
@@ -29,7 +30,7 @@ pub(crate) const LIST: &str = "SEGMENTS";
 /// This part of the store's size, a segment at most, is kept free for merging.
 const RESERVE_SHARE: u64 = 8;
 
-/// Bytes of the spare file that are written and synced in one go.
+/// Bytes of the spare file that are written at a call.
 const SPARE_PIECE: u64 = 4 << 20;
 
 /// Time between two tries to have a file where what is free does not tell whether there can be one.
@@ -92,8 +93,8 @@ struct Unfinished {
     file: Arc<dyn File>,
     /// Bytes written and synced.
     filled: u64,
-    /// A piece: memory that has been read before is written much sooner.
-    zeros: Vec<u8>,
+    /// A piece, aligned so that it can be written past the page cache.
+    zeros: MmapMut,
 }
 
 impl Files {
@@ -175,13 +176,14 @@ impl Files {
             Some(unfinished) => unfinished,
             None => {
                 self.remove_if_there(path)?;
-                let zeros = vec![0; size.min(SPARE_PIECE) as usize];
+                let zeros = MmapMut::map_anon(size.min(SPARE_PIECE) as usize)?;
+                // A device takes few large pages much sooner than many small ones; a system that has none does without.
+                let _ = zeros.advise(Advice::HugePage);
                 Unfinished { file: self.open(path, OpenMode::Create)?, filled: 0, zeros }
             }
         };
         let piece = (size - file.filled).min(SPARE_PIECE);
-        file.file.write_all_at(&file.zeros[..piece as usize], file.filled)?;
-        file.file.sync_data()?;
+        write_in_pieces(&*file.file, &file.zeros[..piece as usize], file.filled)?;
         let filled = file.filled + piece;
         if filled < size {
             *unfinished = Some(Unfinished { filled, ..file });

@@ -242,6 +242,11 @@ impl Log {
         appended + updated
     }
 
+    /// Whether the disk had room for so many more bytes when that was last looked at.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        !self.is_full() && self.free.load(Ordering::Relaxed) >= bytes
+    }
+
     pub(crate) fn durability(&self) -> Durability {
         self.durability
     }

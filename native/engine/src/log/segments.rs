@@ -277,6 +277,11 @@ impl Segments {
         self.list.lock().get(&number).and_then(|segment| segment.memory.clone())
     }
 
+    /// The same if nothing of it has been released; what is released later stays as long as the guard.
+    pub(crate) fn whole_memory(&self, number: u64, _: &Guard) -> Option<Arc<Memory>> {
+        self.list.lock().get(&number).filter(|segment| segment.released == 0)?.memory.clone()
+    }
+
     /// Serves a sealed segment from `memory` from now on, or from disk only. What it was served
     /// from before goes to `trash` when no reader can be using it any more.
     pub(crate) fn replace(&self, number: u64, memory: Option<Memory>, trash: &Trash) {

@@ -22,16 +22,18 @@ const FRAGMENTS: usize = 8;
 pub(crate) enum Effort {
     /// As much garbage as makes it worth while.
     Usual,
+    /// The same, but segments that are turning into garbage quickly are waited for.
+    Patient,
     /// Any garbage that can go.
     Everything,
     /// Segments without anything that is needed: the disk is full.
     Free,
 }
 
-/// The inputs of the next round; none if nothing is worth it. `damaged` segments are left out.
-pub(super) fn choose(survey: &Survey, effort: Effort, damaged: &HashSet<u64>) -> Vec<Known> {
+/// The inputs of the next round; none if nothing is worth it. Those `left_alone` are none.
+pub(super) fn choose(survey: &Survey, effort: Effort, left_alone: &HashSet<u64>) -> Vec<Known> {
     let usable: Vec<Known> =
-        survey.known.iter().copied().filter(|known| !damaged.contains(&known.number)).collect();
+        survey.known.iter().copied().filter(|known| !left_alone.contains(&known.number)).collect();
     if effort == Effort::Free {
         let free = |known: &&Known| known.live.records == 0 && known.dead_values() > 0;
         return limited(survey, usable.iter().filter(free).copied());

@@ -13,6 +13,7 @@
 
 mod choice;
 mod control;
+mod decay;
 mod fold;
 mod found;
 mod hinted;
@@ -40,6 +41,7 @@ use crate::options::Options;
 use crate::record::compressed::Compression;
 use crate::stats::Counters;
 use control::{Halted, Throttle};
+use decay::Decay;
 use reader::ReadFailure;
 use round::Round;
 use survey::Survey;
@@ -119,6 +121,7 @@ pub(crate) struct Merger {
     retired: Vec<u64>,
     /// Segments that could not be read: when that was last tried, and how long they are left alone since.
     unreadable: HashMap<u64, (Instant, Duration)>,
+    decay: Decay,
 }
 
 impl Merger {
@@ -141,6 +144,7 @@ impl Merger {
             files,
             retired: Vec::new(),
             unreadable: HashMap::new(),
+            decay: Decay::default(),
         }
     }
 
@@ -160,7 +164,11 @@ impl Merger {
         // base that is complete between the two would have parts that neither of them knows of.
         let folding_from = self.core.objects.folding_from();
         let survey = Survey::take(&self.core, &self.retired);
-        let mut inputs = choice::choose(&survey, effort, &self.left_alone());
+        let mut left_alone = self.left_alone();
+        if effort == Effort::Patient {
+            left_alone.extend(self.decay.worth_waiting_for(&survey.known, Instant::now()));
+        }
+        let mut inputs = choice::choose(&survey, effort, &left_alone);
         inputs.retain(|input| !is_in_log(input.start) || input.summary.end < folding_from);
         inputs.retain(|input| !fold::is_held(&self.core, input));
         let lasting = &self.core.lasting;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::repoint::Move;
 use crate::address::{MAX_POSITION, MERGED};
-use crate::io::File;
+use crate::io::{File, SYNC_PIECE, write_in_pieces};
 use crate::log::Files;
 use crate::record::frame::{BLOCK, Body, Frame, HEADER as FRAME_HEADER};
 use crate::record::hint::{Frames, HintWriter};
@@ -15,8 +15,6 @@ use crate::record::{HEADER, Header, align_up, checksum};
 
 /// Bytes of a frame, unless it is one record's.
 const FRAME: usize = 1 << 20;
-/// Bytes written between two syncs: so that the log's syncs do not wait for all of them.
-const SYNC_PIECE: u64 = 4 << 20;
 /// Records in a segment: their moves are kept in memory until it is finished.
 const MAX_RECORDS: u64 = 1 << 20;
 
@@ -172,7 +170,7 @@ impl Output {
         // read as quickly without one, and looks as short as it is.
         let mut hint_bytes = 0;
         if self.limit - self.frame_start < (self.limit - self.start) / 2 {
-            self.file.write_all_at(&block, self.limit - self.start)?;
+            write_in_pieces(&*self.file, &block, self.limit - self.start)?;
             hint_bytes = block.len() as u64;
         }
         self.file.sync_data()?;

@@ -25,6 +25,10 @@ const ROUND: Duration = Duration::from_millis(100);
 /// Rounds between two tries to prepare a spare file.
 const SPARE_PAUSE: u32 = 50;
 
+/// Zeros that were written before save a sync from having to note where its blocks are. For frames of more bytes than this, on
+/// average, that costs the disk less than to write them twice.
+const LARGE_FRAME: u64 = 96 << 10;
+
 /// A callback that is run in each round.
 pub(crate) type Chore = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
 
@@ -86,8 +90,12 @@ impl Sweeper {
         let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
         // The first at once: the first segment of a new store may want it.
         while !self.prepare_spare() {}
+        let mut written = self.frames_written();
         loop {
-            self.prepare_spare();
+            let (frames, bytes) = std::mem::replace(&mut written, self.frames_written());
+            if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME {
+                self.prepare_spare();
+            }
             self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());
             expiry.round(&self.core);
             self.discount_emptied();
@@ -104,6 +112,12 @@ impl Sweeper {
                 return;
             }
         }
+    }
+
+    /// How many frames the log has written, and their bytes.
+    fn frames_written(&self) -> (u64, u64) {
+        let counters = &self.core.log.counters;
+        (counters.groups.load(Ordering::Relaxed), counters.group_bytes.load(Ordering::Relaxed))
     }
 
     /// See [`crate::Engine::set_chore`].

@@ -10,8 +10,8 @@ use crate::common::disk;
 use crate::common::model::{Model, Step, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{dump, first_seed, get, key, options, put, quiet, rounds, wait, write};
-use ferric_engine::io::Io;
 use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Engine, OpenError, Options, ReadError};
 use parking_lot::Mutex;
 
@@ -579,4 +579,18 @@ fn a_checkpoint_is_taken_when_enough_was_logged() {
     assert_eq!(engine.stats().recovery, "checkpoint");
     assert!(engine.stats().replayed < number);
     assert!(dump(&engine, 0) == filled(number));
+}
+
+#[test]
+fn a_segment_in_memory_gets_its_hint_without_being_read() {
+    let io = SimIo::new();
+    let engine = open(&io);
+    fill(&engine, 0, 600);
+    let first = disk::segments(&io).swap_remove(0);
+    let len = || io.open(&first, OpenMode::Read).and_then(|file| file.len()).expect("there");
+    let without_hint = len();
+    io.lose_block(&first, 8192).expect("there");
+    checkpoint(&engine).expect("taken");
+    assert_eq!(engine.stats().maintenance_error, None);
+    assert!(len() > without_hint);
 }
