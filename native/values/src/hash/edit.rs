@@ -180,7 +180,9 @@ impl<'h, 'a> Edit<'h, 'a> {
     /// A field of a large hash that is over and stays stored, unless it is overwritten.
     fn stored_over(&self, name: &[u8]) -> Option<Field<'h>> {
         match self.live.form() {
-            FormView::Table(fields) if !self.swept.contains(&name) => fields.get(name),
+            FormView::Table(fields) if fields.expiring() > 0 && !self.swept.contains(&name) => {
+                fields.get(name)
+            }
             _ => None,
         }
     }
