@@ -55,7 +55,7 @@ pub mod tools;
 mod trash;
 mod usage;
 
-pub use access::{About, Access, Entry, Hint, Key, Locked, Op, Order, Source, Victim};
+pub use access::{About, Access, Entry, Hint, Key, Locked, Locking, Op, Order, Source, Victim};
 pub use allocator::trim_memory;
 pub use backup::{BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};

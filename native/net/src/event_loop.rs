@@ -9,7 +9,6 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
@@ -19,10 +18,11 @@ use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
 use slab::Slab;
 
+use crate::balance::{FREE, Move, moving};
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, News, Place, Returned};
+use crate::inbox::{Inbox, News, Place, Returned, loads};
 use crate::listener::Listener;
-use crate::load::Load;
+use crate::load::{Load, LoadMeter};
 use crate::network::{Host, Options};
 use crate::relay::Relay;
 use crate::timers::Timers;
@@ -40,8 +40,6 @@ const AT_ONCE: usize = 1024;
 const INPUT: usize = 64 << 10;
 /// A buffer for replies larger than this is not kept.
 const KEPT_REPLIES: usize = 256 << 10;
-/// A thread that uses less of a processor, in percent, may take clients of another one.
-const FREE: u8 = 50;
 
 pub(crate) struct EventLoop {
     server: Arc<Server>,
@@ -58,6 +56,8 @@ pub(crate) struct EventLoop {
     going: VecDeque<Place>,
     /// Clients whose replies wait until the log is durable up to here.
     held: Vec<(Lsn, Place)>,
+    /// How long their commands took, since the log was last asked for a sync.
+    held_work: Duration,
     /// The position that the log tells us of when it is durable; 0 if it has not been asked.
     awaited: Lsn,
     /// This thread has waited for the disk before it looked at its sockets again.
@@ -69,7 +69,7 @@ pub(crate) struct EventLoop {
     relay: Option<Relay>,
     /// When to look again for clients that could not be accepted.
     accepts_again: Option<Instant>,
-    load: Load,
+    load: LoadMeter,
     options: Options,
     /// The server is being stopped: when the last clients have to go.
     stop: Option<Instant>,
@@ -94,13 +94,14 @@ impl EventLoop {
             replies: Vec::new(),
             going: VecDeque::new(),
             held: Vec::new(),
+            held_work: Duration::ZERO,
             awaited: 0,
             has_committed: false,
             leaves_commits: 0,
             timers: Timers::default(),
             relay: None,
             accepts_again: None,
-            load: Load::new(),
+            load: LoadMeter::new(Instant::now()),
             options,
             stop: None,
         })
@@ -129,6 +130,7 @@ impl EventLoop {
                     }
                     _ => self.note_event(event),
                 }
+                self.commit_meanwhile();
             }
             self.inbox.take().into_iter().for_each(|news| self.hear(news));
             self.has_committed = false;
@@ -141,25 +143,32 @@ impl EventLoop {
             }
             self.release_replies();
             self.host.after_commands();
-            self.share(inboxes);
+            self.balance(inboxes);
         }
     }
 
-    /// Gives half of the clients to another thread if this one has more to do than it can while processors are idle.
-    fn share(&mut self, inboxes: &[Arc<Inbox>]) {
-        let Some((load, is_overloaded)) = self.load.look(Instant::now()) else { return };
-        self.inbox.load.store(load, Ordering::Relaxed);
-        if !is_overloaded || self.stop.is_some() {
-            return;
-        }
-        let load = |inbox: &&Arc<Inbox>| inbox.load.load(Ordering::Relaxed);
-        let Some(other) = inboxes.iter().min_by_key(load).filter(|other| load(other) < FREE) else {
-            return;
+    /// Gives clients to another thread, if that serves them better.
+    fn balance(&mut self, inboxes: &[Arc<Inbox>]) {
+        let now = Instant::now();
+        let Some(load) = self.load.look(now).filter(|_| self.stop.is_none()) else { return };
+        self.inbox.set_load(load, now);
+        let own = inboxes.iter().position(|inbox| Arc::ptr_eq(inbox, &self.inbox));
+        let (other, count) = match own.and_then(|own| moving(own, &loads(inboxes, now))) {
+            None => return,
+            Some(Move::All(other)) => {
+                self.inbox.set_load(Load::default(), now);
+                (other, self.connections.len())
+            }
+            Some(Move::Half(other)) => {
+                // Until it knows better: it gets new clients, but not those of yet another thread.
+                inboxes[other].set_load(Load { percent: FREE, ..Load::default() }, now);
+                (other, self.connections.len() / 2)
+            }
         };
         let idle = self.connections.iter().filter(|(_, connection)| connection.is_idle());
-        let idle: Vec<Place> = idle.map(|(_, connection)| connection.place).collect();
-        for place in idle.into_iter().take(self.connections.len() / 2) {
-            other.push(News::Connected(Box::new(self.remove(place))));
+        let idle: Vec<Place> = idle.map(|(_, connection)| connection.place).take(count).collect();
+        for place in idle {
+            inboxes[other].push(News::Connected(Box::new(self.remove(place))));
         }
     }
 
@@ -291,7 +300,10 @@ impl EventLoop {
         let Some(session) = &mut connection.session else { return };
         (connection.mail, connection.woken) = (false, false);
         match run(&server, session, bytes, &mut replies, false) {
-            Some(progress) => self.settle(place, progress, &mut replies),
+            Some(progress) => {
+                self.load.add(progress.exclusive);
+                self.settle(place, progress, &mut replies);
+            }
             None => self.close(place),
         }
         replies.clear();

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use ferric_server::{Progress, Session};
@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::connection::Connection;
 use crate::listener::Listener;
+use crate::load::{Load, STALE};
 
 /// Where a connection is among those of its thread; its id tells whether it is still there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,19 +49,14 @@ pub(crate) struct Returned {
     pub progress: Option<Progress>,
 }
 
-/// A thread that uses so much of a processor, in percent, gets no new clients if another one uses less.
-const MUCH: u8 = 70;
-/// The load of a thread that serves nobody any more.
-pub(crate) const ENDED: u8 = u8::MAX;
-
 /// The news of one thread, in order.
 pub(crate) struct Inbox {
     news: Mutex<Vec<News>>,
     /// The thread waits for sockets, or is about to, and has to be woken.
     asleep: AtomicBool,
     waker: Waker,
-    /// How much the thread has used of a processor lately, in percent, or [`ENDED`].
-    pub load: AtomicU8,
+    /// What the thread has done lately, and when that was said; `None` once it has ended.
+    load: Mutex<Option<(Load, Instant)>>,
 }
 
 impl Inbox {
@@ -69,7 +65,7 @@ impl Inbox {
             news: Mutex::default(),
             asleep: AtomicBool::new(false),
             waker: Waker::new(registry, token)?,
-            load: AtomicU8::new(0),
+            load: Mutex::new(Some((Load::default(), Instant::now()))),
         }))
     }
 
@@ -98,15 +94,23 @@ impl Inbox {
     pub(crate) fn wake_up(&self) {
         self.asleep.store(false, Ordering::SeqCst);
     }
+
+    pub(crate) fn set_load(&self, load: Load, now: Instant) {
+        if let Some(said) = &mut *self.load.lock() {
+            *said = (load, now);
+        }
+    }
+
+    /// The thread serves nobody any more.
+    pub(crate) fn end(&self) {
+        *self.load.lock() = None;
+    }
 }
 
-/// The thread that gets the next client: the first one that has not much to do, or else the one with the least. `None` if
-/// all have ended.
-pub(crate) fn receiving(inboxes: &[Arc<Inbox>]) -> Option<&Arc<Inbox>> {
-    let load = |inbox: &&Arc<Inbox>| inbox.load.load(Ordering::Relaxed);
-    let free = inboxes.iter().find(|inbox| load(inbox) < MUCH);
-    let least = || inboxes.iter().min_by_key(load);
-    free.or_else(least).filter(|inbox| load(inbox) != ENDED)
+/// The loads of these threads; `None` for one that has ended.
+pub(crate) fn loads(inboxes: &[Arc<Inbox>], now: Instant) -> Vec<Option<Load>> {
+    let current = |(load, at)| if now < at + STALE { load } else { Load::default() };
+    inboxes.iter().map(|inbox| inbox.load.lock().map(current)).collect()
 }
 
 /// Which thread has a client, and where: what others need who have news for it.

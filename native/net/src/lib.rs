@@ -4,6 +4,7 @@
 //! that came, has the log synced once for all of them, and sends the replies. Nothing that takes long is done there:
 //! long commands are run by [`workers`], and who waits for something is told through an [`inbox`].
 
+mod balance;
 mod connection;
 mod event_loop;
 mod inbox;

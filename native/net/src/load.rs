@@ -1,53 +1,72 @@
-//! How busy a thread is, and whether another one should take some of its clients.
+//! How busy a thread is.
 
 use std::time::{Duration, Instant};
 
+use ferric_server::Exclusive;
 use nix::time::{ClockId, clock_gettime};
 
 /// How often a thread looks at what it has used.
 const WINDOW: Duration = Duration::from_millis(100);
+/// A thread that has not looked for so long sleeps.
+pub(crate) const STALE: Duration = WINDOW.saturating_mul(3);
 /// A thread that works for more of its time than this, in percent, has too many clients.
-const BUSY: u128 = 90;
-/// So much of one processor must be idle, in percent: where clients run on the same machine and use the rest, another
-/// thread would only take their time.
-const IDLE: u64 = 20;
+pub(crate) const BUSY: u8 = 90;
+/// So much of one processor must be idle, in percent. Where clients run on the same machine and use more of it, threads would
+/// interrupt each other for milliseconds, also while they hold locks.
+const IDLE: u64 = 50;
 
-/// What one thread has used of its processor lately.
+/// What a thread has done in a window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
+    /// How much of a processor it has used.
+    pub percent: u8,
+    /// It was busy, and another processor was not.
+    pub has_idle_processor: bool,
+    /// The shard that it has had to itself, or waited for, for most of that time.
+    pub hot_shard: Option<u8>,
+}
+
+/// Measures the load of the thread that uses it.
+pub(crate) struct LoadMeter {
     since: Instant,
     used: Duration,
     /// The machine's idle time when the last window ended, if the thread was busy in it.
     idle_before: Option<u64>,
-    /// What was used in the last window, in percent.
-    percent: u8,
+    /// Time in each shard, by [`Exclusive::shard`].
+    exclusive: [Duration; u64::BITS as usize],
 }
 
-impl Load {
-    pub(crate) fn new() -> Load {
-        Load { since: Instant::now(), used: used(), idle_before: None, percent: 0 }
+impl LoadMeter {
+    pub(crate) fn new(now: Instant) -> LoadMeter {
+        LoadMeter { since: now, used: used(), idle_before: None, exclusive: [Duration::ZERO; _] }
     }
 
-    /// To be called often. `Some` once a window is over: what the thread has used in percent, and whether it has more to do
-    /// than it can while processors are idle.
-    pub(crate) fn look(&mut self, now: Instant) -> Option<(u8, bool)> {
+    pub(crate) fn add(&mut self, Exclusive { shard, time }: Exclusive) {
+        self.exclusive[usize::from(shard)] += time;
+    }
+
+    /// To be called often. `Some` once a window is over, unless the thread has just woken up from a long sleep.
+    pub(crate) fn look(&mut self, now: Instant) -> Option<Load> {
         let window = now.saturating_duration_since(self.since);
         if window < WINDOW {
             return None;
         }
-        let used = used();
-        let percent = (used.saturating_sub(self.used)).as_nanos() * 100 / window.as_nanos();
-        (self.since, self.used) = (now, used);
-        self.percent = u8::try_from(percent.min(100)).unwrap_or(100);
-        if percent < BUSY {
-            self.idle_before = None;
-            return Some((self.percent, false));
+        let over = std::mem::replace(self, LoadMeter::new(now));
+        let used = self.used.saturating_sub(over.used);
+        let percent = (used.as_nanos() * 100 / window.as_nanos()).min(100) as u8;
+        if window > STALE && percent < BUSY {
+            return None;
         }
-        let idle = idle_ticks(&std::fs::read_to_string("/proc/stat").unwrap_or_default());
-        let before = std::mem::replace(&mut self.idle_before, idle);
+        if percent >= BUSY {
+            self.idle_before =
+                idle_ticks(&std::fs::read_to_string("/proc/stat").unwrap_or_default());
+        }
         // A tick is 10 ms everywhere.
         let wanted = window.as_millis() as u64 * IDLE / 1000;
-        let is_idle = before.zip(idle).is_some_and(|(before, idle)| idle >= before + wanted.max(1));
-        Some((self.percent, is_idle))
+        let idle = over.idle_before.zip(self.idle_before);
+        let has_idle_processor = idle.is_some_and(|(before, idle)| idle >= before + wanted);
+        let hot_shard = (0..).zip(over.exclusive).find(|(_, time)| *time > used / 2);
+        Some(Load { percent, has_idle_processor, hot_shard: hot_shard.map(|(shard, _)| shard) })
     }
 }
 
@@ -75,9 +94,17 @@ mod tests {
 
     #[test]
     fn a_window_says_what_was_used() {
-        let mut load = Load::new();
-        assert_eq!(load.look(load.since + WINDOW / 2), None);
-        let (percent, _) = load.look(load.since + 10 * WINDOW).expect("it is over");
-        assert!(percent < 50);
+        let mut meter = LoadMeter::new(Instant::now());
+        meter.add(Exclusive { shard: 5, time: 2 * WINDOW });
+        assert_eq!(meter.look(meter.since + WINDOW / 2), None);
+        let load = meter.look(meter.since + STALE).expect("it is over");
+        assert!(load.percent < BUSY && load.hot_shard == Some(5), "{load:?}");
+        assert_eq!(meter.look(meter.since + WINDOW).expect("the next one").hot_shard, None);
+    }
+
+    #[test]
+    fn a_long_sleep_says_nothing_of_the_work_that_ends_it() {
+        let mut meter = LoadMeter::new(Instant::now());
+        assert_eq!(meter.look(meter.since + 100 * WINDOW), None);
     }
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use ferric_server::Server;
 use parking_lot::Mutex;
 
 use crate::event_loop::EventLoop;
-use crate::inbox::{ENDED, Inbox, News};
+use crate::inbox::{Inbox, News};
 use crate::listener::Listener;
 use crate::workers::Workers;
 
@@ -119,7 +118,7 @@ struct End(Arc<Inbox>, Arc<dyn Host>);
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.0.load.store(ENDED, Ordering::Relaxed);
+        self.0.end();
         if std::thread::panicking() {
             self.1.failed();
         }

@@ -137,6 +137,28 @@ fn nothing_is_acknowledged_when_the_disk_fails() {
 }
 
 #[test]
+fn deep_pipelines_are_on_disk_when_they_are_answered() {
+    let setup = Setup::new();
+    // A disk that is behind the commands.
+    setup.disk.on_call(Box::new(|_, _| std::thread::sleep(Duration::from_millis(2))));
+    let mut clients: Vec<_> = (0..6).map(|_| setup.connect()).collect();
+    for (n, client) in clients.iter_mut().enumerate() {
+        client.write_all(format!("INCR c{n}\r\n").repeat(1000).as_bytes()).unwrap();
+    }
+    let replies: String = (1..=1000).map(|n| format!(":{n}\n")).collect();
+    let after_replies = clients.iter_mut().map(|client| {
+        expect(client, &replies);
+        setup.disk.crash_images(1, 2)
+    });
+    for (n, images) in after_replies.collect::<Vec<_>>().into_iter().enumerate() {
+        for image in images {
+            let found = Fixture::over(image, ServerOptions::default()).run(&format!("GET c{n}"));
+            assert_eq!(found, "$4\r\n1000\r\n", "client {n}");
+        }
+    }
+}
+
+#[test]
 fn waiting_clients_are_served_by_others_and_by_time() {
     let setup = Setup::new();
     let (mut waiting, mut other) = (setup.connect(), setup.connect());
@@ -176,7 +198,8 @@ fn who_reads_slowly_gets_everything_and_who_reads_nothing_goes() {
     let mut read = 0;
     while read < 16 * MB {
         let mut part = vec![0; MB];
-        read += slow.read(&mut part).unwrap();
+        slow.read_exact(&mut part).unwrap();
+        read += MB;
         std::thread::sleep(Duration::from_millis(200));
     }
     eventually("the other one is closed", || setup.server.clients().connected() == 2);

@@ -44,6 +44,7 @@ mod tests;
 
 use crate::refusal::Refusal;
 use lookahead::{Keyspace, Lookahead};
+pub use meter::Exclusive;
 use meter::Meter;
 
 /// Time slice on a normal scheduler: less than the 1 ms after which Erlang wants to switch.
@@ -80,13 +81,16 @@ pub struct Progress {
     pub missing: Missing,
     /// How long the commands took, as far as it was measured.
     pub took: Duration,
+    /// The part of it in which no other thread could have done the like.
+    pub exclusive: Exclusive,
 }
 
 impl Progress {
     /// Nothing was executed, and nothing more will be.
     pub(crate) fn closed() -> Progress {
         let next = Next::Control(Control::Close);
-        Progress { wait: 0, next, missing: Missing::default(), took: Duration::ZERO }
+        let (missing, exclusive) = Default::default();
+        Progress { wait: 0, next, missing, took: Duration::ZERO, exclusive }
     }
 }
 
@@ -178,7 +182,7 @@ impl Server {
             _ => Missing::default(),
         };
         let now_ms = steady_ms();
-        let (wait, took) = batch.finish(&next, out, bytes.len(), now_ms);
+        let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
         session.restore(input);
         let crowded = || self.after_growth(session.client(), now_ms);
         let next = match next {
@@ -195,7 +199,7 @@ impl Server {
             out.truncate(start);
             return Progress::closed();
         }
-        Progress { wait, next, missing, took }
+        Progress { wait, next, missing, took, exclusive }
     }
 
     /// Runs one command given as words. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
@@ -228,13 +232,13 @@ impl Server {
         };
         let bytes = if stopped { 0 } else { args.iter().map(|arg| arg.len()).sum() };
         let now_ms = steady_ms();
-        let (wait, took) = batch.finish(&next, out, bytes, now_ms);
+        let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
         session.touch(now_ms);
         if !self.serves() {
             return unknown_outcome(out, start);
         }
         // What has stopped has no reply that could depend on anything.
-        Progress { wait: if stopped { 0 } else { wait }, next, missing, took }
+        Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }
     }
 
     /// Whether a command has to run on a dirty scheduler: by its nature, or because it tells so many of so many keys.
@@ -756,7 +760,7 @@ impl<'c> Batch<'c> {
         out: &mut Vec<u8>,
         bytes_in: usize,
         now_ms: u64,
-    ) -> (Lsn, Duration) {
+    ) -> (Lsn, Duration, Exclusive) {
         if *next == Next::Control(Control::Close) {
             self.session.close();
         }
@@ -775,7 +779,7 @@ impl<'c> Batch<'c> {
         let wait = if self.waits() { self.access.depends_on() } else { 0 };
         *out = self.reply.into_inner();
         self.server.stats().batch(now_ms, commands, bytes_in, bytes_out);
-        (wait.max(self.served), took)
+        (wait.max(self.served), took, Exclusive::of(self.access.locking(), commands, took))
     }
 
     /// Whether replies wait for the disk.

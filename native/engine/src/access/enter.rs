@@ -33,15 +33,15 @@ enum Entered {
 }
 
 impl Access<'_> {
-    /// Enters the record at `address`. Waits for what has to be read from disk, and then has that read with it
+    /// Enters the record at `address`, whose `key` may be in any space. Waits for what has to be read from disk, and then has that read with it
     /// which the `following` records replace: one read after another would make a follower far slower than its leader.
     ///
     /// # Errors
     /// See [`Inconsistent`].
     pub(crate) fn enter_record<'r>(
         &mut self,
-        address: u64,
-        record: &View<'_>,
+        (address, record): (u64, &View<'_>),
+        key: Key<'_>,
         following: &(impl Iterator<Item = (u64, View<'r>)> + Clone),
     ) -> Result<(), Inconsistent> {
         match record.header.kind {
@@ -51,12 +51,9 @@ impl Access<'_> {
             _ => {}
         }
         for attempts in 0.. {
-            let shard = self.core.shard_of(record.key);
-            let any = self.key(0, shard, record.key);
-            let mut locked = self.lock(&any);
+            let mut locked = self.lock(&key);
             let Some(space) = locked.space_with(record.header.space) else { return Ok(()) };
-            let key = locked.key(space, shard, record.key);
-            match locked.enter(&key, address, record) {
+            match locked.enter(&key.in_space(space), address, record) {
                 Ok(Entered::Done) => {
                     if space == locked.access.core.reserved_space() && record.key == lasting::KEY {
                         locked.access.core.lasting.set(record.value);

@@ -37,6 +37,15 @@ pub struct Locked<'a, 'e> {
     pub(super) shards: LockedShards<'e>,
 }
 
+/// Which shards a batch has locked exclusively.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Locking {
+    /// How often it has asked for some; a transaction counts once.
+    pub times: u64,
+    /// A bit for each shard, by its number modulo 64, that was not among them at least once.
+    pub missed: u64,
+}
+
 /// What a command has left locked for the next one.
 #[derive(Default)]
 pub(super) enum KeptLock<'e> {
@@ -70,6 +79,11 @@ impl<'e> Access<'e> {
     /// Locks are held for memory copies only, but a copy can be of half a gigabyte.
     pub fn set_patience(&mut self, patience: Duration) {
         self.patience = Some(patience);
+    }
+
+    /// What this batch has locked so far.
+    pub fn locking(&self) -> Locking {
+        self.locking
     }
 
     /// Locks the key's shard, within the patience that was set.
@@ -109,7 +123,8 @@ impl<'e> Access<'e> {
 
     /// Locks the key's shard, however long it takes. In a transaction it must be one of those that are locked.
     pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
-        self.lock_all([key])
+        let shards = self.without_limit(|access| access.take_locks(&[key.shard]));
+        Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
     /// [`Access::lock`] for several keys.
@@ -147,6 +162,8 @@ impl<'e> Access<'e> {
         if let Some(transaction) = &mut self.transaction {
             return transaction.lend(numbers);
         }
+        self.locking.times += 1;
+        self.locking.missed |= !numbers.iter().fold(0u64, |bits, number| bits | 1 << (number % 64));
         if let [number] = *numbers {
             return match self.take_kept(number) {
                 Some(kept) => Ok(kept),

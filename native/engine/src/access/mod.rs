@@ -29,7 +29,7 @@ mod victims;
 mod write;
 
 use locks::KeptLock;
-pub use locks::Locked;
+pub use locks::{Locked, Locking};
 pub use share::Source;
 use transaction::Transaction;
 pub use value::{About, Entry};
@@ -46,6 +46,13 @@ pub struct Key<'k> {
     hash: u32,
     /// The key itself.
     pub bytes: &'k [u8],
+}
+
+impl Key<'_> {
+    /// The same bytes in another key space.
+    pub(crate) fn in_space(self, space: u16) -> Self {
+        Key { space, ..self }
+    }
 }
 
 /// Where a key will be looked for; see [`Access::warm_up`].
@@ -84,6 +91,7 @@ pub struct Access<'e> {
     kept: KeptLock<'e>,
     /// Commands since a kept lock was last released to let other threads in.
     run: u32,
+    locking: Locking,
     /// Changes that an observer asked to have reported, see [`Access::take_changed`].
     changed: Vec<Changed>,
     /// Accesses to objects in this batch.
@@ -112,6 +120,7 @@ impl<'e> Access<'e> {
             keeps: false,
             kept: KeptLock::Nothing,
             run: 0,
+            locking: Locking::default(),
             changed: Vec::new(),
             uses: 0,
             commits: false,

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::access::Hint;
+use crate::access::{Hint, Key};
 use crate::engine::Engine;
 use crate::log::Received;
 use crate::record::frame;
@@ -57,23 +57,26 @@ impl Engine {
             let mut records = frame::records(frames, at.address, *records);
             let mut access = self.enter(*written_ms);
             access.set_commits(true);
-            let mut ahead = records.clone();
-            let space =
+            let large =
                 records.clone().next().and_then(|(_, it)| access.large_space(it.header.space));
-            for number in 0.. {
-                let Some((address, record)) = records.next() else { break };
-                if let Some(space) = space
-                    && number % WINDOW == 0
-                {
-                    let hints = ahead.by_ref().take(WINDOW);
-                    let hints = hints
-                        .map(|(_, it)| access.key(space, core.shard_of(it.key), it.key).into());
-                    let hints: SmallVec<[Hint; WINDOW]> = hints.collect();
+            loop {
+                let key_of = |bytes| access.key(large.unwrap_or(0), core.shard_of(bytes), bytes);
+                let keys: SmallVec<[Key<'_>; WINDOW]> =
+                    records.clone().take(WINDOW).map(|(_, it)| key_of(it.key)).collect();
+                if keys.is_empty() {
+                    break;
+                }
+                if large.is_some() {
+                    let hints: SmallVec<[Hint; WINDOW]> =
+                        keys.iter().map(|it| (*it).into()).collect();
                     access.warm_up(&hints);
                 }
-                access.keep_locked(true);
-                let entered = access.enter_record(address, &record, &records);
-                entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
+                for key in keys {
+                    let Some((address, record)) = records.next() else { break };
+                    access.keep_locked(true);
+                    let entered = access.enter_record((address, &record), key, &records);
+                    entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
+                }
             }
             drop(access);
             // Only now: a checkpoint that begins behind it must show its records.

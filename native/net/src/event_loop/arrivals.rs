@@ -11,8 +11,9 @@ use mio::{Interest, Token};
 use socket2::Socket;
 
 use super::{EventLoop, LISTENERS, MOST_LISTENERS};
+use crate::balance::receiving;
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, News, Place, receiving};
+use crate::inbox::{Inbox, News, Place, loads};
 use crate::listener::{Listener, refuse};
 use crate::relay::Relay;
 
@@ -74,8 +75,8 @@ impl EventLoop {
                 Err(reply) => refuse(&socket, &reply),
                 Ok(session) => {
                     let connection = Box::new(Connection::new(socket, session));
-                    if let Some(inbox) = receiving(inboxes) {
-                        inbox.push(News::Connected(connection));
+                    if let Some(number) = receiving(&loads(inboxes, Instant::now())) {
+                        inboxes[number].push(News::Connected(connection));
                     }
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ferric_server::Progress;
 use mio::unix::SourceFd;
@@ -14,12 +14,14 @@ use crate::inbox::{News, Place};
 
 /// Commits that are left to the log's own thread after one during which a client waited that needed none.
 const LEFT_TO_OTHERS: u32 = 100;
+/// So much work is worth waking the log's own thread for, which then writes it while this one goes on.
+const LONG_WORK: Duration = Duration::from_micros(700);
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 impl EventLoop {
     /// Sends the replies, now or when the log is durable, and has the client told of what its command waits for.
     pub(super) fn settle(&mut self, place: Place, progress: Progress, replies: &mut Vec<u8>) {
-        let Progress { wait, next, missing, .. } = progress;
+        let Progress { wait, next, missing, took, .. } = progress;
         self.ask_for(place, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
         if durable && self.has_committed && !replies.is_empty() {
@@ -32,6 +34,7 @@ impl EventLoop {
             connection.output = std::mem::take(replies);
             connection.state = State::Held;
             self.held.push((wait, place));
+            self.held_work += took;
             return;
         }
         let mut sent = 0;
@@ -82,8 +85,19 @@ impl EventLoop {
         let _ = self.poll.registry().reregister(&mut SourceFd(&file), Token(place.slot), interest);
     }
 
+    /// To be called between two clients. With deep pipelines the processor, the disk and the clients would else take turns, each
+    /// for milliseconds.
+    pub(super) fn commit_meanwhile(&mut self) {
+        if self.held_work >= LONG_WORK {
+            // This one, and that at the end of the round: the first clients are back by then.
+            self.leaves_commits = self.leaves_commits.max(2);
+            self.release_replies();
+        }
+    }
+
     /// Sends the replies that have waited for the log as far as it is durable.
     pub(super) fn release_replies(&mut self) {
+        self.held_work = Duration::ZERO;
         if self.held.is_empty() {
             return;
         }

@@ -472,3 +472,15 @@ fn executions_are_counted() {
     fixture.run("CONFIG RESETSTAT");
     assert!(!fixture.run("INFO commandstats").contains("cmdstat_get"));
 }
+
+#[test]
+fn a_call_says_whether_all_of_its_writes_needed_one_shard() {
+    let mut fixture = Fixture::asynchronous();
+    let mut exclusive = |input: &str| fixture.feed(input.as_bytes()).1.exclusive;
+    let shard = |key: &str| ferric_commands::slot::shard_of(key.as_bytes(), 3) as u8;
+    for input in ["INCR a\r\nINCR a\r\n", "EVAL return(redis.call([[INCR]],KEYS[1])) 1 a\r\n"] {
+        let found = exclusive(input);
+        assert!(found.shard == shard("a") && !found.time.is_zero(), "{input}: {found:?}");
+    }
+    assert!(exclusive("GET none\r\n").time.is_zero());
+}
