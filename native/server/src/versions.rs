@@ -91,11 +91,12 @@ mod tests {
     #[test]
     fn what_is_not_there_has_no_version() {
         let mut fixture = Fixture::new();
-        fixture.run("SET k v PX 40");
+        fixture.run("SET k v PX 400000");
         assert!(fixture.server.version_of(0, b"k").is_some());
         for (db, key) in [(0, &b"other"[..]), (1, b"k"), (16, b"k"), (u16::MAX, b"k")] {
             assert_eq!(fixture.server.version_of(db, key), None);
         }
+        fixture.run("PEXPIRE k 40");
         std::thread::sleep(std::time::Duration::from_millis(60));
         assert_eq!(fixture.server.version_of(0, b"k"), None);
     }

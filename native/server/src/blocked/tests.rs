@@ -206,12 +206,12 @@ fn a_client_of_a_group_is_told_when_its_stream_expires() {
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
     fixture.run("PEXPIRE s 60000");
     assert!(waiting.is_told(), "it has to set another alarm");
-    fixture.run("PEXPIRE s 60");
     let (out, next, _) = execute(&fixture.server, &mut waiting.session, b"");
     let Next::Control(Control::Block(Some(left))) = next else { panic!("{out} {next:?}") };
-    assert!(left <= 61, "{left}");
+    assert!(left <= 60_001, "{left}");
     waiting.session.end_wait();
     assert_eq!(waiting.reply(&fixture), "", "too early");
+    fixture.run("PEXPIRE s 60");
     std::thread::sleep(std::time::Duration::from_millis(70));
     waiting.session.end_wait();
     assert_eq!(waiting.reply(&fixture), GONE);
