@@ -122,6 +122,7 @@ impl EventLoop {
                 assert!(error.kind() == io::ErrorKind::Interrupted, "polling failed: {error}");
             }
             self.inbox.wake_up();
+            let mut left = events.iter().count();
             for event in &events {
                 match event.token() {
                     INBOX => {}
@@ -130,7 +131,8 @@ impl EventLoop {
                     }
                     _ => self.note_event(event),
                 }
-                self.commit_meanwhile();
+                left -= 1;
+                self.commit_meanwhile(left);
             }
             self.inbox.take().into_iter().for_each(|news| self.hear(news));
             self.has_committed = false;

@@ -13,7 +13,7 @@ pub(crate) const STALE: Duration = WINDOW.saturating_mul(3);
 pub(crate) const BUSY: u8 = 90;
 /// So much of one processor must be idle, in percent. Where clients run on the same machine and use more of it, threads would
 /// interrupt each other for milliseconds, also while they hold locks.
-const IDLE: u64 = 50;
+const IDLE: u64 = 30;
 
 /// What a thread has done in a window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

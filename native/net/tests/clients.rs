@@ -141,7 +141,7 @@ fn deep_pipelines_are_on_disk_when_they_are_answered() {
     let setup = Setup::new();
     // A disk that is behind the commands.
     setup.disk.on_call(Box::new(|_, _| std::thread::sleep(Duration::from_millis(2))));
-    let mut clients: Vec<_> = (0..6).map(|_| setup.connect()).collect();
+    let mut clients: Vec<_> = (0..10).map(|_| setup.connect()).collect();
     for (n, client) in clients.iter_mut().enumerate() {
         client.write_all(format!("INCR c{n}\r\n").repeat(1000).as_bytes()).unwrap();
     }

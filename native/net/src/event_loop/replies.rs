@@ -16,6 +16,8 @@ use crate::inbox::{News, Place};
 const LEFT_TO_OTHERS: u32 = 100;
 /// So much work is worth waking the log's own thread for, which then writes it while this one goes on.
 const LONG_WORK: Duration = Duration::from_micros(700);
+/// But only if so many clients are still to come: with one long pipeline, as job queues send it, there is nothing to go on with.
+const SEVERAL: usize = 4;
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 impl EventLoop {
@@ -85,10 +87,10 @@ impl EventLoop {
         let _ = self.poll.registry().reregister(&mut SourceFd(&file), Token(place.slot), interest);
     }
 
-    /// To be called between two clients. With deep pipelines the processor, the disk and the clients would else take turns, each
-    /// for milliseconds.
-    pub(super) fn commit_meanwhile(&mut self) {
-        if self.held_work >= LONG_WORK {
+    /// To be called after each client, with the number of those `left` in this round. With deep pipelines the processor, the disk
+    /// and the clients would else take turns, each for milliseconds.
+    pub(super) fn commit_meanwhile(&mut self, left: usize) {
+        if self.held_work >= LONG_WORK && left >= SEVERAL {
             // This one, and that at the end of the round: the first clients are back by then.
             self.leaves_commits = self.leaves_commits.max(2);
             self.release_replies();
