@@ -9,7 +9,7 @@ defmodule Mix.Tasks.Compile.Cargo do
   `FERRICSTORE_LIBRARY` names a library that is built already, for machines without a Rust toolchain: one that `scripts/package` has
   made, with its checksum in a file beside it.
 
-  `FERRIC_PROFILE=quick` builds in a third of the time, and what it builds is slower.
+  `FERRIC_PROFILE=quick` builds in less than half of the time, and what it builds is slower.
 
   Cargo decides what has to be built. It is not even asked when no Rust source is newer than what is installed and
   the environment has the same settings for it, because a call that finds nothing to do still costs a few tenths of a

@@ -27,7 +27,7 @@ fi
 RELEASE="${HARNESS_SERVER:-$ROOT/_build/prod/rel/ferricstore}"
 RELEASE="${RELEASE%/bin/ferricstore}"
 
-# build_quickly: for what is built to be tried or tested, by the profile `quick` of Cargo.toml. It takes a third of the time that
+# build_quickly: for what is built to be tried or tested, by the profile `quick` of Cargo.toml. It takes less than half of the time that
 # a release takes, and needs more processor time for a command, most of all in pipelines. What the caller has chosen stays.
 build_quickly() {
   if [ -z "${FERRIC_PROFILE:-}${CARGO_PROFILE_RELEASE_LTO:-}" ]; then

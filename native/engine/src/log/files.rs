@@ -36,6 +36,11 @@ const SPARE_PIECE: u64 = 4 << 20;
 /// Time between two tries to have a file where what is free does not tell whether there can be one.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
+/// A file system that is mounted with `discard` keeps the disk busy for long when a file goes. After such a removal the log has the
+/// disk for a while: a new segment or an election takes several syncs in a row, and each would wait for another file.
+const SLOW_REMOVAL: Duration = Duration::from_millis(5);
+const AFTER_SLOW_REMOVAL: Duration = Duration::from_millis(40);
+
 /// What the name `SPARE` stands for: nothing, a file that may be taken, or one that was taken and
 /// still has that name. Only then may the next one get the name.
 const NONE: u8 = 0;
@@ -340,7 +345,13 @@ impl Files {
 
     /// Removes the files of segments that the store no longer consists of.
     pub(crate) fn remove_segments(&self, numbers: &[u64]) -> Result<()> {
-        numbers.iter().try_for_each(|&number| self.remove_if_there(&self.path_of(number)))?;
+        for &number in numbers {
+            let began = Instant::now();
+            self.remove_if_there(&self.path_of(number))?;
+            if began.elapsed() > SLOW_REMOVAL {
+                std::thread::sleep(AFTER_SLOW_REMOVAL);
+            }
+        }
         self.sync_dir(&self.dir)
     }
 
