@@ -126,7 +126,8 @@ fn nothing_is_acknowledged_when_the_disk_fails() {
     let (mut one, mut other) = (setup.connect(), setup.connect());
     ask(&mut one, "SET a 1\n", "+OK\n");
     ask(&mut other, "GET a\n", "$1\n1\n");
-    setup.disk.fail_at(setup.disk.calls() + 1, Fault::Eio);
+    // Not just the next call: that may be one of the background.
+    setup.disk.fail_from(0, Fault::FailedSync);
     one.write_all(b"SET a 2\r\n").unwrap();
     assert_eq!(rest(&mut one), b"");
     eventually("the log has failed", || setup.server.engine().failure().is_some());

@@ -121,6 +121,13 @@ impl Fixture {
         receiver.recv_timeout(Duration::from_secs(10)).expect("in time");
     }
 
+    /// Nothing is written until the result is dropped. Else a write may be durable before its command has returned.
+    pub fn stop_disk(&self) -> mpsc::Sender<()> {
+        let (stopper, stopped) = mpsc::channel();
+        self.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
+        stopper
+    }
+
     /// Waits until `lsn` is durable.
     pub fn settle(&self, lsn: u64) {
         let (sender, receiver) = mpsc::channel();

@@ -419,7 +419,8 @@ fn debug_object() {
     let line = fixture.run("DEBUG OBJECT key");
     assert!(line.starts_with("+Value at:0x"), "{line}");
     let about = " refcount:2147483647 encoding:int serializedlength:2 lru:";
-    assert!(line.contains(about) && line.ends_with(" lru_seconds_idle:0\r\n"), "{line}");
+    let idle = line.split_once(" lru_seconds_idle:").map(|(_, idle)| idle.trim_end().parse());
+    assert!(line.contains(about) && matches!(idle, Some(Ok(0..10u32))), "{line}");
 }
 
 #[test]

@@ -150,7 +150,8 @@ fn the_key_that_was_not_used_for_longest_goes() {
 fn the_key_that_is_used_least_goes() {
     let mut fixture = limited("allkeys-lfu");
     assert_eq!(fixture.run("SET hot value"), "+OK\r\n");
-    assert_eq!(fixture.run("OBJECT FREQ hot"), ":5\r\n");
+    // It is one less if a minute has just begun.
+    assert!([":5\r\n", ":4\r\n"].contains(&&*fixture.run("OBJECT FREQ hot")));
     assert!(fixture.run("OBJECT IDLETIME hot").starts_with("-ERR An LFU maxmemory policy is"));
     for _ in 0..200 {
         fixture.run("GET hot");

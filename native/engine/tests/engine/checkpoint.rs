@@ -585,11 +585,12 @@ fn a_checkpoint_is_taken_when_enough_was_logged() {
 fn a_segment_in_memory_gets_its_hint_without_being_read() {
     let io = SimIo::new();
     let engine = open(&io);
-    fill(&engine, 0, 600);
-    let first = disk::segments(&io).swap_remove(0);
-    let len = || io.open(&first, OpenMode::Read).and_then(|file| file.len()).expect("there");
+    fill(&engine, 0, 900);
+    // Of the first one, the header may have left memory before there was a record.
+    let second = disk::segments(&io).swap_remove(1);
+    let len = || io.open(&second, OpenMode::Read).and_then(|file| file.len()).expect("there");
     let without_hint = len();
-    io.lose_block(&first, 8192).expect("there");
+    io.lose_block(&second, 8192).expect("there");
     checkpoint(&engine).expect("taken");
     assert_eq!(engine.stats().maintenance_error, None);
     assert!(len() > without_hint);

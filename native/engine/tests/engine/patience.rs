@@ -55,19 +55,21 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
     let others: Vec<[u8; 4]> = (0..99u32).map(u32::to_le_bytes).collect();
     let mut others = others.iter().map(|bytes| key(&engine, &access, 0, bytes));
     let other = others.find(|other| other.shard != one.shard).expect("there are several shards");
-    let is_free = || {
+    let is_free_within = |ms| {
         let find_out = || {
             let mut access = engine.enter(NOW);
-            access.set_patience(Duration::from_millis(1));
+            access.set_patience(Duration::from_millis(ms));
             access.acquire(&one).is_ok()
         };
         std::thread::scope(|scope| scope.spawn(find_out).join().expect("no panic"))
     };
+    // The engine's own threads have it now and then.
+    let is_free = || is_free_within(20_000);
     access.keep_locked(true);
     drop(access.acquire(&one));
-    assert!(!is_free());
+    assert!(!is_free_within(1));
     assert!(access.acquire(&one).expect("it is ours").get(&one).expect("in memory").is_none());
-    assert!(!is_free());
+    assert!(!is_free_within(1));
     drop(access.acquire(&other));
     assert!(is_free());
     drop(access.acquire(&one));

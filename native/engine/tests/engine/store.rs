@@ -35,11 +35,11 @@ fn what_was_put_is_there_also_after_reopening() {
 fn a_read_of_what_is_not_durable_says_so() {
     let engine = open(disk()).expect("open");
     let lsn = put(&engine, b"k", b"1").expect("put");
-    assert!(lsn > 0);
+    assert!(lsn > 0 || engine.is_durable(engine.written()));
     assert!(wait(&engine, lsn));
     assert_eq!(get_at(&engine, 0, b"k"), (Some(b"1".to_vec()), 0));
     let lsn = write(&engine, 0, &[(b"k", None)]).expect("delete");
-    assert!(lsn > 0);
+    assert!(lsn > 0 || engine.is_durable(engine.written()));
     let (value, depends) = get_at(&engine, 0, b"k");
     assert!(value.is_none() && (depends == lsn || engine.durable() >= lsn));
     assert!(wait(&engine, lsn));

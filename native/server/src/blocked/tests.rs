@@ -120,9 +120,11 @@ fn a_reply_waits_for_the_log_as_the_change_does() {
     let fixture = Fixture::new();
     let mut waiting = Waiting::with(&fixture, "BLPOP l 0");
     let mut other = fixture.server.connect(local_peer(8)).expect("accepted");
+    let stuck = fixture.stop_disk();
     let (_, _, pushed) = execute(&fixture.server, &mut other, &command("RPUSH l 1"));
     let (_, _, popped) = execute(&fixture.server, &mut waiting.session, b"");
     assert!(popped >= pushed && pushed > 0, "{popped} {pushed}");
+    drop(stuck);
     fixture.settle(popped);
 }
 

@@ -1,5 +1,3 @@
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ferric_commands::table::Command;
@@ -98,34 +96,24 @@ fn any_command_may_follow_a_quick_one() {
 #[test]
 fn replies_wait_for_what_they_depend_on() {
     let mut fixture = Fixture::new();
+    let stuck = fixture.stop_disk();
     let (_, written) = fixture.feed(b"SET a 1\r\n");
     assert!(written.wait > 0);
+    drop(stuck);
     fixture.settle(written.wait);
     let (_, read) = fixture.feed(b"GET a\r\n");
     assert_eq!(read.wait, 0);
 }
 
-/// Has the disk do nothing until the flag is taken back.
-fn stop_disk(fixture: &Fixture) -> Arc<AtomicBool> {
-    let stuck = Arc::new(AtomicBool::new(true));
-    let waits = Arc::clone(&stuck);
-    fixture.disk.on_call(Box::new(move |_, _| {
-        while waits.load(Ordering::Relaxed) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }));
-    stuck
-}
-
 #[test]
 fn asynchronous_replies_wait_only_for_save() {
     let mut fixture = Fixture::asynchronous();
-    let stuck = stop_disk(&fixture);
+    let stuck = fixture.stop_disk();
     assert_eq!(fixture.feed(b"SET a 1\r\n").1.wait, 0);
     let (out, saved) = fixture.feed(b"SAVE\r\n");
     assert_eq!(out, b"+OK\r\n");
     assert!(saved.wait > 0);
-    stuck.store(false, Ordering::Relaxed);
+    drop(stuck);
     fixture.settle(saved.wait);
     assert_eq!(fixture.feed(b"SAVE\r\n").1.wait, 0);
 }
@@ -135,7 +123,7 @@ fn a_busy_command_is_kept_and_run_later() {
     let mut fixture = Fixture::with(ServerOptions::default(), |options| {
         options.max_undurable = 64 << 10;
     });
-    let stuck = stop_disk(&fixture);
+    let stuck = fixture.stop_disk();
     let value = vec![b'v'; 16 << 10];
     let mut input = Vec::new();
     for n in 0..20 {
@@ -147,7 +135,7 @@ fn a_busy_command_is_kept_and_run_later() {
     assert!(out.len() < 20 * b"+OK\r\n".len());
     // Nothing of the store changes until there is room.
     assert_eq!(fixture.feed(b"").1.next, Next::Busy);
-    stuck.store(false, Ordering::Relaxed);
+    drop(stuck);
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while progress.next != Next::Read {
         assert!(std::time::Instant::now() < deadline);
@@ -165,7 +153,11 @@ fn a_long_command_goes_to_a_dirty_scheduler() {
     fixture.run("SET a 1");
     let mut out = Vec::new();
     let session = &mut fixture.session;
-    let progress = fixture.server.execute(session, b"ECHO x\r\nFLUSHALL\r\n", &mut out, false);
+    let mut progress = fixture.server.execute(session, b"ECHO x\r\nFLUSHALL\r\n", &mut out, false);
+    if progress.next == Next::Again {
+        // The thread was interrupted for a whole time slice.
+        progress = fixture.server.execute(session, b"", &mut out, false);
+    }
     assert_eq!((out.as_slice(), progress.next), (&b"$1\r\nx\r\n"[..], Next::Long));
     assert_eq!(fixture.feed(b"DBSIZE\r\n").0, b"+OK\r\n:0\r\n");
 }
@@ -401,8 +393,10 @@ fn time_comes_from_the_caller() {
 fn calls_are_commands_of_their_own() {
     let mut fixture = Fixture::new();
     let mut out = Vec::new();
+    let stuck = fixture.stop_disk();
     let session = &mut fixture.session;
     let progress = fixture.server.call(session, &[b"SET", b"a", b"1"], &mut out, true);
+    drop(stuck);
     assert_eq!(progress.next, Next::Read);
     assert!(progress.wait > 0);
     out.clear();
