@@ -103,6 +103,23 @@ defmodule FerricStore.Native do
   @spec cluster_status(cluster_node()) :: map()
   def cluster_status(_node), do: :erlang.nif_error(:nif_not_loaded)
 
+  @doc "Starts an operator's command on this node. `:not_yet` means that it may succeed later."
+  @spec cluster_run(cluster_node(), atom() | tuple()) :: :ok | {:not_yet | :error, String.t()}
+  def cluster_run(_node, _operation), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "Sends a request to the node with this name and address, and returns its response."
+  @spec cluster_request(cluster_node(), {String.t(), String.t()}, binary(), pos_integer()) ::
+          {:ok, binary()} | {:error, String.t()}
+  def cluster_request(_node, _peer, _request, _timeout), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "Has other nodes' requests sent to the caller, as `{:ferric_request, caller, request}`."
+  @spec cluster_accept_requests(cluster_node()) :: :ok
+  def cluster_accept_requests(_node), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "Answers such a request."
+  @spec cluster_respond(reference(), binary()) :: :ok
+  def cluster_respond(_caller, _response), do: :erlang.nif_error(:nif_not_loaded)
+
   @doc "Version of the native library."
   @spec version() :: String.t()
   def version, do: :erlang.nif_error(:nif_not_loaded)

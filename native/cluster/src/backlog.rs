@@ -18,7 +18,8 @@ pub(crate) struct Backlog {
 }
 
 /// Bytes that count towards the backlog until this is dropped.
-pub(crate) struct Charge {
+#[derive(Default)]
+pub struct Charge {
     backlog: Arc<Backlog>,
     bytes: usize,
 }

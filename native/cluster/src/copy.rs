@@ -16,6 +16,12 @@ use ferric_engine::Engine;
 use ferric_engine::io::{Io, OpenMode};
 use socket2::SockRef;
 
+use crate::configuration::VERSION;
+use crate::greeting::Purpose;
+use crate::links::connect;
+use crate::machine::Peer;
+use crate::shared::Shared;
+
 /// The two places for a node's store.
 const STORES: [&str; 2] = ["store", "store-2"];
 /// What the leader sends, until it has sent it. Nearly all of it are hard links.
@@ -50,13 +56,15 @@ pub(crate) fn remove(io: &dyn Io, dir: &Path) -> Result<()> {
 
 /// Copies the store as it is now, which has the frame `last`.
 pub(crate) fn send(
+    shared: &Shared,
     engine: Arc<Engine>,
-    io: &dyn Io,
-    dir: &Path,
+    peer: &Peer,
+    version: u32,
     last: FrameId,
-    stream: &mut TcpStream,
 ) -> Result<()> {
-    let copy = dir.join(OUTGOING);
+    let purpose = if version >= VERSION { Purpose::Snapshot } else { Purpose::Copy };
+    let stream = &mut connect(shared, peer, purpose)?;
+    let (io, copy) = (&*shared.io, shared.dir.join(OUTGOING));
     remove(io, &copy)?;
     let (sender, done) = sync_channel(1);
     let told = Box::new(move |outcome| drop(sender.send(outcome)));
@@ -64,6 +72,11 @@ pub(crate) fn send(
     done.recv().map_err(Error::other)?.map_err(Error::other)?;
     // It may be closed and opened anew while its copy is sent.
     drop(engine);
+    if purpose == Purpose::Snapshot {
+        // Only now: it must cover every membership change in the backup.
+        let header = shared.snapshot_header.read().clone();
+        stream.write_all(&[&(header.len() as u64).to_le_bytes()[..], &header].concat())?;
+    }
     let sent = send_files(io, io.list(&copy)?, last, stream);
     remove(io, &copy)?;
     sent
@@ -102,6 +115,18 @@ fn wait_for(stream: &TcpStream) -> Result<()> {
     SockRef::from(stream).set_tcp_user_timeout(Some(PATIENCE))?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))
+}
+
+/// Reads the configuration that precedes a snapshot.
+pub(crate) fn read_header(stream: &mut TcpStream) -> Result<Vec<u8>> {
+    wait_for(stream)?;
+    let len = read_number(stream)?;
+    if len > PIECE as u64 {
+        return Err(Error::other("the snapshot's header is too long"));
+    }
+    let mut header = vec![0; len as usize];
+    stream.read_exact(&mut header)?;
+    Ok(header)
 }
 
 /// Writes a copy into `dir`, and returns a frame that it has when all is on disk.

@@ -6,11 +6,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferric_engine::Engine;
-use ferric_engine::replica::ReceiveError;
+use ferric_engine::replica::{LogEnd, ReceiveError};
 
-use crate::Host;
 use crate::backlog::Charge;
 use crate::event::Event;
+use crate::machine::Store;
 use crate::shared::Shared;
 
 /// Time between two looks whether the disk has room again.
@@ -18,40 +18,100 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Bytes of frames that are written together, but for a single longer frame.
 const AT_ONCE: usize = 4 << 20;
 
-pub(crate) enum Job {
+enum Job {
     /// Frames that follow what the store has, one behind the other.
     Receive(Vec<u8>, Charge),
     /// To begin an incarnation with this number.
     Lead(u32),
+    ForceFrame,
 }
 
-/// The thread of one open store.
+/// An open store with its thread.
 pub(crate) struct Follower {
+    engine: Arc<Engine>,
+    shared: Arc<Shared>,
     jobs: Sender<Job>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Follower {
-    pub(crate) fn start(
-        engine: Arc<Engine>,
-        shared: Arc<Shared>,
-        host: Arc<dyn Host>,
-    ) -> std::io::Result<Follower> {
+    pub(crate) fn start(engine: Arc<Engine>, shared: &Arc<Shared>) -> std::io::Result<Follower> {
         let (jobs, queue) = channel();
+        let (store, node) = (Arc::clone(&engine), Arc::clone(shared));
         let thread = std::thread::Builder::new().name("ferric-follow".into());
-        let thread = thread.spawn(move || work(&engine, &shared, &*host, &queue))?;
-        Ok(Follower { jobs, thread: Some(thread) })
+        let thread = thread.spawn(move || work(&store, &node, &queue))?;
+        *shared.engine.write() = Some(Arc::clone(&engine));
+        Ok(Follower { engine, shared: Arc::clone(shared), jobs, thread: Some(thread) })
     }
 
-    pub(crate) fn push(&self, job: Job) {
+    fn push(&self, job: Job) {
         // It has ended by an error that the node was told of.
         let _ = self.jobs.send(job);
+    }
+}
+
+impl Store for Follower {
+    fn log_end(&self) -> LogEnd {
+        self.engine.log_end()
+    }
+
+    fn append(&mut self, frames: Vec<u8>, charge: Charge) {
+        self.push(Job::Receive(frames, charge));
+    }
+
+    fn lead(&mut self, term: u32) {
+        self.push(Job::Lead(term));
+    }
+
+    fn force_frame(&mut self) {
+        self.push(Job::ForceFrame);
+    }
+
+    fn commit(&mut self, number: u64) {
+        self.engine.agree(number);
+    }
+
+    fn abandon(&mut self, reason: &str) {
+        self.engine.abandon(reason);
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.engine.failure()
+    }
+
+    fn is_full(&self) -> bool {
+        self.engine.paused().is_some()
+    }
+
+    fn has_uncommitted_writes(&self) -> bool {
+        !self.engine.is_durable(self.engine.written())
+    }
+
+    fn committed_position(&self) -> u64 {
+        self.engine.durable()
+    }
+
+    fn keepable_log(&self) -> u64 {
+        self.engine.keepable_log()
+    }
+
+    fn keep_from(&mut self, position: u64) {
+        self.engine.keep_from(position);
+    }
+
+    fn take_unconfirmed(&mut self) -> Option<u64> {
+        self.engine.take_unconfirmed()
+    }
+
+    fn confirm(&mut self, ticket: u64) {
+        self.engine.confirm(ticket);
     }
 }
 
 impl Drop for Follower {
     /// Returns when the store is in nobody's use any more.
     fn drop(&mut self) {
+        *self.shared.engine.write() = None;
         self.jobs = channel().0;
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -59,7 +119,7 @@ impl Drop for Follower {
     }
 }
 
-fn work(engine: &Engine, shared: &Shared, host: &dyn Host, queue: &Receiver<Job>) {
+fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
     while let Ok(job) = queue.recv() {
         let (mut frames, mut next) = (Vec::new(), Some(job));
         let mut charges = Vec::new();
@@ -78,8 +138,13 @@ fn work(engine: &Engine, shared: &Shared, host: &dyn Host, queue: &Receiver<Job>
             Some(Job::Lead(incarnation)) => {
                 let begun = engine.lead(incarnation);
                 begun.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
-                host.prepare();
+                shared.host.prepare();
                 shared.tell(Event::Prepared(incarnation));
+                Ok(())
+            }
+            Some(Job::ForceFrame) => {
+                // The node asks again for as long as it needs a frame.
+                engine.force_frame();
                 Ok(())
             }
             _ => Ok(()),

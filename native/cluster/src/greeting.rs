@@ -8,9 +8,12 @@ use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Value, json};
 use sha2::Sha256;
+
+use crate::configuration::{Configuration, FIRST_VERSION};
 
 const MAGIC: &[u8; 8] = b"FERNODE1";
 const NONCE: usize = 16;
@@ -28,26 +31,54 @@ pub(crate) enum Purpose {
     Frames,
     /// A copy of a store; see [`crate::copy`].
     Copy,
+    /// The same with the sender's configuration, for nodes that support the second cluster version.
+    Snapshot,
+    /// See [`crate::request`].
+    Request,
 }
 
 impl Purpose {
-    const NAMES: [(Purpose, &str); 3] =
-        [(Purpose::Control, "control"), (Purpose::Frames, "frames"), (Purpose::Copy, "copy")];
+    const NAMES: [(Purpose, &str); 5] = [
+        (Purpose::Control, "control"),
+        (Purpose::Frames, "frames"),
+        (Purpose::Copy, "copy"),
+        (Purpose::Snapshot, "snapshot"),
+        (Purpose::Request, "request"),
+    ];
+
+    /// Whether the accepting node may belong to `cluster` although the connecting one does not.
+    pub(crate) fn admits(self, cluster: u128) -> bool {
+        self == Purpose::Request || self == Purpose::Snapshot && cluster == 0
+    }
 }
 
-/// Who a node is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Greeting {
+/// Who a node is. Release 1eb4713 sends only the fields up to `clients`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Greeting {
+    /// Its name.
     pub name: String,
+    /// Its Raft ID.
     pub node: u64,
-    /// 0 if it belongs to none yet.
+    /// Its cluster's ID, or 0 if it is blank.
     pub cluster: u128,
-    /// The ids of the members as the cluster was founded; empty without one.
+    /// The fixed members of a cluster that is not finalized.
     pub members: Vec<u64>,
-    /// The names of all nodes, sorted, as it was told.
+    /// The names in its settings, sorted.
     pub nodes: Vec<String>,
     /// Where clients reach it.
     pub clients: String,
+    /// Where peers reach it.
+    pub address: String,
+    /// The highest cluster version that it supports.
+    pub version: u32,
+    /// The fingerprint of the data that a blank node holds, or 0.
+    pub seed: u64,
+    /// The frame of the last membership change that it has applied.
+    pub members_of: u64,
+    /// The members after that change.
+    pub ids: Vec<u64>,
+    /// The configuration of a new cluster, for members that have yet to join.
+    pub initial: Option<Box<Configuration>>,
 }
 
 impl Greeting {
@@ -59,6 +90,12 @@ impl Greeting {
             "members": self.members,
             "nodes": self.nodes,
             "clients": self.clients,
+            "address": self.address,
+            "version": self.version,
+            "seed": self.seed,
+            "members_of": self.members_of,
+            "ids": self.ids,
+            "initial": self.initial.as_ref().map(|it| BASE64_STANDARD.encode(it.encode())),
             "purpose": Purpose::NAMES.iter().find(|(it, _)| *it == purpose).map(|(_, name)| name),
         });
         text.to_string().into_bytes()
@@ -68,6 +105,8 @@ impl Greeting {
         let value: Value = serde_json::from_slice(text).ok()?;
         let word = |name: &str| Some(value.get(name)?.as_str()?.to_owned());
         let list = |name: &str| value.get(name)?.as_array();
+        let number = |name: &str| value.get(name)?.as_u64();
+        let initial = word("initial").and_then(|text| BASE64_STANDARD.decode(text).ok());
         let names = list("nodes")?.iter().map(|name| name.as_str().map(str::to_owned));
         let greeting = Greeting {
             name: word("name")?,
@@ -76,6 +115,12 @@ impl Greeting {
             members: list("members")?.iter().map(Value::as_u64).collect::<Option<_>>()?,
             nodes: names.collect::<Option<_>>()?,
             clients: word("clients")?,
+            address: word("address").unwrap_or_default(),
+            version: number("version").map_or(Some(FIRST_VERSION), |it| it.try_into().ok())?,
+            seed: number("seed").unwrap_or(0),
+            members_of: number("members_of").unwrap_or(0),
+            ids: list("ids").into_iter().flatten().filter_map(Value::as_u64).collect(),
+            initial: initial.and_then(|bytes| Configuration::decode(&bytes)).map(Box::new),
         };
         let purpose = word("purpose")?;
         let (purpose, _) = Purpose::NAMES.iter().find(|(_, name)| *name == purpose)?;
@@ -170,6 +215,9 @@ mod tests {
             members: vec![1, u64::MAX],
             nodes: vec!["a".into(), "b".into()],
             clients: "127.0.0.1:6379".into(),
+            version: 2,
+            ids: vec![1],
+            ..Greeting::default()
         }
     }
 

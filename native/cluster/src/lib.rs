@@ -1,28 +1,33 @@
-//! A node of a cluster: the threads around [`ferric_consensus::ReplicaSet`], and the connections to the other nodes.
+//! A cluster node: a [state machine](machine) around [`ferric_consensus::ReplicaSet`], and the
+//! threads and connections that drive it.
 //!
 //! ```text
-//! others ─► listener ─► reader threads ─┐                      ┌─► writer threads ─► others
-//!                                       ├─► events ─► node ────┤
-//! engine's committer: sealed, written ──┘   (ReplicaSet)       ├─► follower thread: frames into the engine's log
-//!                                                              └─► engine: what is agreed
+//! peers ─► listener ─► reader threads ──┐                      ┌─► writer threads ─► peers
+//!                                       ├─► events ─► machine ─┼─► follower thread ─► engine's log
+//! engine's committer: sealed, written ──┘                      └─► engine: the commit index
 //! ```
-//!
-//! README.md says who starts what, and how a group is founded.
 #![forbid(unsafe_code)]
 
 mod backlog;
+mod bootstrap;
 mod clock;
+mod codec;
+pub mod configuration;
 mod copy;
+mod driver;
 mod event;
 mod follower;
-mod founding;
 mod greeting;
 mod links;
 mod listener;
+pub mod machine;
 mod node;
 mod ownership;
 mod replicas;
+mod request;
+mod seed;
 mod shared;
+mod status;
 mod warnings;
 
 use std::path::PathBuf;
@@ -32,17 +37,21 @@ use std::time::Duration;
 use ferric_consensus::member::MemberError;
 use ferric_engine::io::Io;
 
+pub use backlog::Charge;
+pub use event::{Command, Event, Received, Refusal, Snapshot};
 pub use ferric_consensus::Disk;
+pub use greeting::Greeting;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
-pub use shared::{PeerStatus, ReplicaStatus, Standing, Status};
+pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status};
 
 /// How a node takes part.
 #[derive(Clone)]
 pub struct Settings {
     /// Its own name among `nodes`.
     pub name: String,
-    /// All nodes with the addresses at which they hear each other, `host:port`; the same on every node.
+    /// Names and peer addresses, `host:port`. A new cluster consists of these nodes, which must all
+    /// have the same list. Later the list only says how to reach them.
     pub nodes: Vec<(String, String)>,
     /// The addresses, `host:port`, on which this one listens for the others.
     pub listen: Vec<String>,
@@ -74,6 +83,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// The node leads from now on, or another one, or nobody.
     fn changed(&self, standing: Standing);
+
+    /// Answers another node's [`Node::request`]. May wait.
+    fn answer(&self, _request: Vec<u8>) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// Why a node cannot start.

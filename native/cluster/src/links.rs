@@ -14,6 +14,7 @@ use socket2::SockRef;
 
 use crate::event::Event;
 use crate::greeting::{Handshake, Purpose, refused};
+use crate::machine::Peer;
 use crate::shared::Shared;
 
 /// Messages that wait for one connection. Further ones are dropped: they are sent again, if they are still of use.
@@ -35,13 +36,6 @@ pub(crate) struct Link {
     control: SyncSender<Queued>,
     frames: SyncSender<Queued>,
     unsent: Arc<Unsent>,
-}
-
-/// A node of the member list.
-#[derive(Clone)]
-pub(crate) struct Peer {
-    pub name: String,
-    pub address: String,
 }
 
 /// The first and the last frame of each append that is queued or being sent.
@@ -70,9 +64,8 @@ struct Queued {
 }
 
 impl Link {
-    /// Starts the threads that keep the connections; they end when the link and the node are gone.
-    pub(crate) fn start(name: &str, address: &str, shared: &Arc<Shared>) -> Result<Link> {
-        let peer = Peer { name: name.to_owned(), address: address.to_owned() };
+    /// Starts the threads that keep the connections; they end when the link or the node is gone.
+    pub(crate) fn start(peer: Peer, shared: &Arc<Shared>) -> Result<Link> {
         let start = |purpose: Purpose| {
             let (sender, queue) = sync_channel(WAITING);
             let (shared, peer) = (Arc::downgrade(shared), peer.clone());
@@ -128,7 +121,13 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
             }
         }
         unsent = None;
-        std::thread::sleep(AGAIN);
+        // What was queued meanwhile is out of date, and is dropped after the next handshake too.
+        let ends = Instant::now() + AGAIN;
+        while let Some(left) = ends.checked_duration_since(Instant::now()) {
+            if matches!(queue.recv_timeout(left), Err(RecvTimeoutError::Disconnected)) {
+                return;
+            }
+        }
     }
 }
 
@@ -192,14 +191,14 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     let outcome = if greeting.name != peer.name {
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", greeting.name)))
-    } else if greeting.cluster == own.cluster {
+    } else if greeting.cluster == own.cluster || purpose.admits(greeting.cluster) {
         Ok(stream)
     } else if greeting.cluster == 0 || own.cluster == 0 {
         Err(Error::other("it has not joined this cluster"))
     } else {
         Err(refused("it belongs to another cluster"))
     };
-    shared.tell(Event::Met(greeting));
+    shared.tell(Event::Met(Box::new(greeting)));
     outcome
 }
 

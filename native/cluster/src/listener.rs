@@ -2,6 +2,7 @@
 
 use std::io::{BufReader, Error, ErrorKind, Read, Result};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,10 +10,10 @@ use std::time::Duration;
 use ferric_consensus::wire::{self, Awaited, Packet};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
-use crate::copy;
-use crate::event::Event;
+use crate::event::{Event, Received, Snapshot};
 use crate::greeting::{Handshake, Purpose};
 use crate::shared::Shared;
+use crate::{copy, request};
 
 /// Time between two looks whether the node has ended.
 const LOOK: Duration = Duration::from_millis(200);
@@ -23,6 +24,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(5))
     .with_interval(Duration::from_secs(1))
     .with_retries(5);
+
+/// Numbers the incoming connections.
+static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
 
 /// Opens a listening socket. It is non-blocking, so that its thread can end with the node.
 pub(crate) fn bind(address: &str, only_v6: bool) -> Result<TcpListener> {
@@ -78,18 +82,22 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     handshake.say(&own, Purpose::Control, false)?;
     let is_member = own.cluster != 0 && greeting.cluster == own.cluster;
     let (name, key) = (greeting.name.clone(), (greeting.node, purpose));
-    node.tell(Event::Met(greeting));
-    if !is_member {
+    node.tell(Event::Met(Box::new(greeting)));
+    if !is_member && !purpose.admits(own.cluster) {
         return Ok(());
     }
-    if purpose == Purpose::Copy {
+    if purpose == Purpose::Request {
+        return request::serve(&mut stream, &node);
+    }
+    if matches!(purpose, Purpose::Copy | Purpose::Snapshot) {
         log::info!("receiving a snapshot from {name}");
-        if let Err(error) = take_copy(&mut stream, &node) {
+        if let Err(error) = take_copy(&mut stream, &node, purpose) {
             node.warnings.warn(&format!("receiving a snapshot from {name} failed: {error}"));
         }
         return Ok(());
     }
-    let number = *node.incoming.lock().entry(key).and_modify(|count| *count += 1).or_default();
+    let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
+    node.incoming.lock().insert(key, number);
     let is_wanted =
         || shared.upgrade().is_some_and(|node| node.incoming.lock().get(&key) == Some(&number));
     let backlog = Arc::clone(&node.backlog);
@@ -100,7 +108,7 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let mut source =
         Patient { stream: BufReader::with_capacity(size, stream), is_wanted: &is_wanted };
     let mut buffer = Vec::new();
-    loop {
+    while is_wanted() {
         while purpose == Purpose::Frames && !backlog.wait_for_space(LOOK) {
             if !is_wanted() {
                 return Ok(());
@@ -121,21 +129,24 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         }
         let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
         let charge = backlog.charge(frames.len());
-        node.tell(Event::Message(message, frames, charge));
+        let received = Received { cluster: own.cluster, message: *message, frames, charge };
+        node.tell(Event::Message(Box::new(received)));
     }
+    Ok(())
 }
 
 /// Receives another store, and has the node go on with that.
-fn take_copy(stream: &mut TcpStream, node: &Shared) -> Result<()> {
+fn take_copy(stream: &mut TcpStream, node: &Shared, purpose: Purpose) -> Result<()> {
     let _alone = node.copying.try_lock().ok_or(ErrorKind::ResourceBusy)?;
     let store = copy::other(&node.store.read());
     let dir = node.dir.join(store);
+    let header = if purpose == Purpose::Snapshot { copy::read_header(stream)? } else { Vec::new() };
     let last = copy::receive(stream, &node.io, &dir).inspect_err(|_| {
         // Half a copy would keep a disk full that may have no room for it.
         let _ = copy::remove(&*node.io, &dir);
     })?;
     let (sender, taken) = sync_channel(1);
-    node.tell(Event::Copied(last, store, sender));
+    node.tell(Event::SnapshotReceived(Snapshot { last, store, header }, sender));
     // An error means that the node has ended.
     if taken.recv().map_err(Error::other)? { copy::answer(stream) } else { Ok(()) }
 }

@@ -66,6 +66,40 @@ impl Members {
         Members { voters: voters.to_vec(), ..Members::default() }
     }
 
+    /// Whether `id` votes, in the new or in the outgoing set.
+    #[must_use]
+    pub fn votes(&self, id: u64) -> bool {
+        self.voters.contains(&id) || self.leaving.contains(&id)
+    }
+
+    /// Whether `id` is a voter or a learner.
+    #[must_use]
+    pub fn contains(&self, id: u64) -> bool {
+        self.votes(id) || self.learners.contains(&id)
+    }
+
+    /// The members after `change`.
+    #[must_use]
+    pub fn after(&self, change: &Change) -> Members {
+        let Members { voters: old, learners: old_learners, demoted, .. } = self;
+        let Change::Begin { voters, learners, removed, .. } = change else {
+            let learners = [&old_learners[..], demoted].concat();
+            return Members { learners, ..Members::voting(old) };
+        };
+        let is_unchanged =
+            |id: &&u64| ![voters, learners, removed].iter().any(|it| it.contains(id));
+        let stays = |id: &&u64| !removed.contains(id);
+        let (demoted, added): (Vec<u64>, Vec<u64>) =
+            learners.iter().filter(stays).partition(|id| old.contains(id));
+        let promoted = voters.iter().filter(stays).filter(|id| !learners.contains(id));
+        Members {
+            voters: old.iter().filter(is_unchanged).chain(promoted).copied().collect(),
+            learners: old_learners.iter().filter(is_unchanged).copied().chain(added).collect(),
+            leaving: old.clone(),
+            demoted,
+        }
+    }
+
     pub(crate) fn of(state: ConfState) -> Members {
         Members {
             voters: state.voters,
@@ -97,15 +131,20 @@ pub enum Change {
         learners: Vec<u64>,
         /// They will be no members.
         removed: Vec<u64>,
+        /// The caller's own description of the change, at most [`Change::MAX_CONTEXT`] bytes.
+        context: Vec<u8>,
     },
     /// The new set decides alone.
     Finish,
 }
 
 impl Change {
+    /// The longest context of a change, in bytes.
+    pub const MAX_CONTEXT: usize = 12 << 10;
+
     /// Never one that `raft` would end by an entry of its own, since only the committer gives numbers to frames.
     pub(crate) fn to_raft(&self) -> ConfChangeV2 {
-        let Change::Begin { voters, learners, removed } = self else {
+        let Change::Begin { voters, learners, removed, context } = self else {
             return ConfChangeV2::default();
         };
         let kinds = [
@@ -119,12 +158,34 @@ impl Change {
         ConfChangeV2 {
             transition: ConfChangeTransition::Explicit,
             changes: changes.collect(),
-            context: Vec::new(),
+            context: context.clone(),
         }
     }
 
     /// As an entry of `raft` has it.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
         self.to_raft().write_to_bytes().unwrap_or_default()
+    }
+
+    /// Reads what [`Change::encode`] returned. `None` if the bytes are malformed.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Change> {
+        let mut change = ConfChangeV2::default();
+        change.merge_from_bytes(bytes).ok()?;
+        let ids = |kind| {
+            let of_kind = change.changes.iter().filter(|single| single.change_type == kind);
+            of_kind.map(|single| single.node_id).collect()
+        };
+        Some(if change.leave_joint() {
+            Change::Finish
+        } else {
+            Change::Begin {
+                voters: ids(ConfChangeType::AddNode),
+                learners: ids(ConfChangeType::AddLearnerNode),
+                removed: ids(ConfChangeType::RemoveNode),
+                context: change.context.clone(),
+            }
+        })
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! Two blocks, written in turn, so that a crash within a write leaves the one before. That was never needed: what depends on a block is
 //! said only when it is on disk.
+//!
+//! A member with an [`extension`](Member::extension) uses two larger slots behind these blocks, and
+//! erases the blocks, so that a version which knows nothing of membership changes refuses to start.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +23,11 @@ const NEW: &str = "MEMBER.new";
 
 const BLOCK: usize = 4096;
 const MAGIC: &[u8; 8] = b"FERMEMB1";
+/// Bytes of a slot, and the magic number of its contents.
+const SLOT: usize = 128 << 10;
+const EXTENDED_MAGIC: &[u8; 8] = b"FERMEMB2";
+/// The longest [`Member::extension`], in bytes.
+pub const MAX_EXTENSION: usize = SLOT - BLOCK;
 /// Ids in each list of members.
 const MAX_MEMBERS: usize = 100;
 /// Bytes of the name of the store's directory.
@@ -52,6 +60,8 @@ pub struct Member {
     /// The longest election timeout, in milliseconds, on which a leader's lease may still rely:
     /// [`crate::Settings::promised_ms`].
     pub promised_ms: u64,
+    /// The caller's own state. Once it is not empty, it must never become empty again.
+    pub extension: Vec<u8>,
 }
 
 /// Why there is no member.
@@ -62,7 +72,8 @@ pub enum MemberError {
     Io(#[from] io::Error),
     /// Neither block is whole. This node may have voted, and does not know for whom.
     #[error(
-        "{NAME} is damaged, so this node cannot rejoin; keep it stopped and back up the cluster"
+        "{NAME} is damaged, so this node cannot rejoin. If a majority of the cluster is healthy, \
+         move the data directory away, start the node, and run `cluster replace` with its name"
     )]
     Damaged,
     /// More members, or a longer name, than the file has room for.
@@ -80,19 +91,37 @@ pub fn store_dir(io: &dyn Io, dir: &Path) -> PathBuf {
 
 /// The newest whole block, and how often the file had been written before.
 fn newest(file: &dyn File) -> Option<(u64, Member)> {
-    let mut newest: Option<(u64, Member)> = None;
-    for parity in 0..2 {
-        let mut block = vec![0; BLOCK];
+    let read = |(is_extended, parity): (bool, u64)| {
         // A block that cannot be read is like a torn one: the other counts.
-        if file.read_exact_at(&mut block, parity * BLOCK as u64).is_ok()
-            && let Some(read) = decode(&block)
-            && read.0 % 2 == parity
-            && newest.as_ref().is_none_or(|(writes, _)| *writes < read.0)
-        {
-            newest = Some(read);
-        }
+        let bytes = read_block(file, offset(is_extended, parity)).ok()?;
+        decode(&bytes).filter(|(writes, _)| writes % 2 == parity)
+    };
+    let places = [(false, 0), (false, 1), (true, 0), (true, 1)];
+    places.into_iter().filter_map(read).max_by_key(|(writes, _)| *writes)
+}
+
+/// Where the write with this count goes.
+fn offset(is_extended: bool, writes: u64) -> u64 {
+    let (start, size) = if is_extended { (2 * BLOCK, SLOT) } else { (0, BLOCK) };
+    start as u64 + writes % 2 * size as u64
+}
+
+/// A block, and the extension behind it if it has one.
+fn read_block(file: &dyn File, offset: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; BLOCK];
+    file.read_exact_at(&mut bytes, offset)?;
+    let len = extension_len(&bytes).min(MAX_EXTENSION).next_multiple_of(BLOCK);
+    if len > 0 {
+        bytes.resize(BLOCK + len, 0);
+        file.read_exact_at(&mut bytes[BLOCK..], offset + BLOCK as u64)?;
     }
-    newest
+    Ok(bytes)
+}
+
+/// It stands in the last four bytes of the block.
+fn extension_len(bytes: &[u8]) -> usize {
+    let block = bytes.get(..BLOCK).filter(|block| block.starts_with(EXTENDED_MAGIC));
+    block.and_then(<[u8]>::last_chunk).map_or(0, |len| u32::from_le_bytes(*len) as usize)
 }
 
 /// The file, and what it says.
@@ -103,6 +132,8 @@ pub struct MemberFile {
     writes: u64,
     /// After a failure nobody knows what is on disk.
     failed: bool,
+    /// The slots are allocated, and the two blocks before them erased.
+    is_extended: bool,
 }
 
 impl MemberFile {
@@ -121,10 +152,15 @@ impl MemberFile {
         }
         let file = io.open(&new, OpenMode::Create)?;
         file.fill_zero(2 * BLOCK as u64)?;
-        file.write_durable(&encode(&member, 1)?, BLOCK as u64)?;
+        let mut this = MemberFile::at(file, Member::default(), 1);
+        this.write(member)?;
         io.rename(&new, &path)?;
         io.sync_dir(dir)?;
-        Ok(MemberFile { file, member, writes: 2, failed: false })
+        Ok(this)
+    }
+
+    fn at(file: Arc<dyn File>, member: Member, writes: u64) -> MemberFile {
+        MemberFile { file, member, writes, failed: false, is_extended: false }
     }
 
     /// Reads the file in `dir`; `None` if there is none, which is a node without identity.
@@ -138,7 +174,7 @@ impl MemberFile {
         }
         let file = io.open(&path, OpenMode::Write)?;
         let (writes, member) = newest(&*file).ok_or(MemberError::Damaged)?;
-        let mut this = MemberFile { file, member, writes: writes + 1, failed: false };
+        let mut this = MemberFile::at(file, member, writes + 1);
         // What was read may be in the system's memory alone, after a sync that failed.
         this.write(this.member.clone())?;
         Ok(Some(this))
@@ -174,11 +210,25 @@ impl MemberFile {
             return Err(io::Error::other("an earlier write has failed").into());
         }
         let block = encode(&member, self.writes)?;
-        let written = self.file.write_durable(&block, self.writes % 2 * BLOCK as u64);
+        let written = self.write_block(&block, !member.extension.is_empty());
         self.failed = written.is_err();
         written?;
         self.writes += 1;
         self.member = member;
+        Ok(())
+    }
+
+    fn write_block(&mut self, block: &[u8], is_extended: bool) -> io::Result<()> {
+        let extends = is_extended && !self.is_extended;
+        if extends {
+            // So that later writes succeed on a full disk.
+            self.file.allocate((2 * BLOCK + 2 * SLOT) as u64)?;
+        }
+        self.file.write_durable(block, offset(is_extended, self.writes))?;
+        if extends {
+            self.file.write_durable(&[0; 2 * BLOCK], 0)?;
+        }
+        self.is_extended = is_extended;
         Ok(())
     }
 }
@@ -186,7 +236,11 @@ impl MemberFile {
 /// README.md draws it.
 fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     let Member { cluster, node, group, ballot, members, members_of, store, end, .. } = member;
-    let mut out = MAGIC.to_vec();
+    let extension = &member.extension;
+    if extension.len() > MAX_EXTENSION {
+        return Err(MemberError::NoRoom("this many membership changes"));
+    }
+    let mut out = if extension.is_empty() { MAGIC } else { EXTENDED_MAGIC }.to_vec();
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&group.to_le_bytes());
     out.extend_from_slice(&cluster.to_le_bytes());
@@ -210,7 +264,10 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     // Older versions ignore what follows the name, and write zeros there.
     out.extend_from_slice(&member.stamp.to_le_bytes());
     out.extend_from_slice(&member.promised_ms.to_le_bytes());
-    out.resize(BLOCK, 0);
+    out.resize(BLOCK - 4, 0);
+    out.extend_from_slice(&(extension.len() as u32).to_le_bytes());
+    out.extend_from_slice(extension);
+    out.resize(out.len().next_multiple_of(BLOCK), 0);
     let crc = crc32c::crc32c(&out[12..]);
     out[8..12].copy_from_slice(&crc.to_le_bytes());
     Ok(out)
@@ -218,7 +275,7 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
 
 /// `None` for a block that is torn, damaged or was never written.
 fn decode(block: &[u8]) -> Option<(u64, Member)> {
-    let rest = block.strip_prefix(MAGIC)?;
+    let rest = block.strip_prefix(MAGIC).or_else(|| block.strip_prefix(EXTENDED_MAGIC))?;
     let (crc, rest) = rest.split_first_chunk()?;
     if crc32c::crc32c(rest) != u32::from_le_bytes(*crc) {
         return None;
@@ -262,6 +319,7 @@ fn decode(block: &[u8]) -> Option<(u64, Member)> {
         end,
         stamp,
         promised_ms,
+        extension: block.get(BLOCK..BLOCK + extension_len(block))?.to_vec(),
     };
     Some((writes, member))
 }

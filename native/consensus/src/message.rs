@@ -2,7 +2,7 @@
 
 use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
 
-use crate::frame::{Frame, FrameId};
+use crate::frame::{Change, Frame, FrameId};
 
 /// From one member to another. [`crate::wire`] makes bytes of it; the frames it lists go behind it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +73,12 @@ impl Message {
     /// The frames that must go with it, or have come with it.
     pub fn frames(&self) -> impl ExactSizeIterator<Item = Frame> {
         self.raft.entries.iter().map(frame_of)
+    }
+
+    /// The membership changes that its frames carry.
+    pub fn changes(&self) -> impl Iterator<Item = (FrameId, Change)> {
+        let entries = self.raft.entries.iter();
+        entries.filter_map(|entry| Some((frame_of(entry).id, Change::decode(&entry.data)?)))
     }
 }
 

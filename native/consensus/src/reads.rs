@@ -72,6 +72,13 @@ impl Lease {
             Some((_, latest)) => *latest = until.max(*latest),
             None => self.promises.push((member, until)),
         }
+        self.recount(own, members);
+    }
+
+    /// Finds until when a majority of `members` has promised. After a membership change, those
+    /// that gave the lease may not be those that elect the next leader.
+    pub(crate) fn recount(&mut self, own: u64, members: &ProgressTracker) {
+        self.promises.retain(|(id, _)| members.get(*id).is_some());
         self.promises.sort_unstable_by_key(|(_, latest)| std::cmp::Reverse(*latest));
         let mut quorum: HashSet<u64, _> = std::iter::once(own).collect();
         self.until = None;
@@ -82,12 +89,6 @@ impl Lease {
                 break;
             }
         }
-    }
-
-    /// The members have changed: those that gave the lease may not be those that elect the next leader.
-    pub(crate) fn renew(&mut self) {
-        self.promises.clear();
-        self.until = None;
     }
 
     /// None in this term any more.

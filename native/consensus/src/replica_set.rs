@@ -96,6 +96,9 @@ pub struct ReplicaSet {
     lease: Lease,
     /// Until a frame at or behind this one is agreed, it may lack frames that it has answered for, so its vote counts for nothing.
     lacking: Option<FrameId>,
+    /// The last frame whose membership change was in effect at the start. A member that has lost
+    /// its log receives such frames again.
+    members_of: u64,
     /// It began as the only member.
     was_founded_alone: bool,
     /// Others that may lack frames, as they say themselves.
@@ -167,6 +170,7 @@ impl ReplicaSet {
             reads: Reads::default(),
             lease: Lease::default(),
             lacking: missing.then(|| FrameId::end_of_term(known.term.max(log.expected.term))),
+            members_of,
             was_founded_alone: members_of == 0 && members.voters == [settings.node],
             lossy: BTreeSet::new(),
             promised_ticks: match settings.promised_ms {

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message as RaftMessage, MessageType};
 use thiserror::Error;
 
-use crate::frame::{Frame, FrameId};
+use crate::frame::{Change, Frame, FrameId};
 use crate::message::{Message, encode_place, frame_of};
 use crate::storage::MAX_LISTED;
 
@@ -25,8 +25,8 @@ const MAX_BODY: usize = 1 << 20;
 const MAX_FRAME: u64 = 1 << 36;
 /// Bytes that go around with a heartbeat, or say why a vote is wanted.
 const MAX_CONTEXT: usize = 32;
-/// Bytes of the longest change of members: 256 of them.
-const MAX_CHANGE: usize = 1 + 256 * 9;
+/// Bytes of the longest change of members: 256 of them, and its context.
+const MAX_CHANGE: usize = 2 + 256 * 9 + Change::MAX_CONTEXT;
 
 const KIND_PIECE: u8 = 0xff;
 

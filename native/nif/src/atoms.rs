@@ -67,6 +67,7 @@ rustler::atoms! {
     ferric_configure,
     ferric_tell,
     ferric_reopen,
+    ferric_request,
     ferric_standing,
     // a node's place in its cluster
     blank,

@@ -1,10 +1,13 @@
 //! A node of a cluster, beside its store; see `ferric_cluster`.
 
+mod operations;
+mod status;
+
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ferric_cluster::{Disk, Host, Node, PeerStatus, ReplicaStatus, Settings, Standing};
+use ferric_cluster::{Host, Node, Settings, Standing};
 use ferric_engine::Options;
 use ferric_engine::io::{Backend, open_backend};
 use ferric_server::Server;
@@ -12,10 +15,11 @@ use ferric_server::gate::{self, Gate, ReplicaWatcher};
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
-use rustler::{Atom, Encoder, Env, NifMap, NifUnitEnum, OwnedEnv, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, NifMap, OwnedEnv, Resource, ResourceArc, Term};
 use sha2::Sha256;
 
 use crate::atoms;
+use operations::Responder;
 
 /// Bytes of the log that are kept for nodes that are away.
 const KEPT: u64 = 1 << 30;
@@ -26,6 +30,8 @@ pub(crate) struct ClusterNode {
     server: Arc<Mutex<Weak<Server>>>,
     /// Keyed with the cluster's secret.
     signer: Hmac<Sha256>,
+    name: String,
+    responder: Arc<Responder>,
 }
 
 #[rustler::resource_impl]
@@ -46,62 +52,10 @@ struct NodeOptions {
     segment_size: u64,
 }
 
-#[derive(NifMap)]
-#[rustler(encode)]
-struct NodeStatus {
-    standing: Atom,
-    term: u64,
-    last: u64,
-    agreed: u64,
-    leader: Option<String>,
-    /// Where the leader's clients connect.
-    leader_address: Option<String>,
-    disk: DiskState,
-    problem: Option<String>,
-    peers: Vec<Peer>,
-}
-
-#[derive(NifMap)]
-#[rustler(encode)]
-struct Peer {
-    name: String,
-    address: String,
-    heard_ms: Option<u64>,
-    replica: Option<Replica>,
-}
-
-#[derive(NifMap)]
-#[rustler(encode)]
-struct Replica {
-    silent: bool,
-    lag: u64,
-    impaired: bool,
-    recovering: bool,
-}
-
-#[derive(NifUnitEnum)]
-enum DiskState {
-    Healthy,
-    Full,
-    Stalled,
-    Failed,
-}
-
-impl From<PeerStatus> for Peer {
-    fn from(PeerStatus { name, address, heard_ms, replica }: PeerStatus) -> Peer {
-        let replica = replica.map(|replica: ReplicaStatus| Replica {
-            silent: replica.is_silent,
-            lag: replica.lag,
-            impaired: replica.is_impaired,
-            recovering: replica.is_recovering,
-        });
-        Peer { name, address, heard_ms, replica }
-    }
-}
-
 /// Tells the process that has started the node.
 struct Teller {
     pid: LocalPid,
+    responder: Arc<Responder>,
     server: Arc<Mutex<Weak<Server>>>,
 }
 
@@ -128,6 +82,10 @@ impl Host for Teller {
 
     fn changed(&self, standing: Standing) {
         self.tell((atoms::ferric_standing(), atom_of(standing)));
+    }
+
+    fn answer(&self, request: Vec<u8>) -> Option<Vec<u8>> {
+        self.responder.ask(&request)
     }
 }
 
@@ -206,7 +164,9 @@ impl ClusterNode {
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     let server: Arc<Mutex<Weak<Server>>> = Arc::default();
-    let host = Teller { pid: env.pid(), server: Arc::clone(&server) };
+    let responder = Arc::<Responder>::default();
+    let host =
+        Teller { pid: env.pid(), responder: Arc::clone(&responder), server: Arc::clone(&server) };
     let io = match open_backend(Backend::Posix) {
         Ok(io) => io,
         Err(error) => return (atoms::error(), error.to_string()).encode(env),
@@ -216,7 +176,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         Err(error) => return (atoms::error(), error.to_string()).encode(env),
     };
     let settings = Settings {
-        name: options.name,
+        name: options.name.clone(),
         nodes: options.nodes,
         listen: options.listen,
         clients: options.clients,
@@ -230,7 +190,8 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     };
     match Node::start(settings, Arc::new(host)) {
         Ok(node) => {
-            let node = ClusterNode { node: Arc::new(node), server, signer };
+            let node =
+                ClusterNode { node: Arc::new(node), server, signer, name: options.name, responder };
             (atoms::ok(), ResourceArc::new(node)).encode(env)
         }
         Err(error) => (atoms::error(), error.to_string()).encode(env),
@@ -248,25 +209,4 @@ fn cluster_wait(node: ResourceArc<ClusterNode>, patience_ms: u64) -> Result<Atom
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_hand_over(node: ResourceArc<ClusterNode>) -> bool {
     node.node.hand_over()
-}
-
-#[rustler::nif]
-fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
-    let status = node.node.status();
-    NodeStatus {
-        standing: if node.node.serves() { atoms::leader() } else { atom_of(status.standing) },
-        term: status.term,
-        last: status.last,
-        agreed: status.agreed,
-        leader: status.leader,
-        leader_address: node.node.leader(),
-        disk: match status.disk {
-            Disk::Healthy => DiskState::Healthy,
-            Disk::Full => DiskState::Full,
-            Disk::Stalled => DiskState::Stalled,
-            Disk::Failed => DiskState::Failed,
-        },
-        problem: status.problem,
-        peers: status.peers.into_iter().map(Peer::from).collect(),
-    }
 }

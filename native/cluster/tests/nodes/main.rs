@@ -1,6 +1,7 @@
 //! Three nodes in one process, with real stores on simulated disks and real sockets.
 
 mod faults;
+mod membership;
 
 use std::io::ErrorKind;
 use std::net::TcpListener;

@@ -28,6 +28,7 @@ fn member(term: u64) -> Member {
         end: Some(FrameId { number: 12, term }),
         stamp: term + 2,
         promised_ms: 5000,
+        extension: Vec::new(),
     }
 }
 
@@ -98,4 +99,22 @@ fn what_has_no_room_is_refused() {
         Err(MemberError::NoRoom(_))
     ));
     file.write(member(2)).unwrap();
+}
+
+#[test]
+fn an_extension_survives_crashes_and_hides_the_file_from_older_versions() {
+    let io = disk();
+    let mut file = MemberFile::create(&io, dir(), member(1)).unwrap();
+    let extended = |term: u64, len| Member { extension: vec![term as u8; len], ..member(term) };
+    for (term, len) in [(2, 1), (3, MAX_EXTENSION), (4, BLOCK), (5, BLOCK + 1)] {
+        file.write(extended(term, len)).unwrap();
+        for image in io.crash_images(term, 4) {
+            let read = MemberFile::open(&image, dir()).unwrap().unwrap();
+            assert_eq!(read.member(), &extended(term, len));
+        }
+    }
+    let mut blocks = [1; 2 * BLOCK];
+    io.open(&dir().join(NAME), OpenMode::Read).unwrap().read_exact_at(&mut blocks, 0).unwrap();
+    assert_eq!(blocks, [0; 2 * BLOCK]);
+    assert!(matches!(file.write(extended(6, MAX_EXTENSION + 1)), Err(MemberError::NoRoom(_))));
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::ReplicaSet;
+use crate::actions::{Actions, Refused};
 
 /// A disk has stalled if it completes no write for this long, and for this many election timeouts.
 const STALL_MS: u64 = 3000;
@@ -32,7 +33,7 @@ pub(super) struct Health {
     persisted: u64,
     stalled_ticks: usize,
     impaired_ticks: usize,
-    /// The term in which this leader has begun a transfer because of its disk.
+    /// The term in which this leader has begun a transfer after which it will not go on.
     resigned: Option<u64>,
     /// Other members whose disks are not healthy.
     peers: BTreeSet<u64>,
@@ -85,6 +86,17 @@ impl ReplicaSet {
         self.health.stalled_ticks = count(self.health.stalled_ticks, is_waiting && !has_moved);
         self.health.impaired_ticks =
             count(self.health.impaired_ticks, self.disk() != Disk::Healthy);
+    }
+
+    /// Transfers leadership like [`ReplicaSet::hand_over`], but steps down if that fails, because
+    /// a transfer costs the leader its lease for the rest of the term.
+    ///
+    /// # Errors
+    /// This node does not lead, or `to` cannot.
+    pub fn resign(&mut self, to: u64) -> Result<Actions, Refused> {
+        let actions = self.hand_over(to)?;
+        self.health.resigned = Some(self.term());
+        Ok(actions)
     }
 
     /// Transfers leadership if this member cannot write and the others can go on without it.

@@ -31,7 +31,9 @@ impl ReplicaSet {
 
     pub(super) fn agree(&mut self, entries: &[Entry], actions: &mut Actions) {
         let Some(last) = entries.last() else { return };
-        for entry in entries.iter().filter(|entry| entry.entry_type != EntryType::EntryNormal) {
+        let applied = self.members_of;
+        let changes = entries.iter().filter(|entry| entry.entry_type != EntryType::EntryNormal);
+        for entry in changes.filter(|entry| entry.index > applied) {
             let mut change = ConfChangeV2::default();
             let read = protobuf::Message::merge_from_bytes(&mut change, &entry.data);
             // The leader had checked it, and every member has the same ones.
@@ -40,7 +42,7 @@ impl ReplicaSet {
             {
                 let frame = FrameId { number: entry.index, term: entry.term };
                 actions.members = Some((Members::of(state), frame));
-                self.lease.renew();
+                self.lease.recount(self.settings.node, self.raft.raft.prs());
             }
         }
         self.raft.advance_apply_to(last.index);

@@ -313,9 +313,15 @@ fn a_member_is_replaced_while_the_group_goes_on() {
     group.sets.push((4, start(4, &Log::default(), &[1, 2, 3])));
     group.logs.push(Vec::new());
     group.write(leader);
-    let begin = Change::Begin { voters: vec![4], learners: vec![], removed: vec![removed] };
+    let begin = Change::Begin {
+        voters: vec![4],
+        learners: vec![],
+        removed: vec![removed],
+        context: vec![],
+    };
     assert_eq!(group.set(leader).can_change(&Change::Finish), Err(Refused::NotChanging));
-    let nobody = Change::Begin { voters: vec![], learners: vec![], removed: vec![1, 2, 3] };
+    let nobody =
+        Change::Begin { voters: vec![], learners: vec![], removed: vec![1, 2, 3], context: vec![] };
     assert_eq!(group.set(leader).can_change(&nobody), Err(Refused::NoVoters));
     group.seal(leader, term, Some(&begin)).unwrap();
     assert_eq!(group.set(leader).can_change(&begin), Err(Refused::Changing));
@@ -409,7 +415,7 @@ fn a_lease_ends_when_the_members_change() {
     assert!(group.set(leader).has_lease(now));
     let term = group.set(leader).raft.raft.term;
     let removed = (1..=3).filter(|id| *id != leader).collect();
-    let begin = Change::Begin { voters: vec![4, 5], learners: vec![], removed };
+    let begin = Change::Begin { voters: vec![4, 5], learners: vec![], removed, context: vec![] };
     group.away = vec![4, 5];
     group.seal(leader, term, Some(&begin)).unwrap();
     while let Some(message) = group.under_way.pop_front() {
@@ -432,7 +438,8 @@ fn a_leader_that_was_removed_has_another_one_lead() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let term = group.set(leader).raft.raft.term;
-    let begin = Change::Begin { voters: vec![], learners: vec![], removed: vec![leader] };
+    let begin =
+        Change::Begin { voters: vec![], learners: vec![], removed: vec![leader], context: vec![] };
     group.seal(leader, term, Some(&begin)).unwrap();
     group.deliver();
     group.seal(leader, term, Some(&Change::Finish)).unwrap();
@@ -459,7 +466,12 @@ fn who_is_alone_leads_when_its_vote_is_on_disk() {
 #[test]
 fn a_change_of_members_proves_after_a_start_that_the_one_before_is_agreed() {
     let change = |number: u64| match number {
-        2 => Some(Change::Begin { voters: vec![], learners: vec![], removed: vec![1, 3] }),
+        2 => Some(Change::Begin {
+            voters: vec![],
+            learners: vec![],
+            removed: vec![1, 3],
+            context: vec![],
+        }),
         3 => Some(Change::Finish),
         _ => None,
     };
@@ -503,7 +515,7 @@ fn who_is_left_alone_waits_for_the_end_of_the_old_lease() {
     let (left, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let term = group.set(leader).term();
     let removed = vec![leader, other];
-    let begin = Change::Begin { voters: vec![], learners: vec![], removed };
+    let begin = Change::Begin { voters: vec![], learners: vec![], removed, context: vec![] };
     group.seal(leader, term, Some(&begin)).unwrap();
     group.deliver();
     // It leads on until the change is on its own disk.

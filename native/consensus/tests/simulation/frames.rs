@@ -67,7 +67,7 @@ fn body(address: u64, records: &[u8]) -> u64 {
 
 /// A change of members as records: what becomes of whom.
 pub fn encode_change(change: &Change) -> Vec<u8> {
-    let Change::Begin { voters, learners, removed } = change else { return Vec::new() };
+    let Change::Begin { voters, learners, removed, .. } = change else { return Vec::new() };
     let parts = [voters, learners, removed].into_iter().zip(1..);
     let records = parts.flat_map(|(ids, part)| ids.iter().flat_map(move |id| [part, *id]));
     records.flat_map(u64::to_le_bytes).collect()
@@ -86,7 +86,7 @@ pub fn decode_change(frame: &[u8]) -> Option<Change> {
         let ids = records.iter().filter(move |record| record.id == part);
         ids.map(|record| record.key).collect()
     };
-    Some(Change::Begin { voters: part(1), learners: part(2), removed: part(3) })
+    Some(Change::Begin { voters: part(1), learners: part(2), removed: part(3), context: vec![] })
 }
 
 /// What a client wrote.

@@ -204,7 +204,12 @@ impl<N: Machine> World<N> {
             self.clients()?;
             // In the end all are members.
             let all = (1..=self.places.len() as u64).collect();
-            self.change(Change::Begin { voters: all, learners: vec![], removed: vec![] })?;
+            self.change(Change::Begin {
+                voters: all,
+                learners: vec![],
+                removed: vec![],
+                context: vec![],
+            })?;
         }
         self.pass(self.now + 1000)?;
         self.finish()
@@ -356,7 +361,12 @@ impl<N: Machine> World<N> {
                     let id = self.rng.u64(1..=self.places.len() as u64);
                     if self.rng.bool() { vec![id] } else { vec![] }
                 };
-                let change = Change::Begin { voters: some(), learners: some(), removed: some() };
+                let change = Change::Begin {
+                    voters: some(),
+                    learners: some(),
+                    removed: some(),
+                    context: vec![],
+                };
                 self.change(change)?;
             }
             32..44 if awake => place.node.merge(&mut self.rng),

@@ -23,6 +23,9 @@ pub use receive::ReceiveError;
 use crate::Lsn;
 use crate::engine::Engine;
 use crate::error::{CloseError, Failure};
+use crate::log::Write;
+use crate::record::Kind;
+use crate::spaces::RESERVED;
 
 /// The file in a store's directory by which a cluster node recognizes its store. Opening the store
 /// without an [`Agreement`] removes it, because its log then diverges from the cluster's.
@@ -86,6 +89,25 @@ impl Engine {
             (None, None) => Err(CloseError::Failed("the store is closed".into())),
             (Some(()), None) => Ok(()),
         }
+    }
+
+    /// Makes sure that a leader seals another frame soon, without changing any data. Returns false
+    /// if the log takes no writes at the moment.
+    pub fn force_frame(&self) -> bool {
+        let log = &self.core().log;
+        // A tombstone, because deletions are admitted on a full disk.
+        let tombstone = Write {
+            kind: Kind::Delete,
+            space: RESERVED,
+            tag: 0,
+            expiry_ms: 0,
+            key: b"no-op",
+            lead: &[0; 8],
+            value: &[],
+        };
+        let is_written = log.append(&[tombstone], &epoch::pin(), |_, _| ()).is_ok();
+        log.kick_now();
+        is_written
     }
 
     /// Everybody who waits for the log is told that it has failed: another store goes on with it. What this one has shown since

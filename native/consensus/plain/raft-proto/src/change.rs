@@ -75,11 +75,14 @@ impl ConfChangeV2 {
 
 /// Bytes of one change: its kind and the member's id.
 const SINGLE: usize = 9;
+/// Stands in the place of a change's kind before the context.
+const CONTEXT: u8 = 0xff;
 
-/// One byte for the transition, then nine for each change. The context is not a part of it.
+/// One byte for the transition, nine for each change, then the context if there is one.
 impl Encoded for ConfChangeV2 {
     fn compute_size(&self) -> u32 {
-        u32::try_from(1 + self.changes.len() * SINGLE).unwrap_or(u32::MAX)
+        let context = self.context.len() + usize::from(!self.context.is_empty());
+        u32::try_from(1 + self.changes.len() * SINGLE + context).unwrap_or(u32::MAX)
     }
 
     fn write_to_bytes(&self) -> Result<Vec<u8>, ProtobufError> {
@@ -87,6 +90,10 @@ impl Encoded for ConfChangeV2 {
         for change in &self.changes {
             bytes.push(change.change_type as u8);
             bytes.extend_from_slice(&change.node_id.to_le_bytes());
+        }
+        if !self.context.is_empty() {
+            bytes.push(CONTEXT);
+            bytes.extend_from_slice(&self.context);
         }
         Ok(bytes)
     }
@@ -98,6 +105,11 @@ impl Encoded for ConfChangeV2 {
             1 => ConfChangeTransition::Implicit,
             2 => ConfChangeTransition::Explicit,
             _ => return Err(ProtobufError),
+        };
+        let count = changes.chunks(SINGLE).position(|change| change[0] == CONTEXT);
+        let (changes, context) = match count {
+            Some(count) => (&changes[..count * SINGLE], &changes[count * SINGLE + 1..]),
+            None => (changes, &[][..]),
         };
         let changes = changes.chunks(SINGLE).map(|change| {
             let (kind, id) = change.split_first().ok_or(ProtobufError)?;
@@ -113,7 +125,7 @@ impl Encoded for ConfChangeV2 {
         *self = ConfChangeV2 {
             transition,
             changes: changes.collect::<Result<_, _>>()?,
-            context: Vec::new(),
+            context: context.to_vec(),
         };
         Ok(())
     }

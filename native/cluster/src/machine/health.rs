@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 
 use ferric_consensus::Disk;
 
-use super::{Open, Worker};
-use crate::links::Link;
+use super::{Environment, Machine, Open, Peer, Store};
+use crate::configuration::FIRST_VERSION;
 use crate::replicas::Replica;
-use crate::shared::{PeerStatus, ReplicaStatus, Standing};
+use crate::status::{MemberStatus, PeerStatus, ReplicaStatus, Standing};
 
 /// How long a former leader counts as full if its free space does not grow, as under a quota.
 const FULL_MS: u64 = 600_000;
@@ -32,12 +32,12 @@ pub(super) struct Logged {
     is_lossy: bool,
 }
 
-impl Worker {
+impl<E: Environment> Machine<E> {
     pub(super) fn report_disk(&mut self, now: u64) {
         let Some(open) = self.open.as_mut().filter(|open| !open.closing) else { return };
         let free_bytes = || self.settings.io.free_space(&self.settings.dir).unwrap_or(0);
         let leads = open.standing == Standing::Leader;
-        self.shortage = if open.engine.paused().is_some() {
+        self.shortage = if open.store.is_full() {
             Some(Shortage { free_bytes: free_bytes(), at: now })
         } else {
             let segment = 1 << self.settings.segment_shift;
@@ -45,37 +45,76 @@ impl Worker {
                 !leads && now < last.at + FULL_MS && free_bytes() < last.free_bytes + segment
             })
         };
-        let disk = match (open.engine.failure(), self.shortage) {
+        let disk = match (open.store.failure(), self.shortage) {
             (Some(_), _) => Disk::Failed,
             (None, Some(_)) => Disk::Full,
             (None, None) => Disk::Healthy,
         };
-        open.set.report_disk(disk, leads && !open.engine.is_durable(open.engine.written()));
+        open.set.report_disk(disk, leads && open.store.has_uncommitted_writes());
     }
 
-    pub(super) fn publish_health(&mut self, now: u64) {
+    pub(super) fn publish_status(&mut self, now: u64) {
+        if let Some(open) = &mut self.open {
+            // The leader's greeting may have changed.
+            open.published = None;
+        }
+        self.publish_standing();
+        self.publish_replicas(now);
         self.log_changes();
-        let peers = self.links.iter().map(|link| self.peer_status(link, now)).collect();
-        let problem = match (&self.suspension, &self.open) {
-            (Some(suspension), _) => Some(suspension.reason.clone()),
-            (None, Some(open)) => problem_of(open).map(String::from),
-            (None, None) => Some("the store is not open".into()),
-        };
-        let mut status = self.shared.status.lock();
+        let peers = self.peers.iter().map(|peer| self.peer_status(peer, now)).collect();
+        let member = self.member.member();
+        let members = self.roster().iter().map(|node| MemberStatus {
+            id: node.id,
+            name: node.name.clone(),
+            is_voter: member.members.votes(node.id),
+        });
+        let problem = self.problem();
+        let mut status = self.board.status.lock();
+        (status.id, status.cluster) = (member.node, member.cluster);
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
-        self.shared.status_at.store(now, Ordering::Relaxed);
+        (status.members, status.is_changing) = (members.collect(), self.is_changing());
+        status.version = match &self.membership {
+            Some(membership) => membership.roster.version,
+            None if member.cluster == 0 => 0,
+            None => FIRST_VERSION,
+        };
+        match &self.open {
+            Some(Open { set, .. }) => {
+                (status.last, status.term) = (set.last().number, set.last().term);
+                status.agreed = set.agreed();
+            }
+            None if member.cluster == 0 => status.standing = Standing::Blank,
+            None => status.standing = Standing::Seeking,
+        }
+        self.board.status_at.store(now, Ordering::Relaxed);
+    }
+
+    fn problem(&self) -> Option<String> {
+        let member = self.member.member();
+        let problem = match (&self.suspension, &self.open) {
+            _ if self.is_removed => "this node has been removed from the cluster",
+            (Some(suspension), _) => &suspension.reason,
+            (None, Some(open)) => match problem_of(open) {
+                None if !member.members.votes(member.node) => "this node is not a voter yet",
+                problem => problem?,
+            },
+            (None, None) if member.cluster == 0 => {
+                return Some(self.board.opening.lock().lacking.clone());
+            }
+            (None, None) => "the store is not open",
+        };
+        Some(problem.to_owned())
     }
 
     pub(super) fn publish_replicas(&self, now: u64) {
-        let replicas = self.links.iter().filter_map(|link| self.replica(link, now));
-        self.shared.replicas.publish(replicas.collect());
+        let replicas = self.peers.iter().filter_map(|peer| self.replica(peer, now));
+        self.board.replicas.publish(replicas.collect());
     }
 
-    fn replica(&self, link: &Link, now: u64) -> Option<Replica> {
-        let Open { set, engine, .. } =
-            self.open.as_ref().filter(|open| open.standing == Standing::Leader)?;
-        let (greeting, last_message) = self.known.get(&link.peer.name)?;
-        let idle_ms = now.saturating_sub(*last_message);
+    fn replica(&self, peer: &Peer, now: u64) -> Option<Replica> {
+        let Open { set, store, .. } = self.leading()?;
+        let known = self.known.get(&peer.name)?;
+        let (greeting, idle_ms) = (&known.greeting, now.saturating_sub(known.heard_at));
         // It is 0 until the peer has answered this leader, which the previous leader may never do.
         let matched = set.matched(greeting.node);
         if matched == 0 || idle_ms > self.election_ms() || set.is_peer_lossy(greeting.node) {
@@ -83,36 +122,44 @@ impl Worker {
         }
         let end = set.frame(matched).map_or(0, |frame| frame.address + frame.len);
         // After the last frame of a segment, the log's position is already in the next segment.
-        let committed = if matched >= set.agreed() { engine.durable() } else { 0 };
+        let committed = if matched >= set.agreed() { store.committed_position() } else { 0 };
         let synced = end.next_multiple_of(FRAME_ALIGNMENT).max(committed);
         Some(Replica { address: greeting.clients.clone(), synced, idle_ms })
     }
 
-    fn peer_status(&self, link: &Link, now: u64) -> PeerStatus {
-        let known = self.known.get(&link.peer.name);
-        let heard_ms = known.map(|(_, at)| now.saturating_sub(*at));
+    fn peer_status(&self, peer: &Peer, now: u64) -> PeerStatus {
+        let known = self.known.get(&peer.name);
+        let heard_ms = known.map(|known| now.saturating_sub(known.heard_at));
         // No member has the ID 0.
-        let id = known.map_or(0, |(greeting, _)| greeting.node);
-        let leading = self.open.as_ref().filter(|open| open.standing == Standing::Leader);
-        let replica = leading.map(|Open { set, .. }| ReplicaStatus {
+        let id = known.map_or(0, |known| known.greeting.node);
+        let replica = self.leading().map(|Open { set, .. }| ReplicaStatus {
             is_silent: heard_ms.is_none_or(|ms| ms > self.election_ms()),
             lag: set.last().number.saturating_sub(set.matched(id)),
             is_impaired: set.is_peer_impaired(id),
             is_recovering: set.is_peer_lossy(id),
         });
-        let (name, address) = (link.peer.name.clone(), link.peer.address.clone());
-        PeerStatus { name, address, heard_ms, replica }
+        let progress = self.board.progress.lock().clone().filter(|(to, ..)| *to == peer.name);
+        PeerStatus {
+            name: peer.name.clone(),
+            address: peer.address.clone(),
+            id: known.map(|_| id),
+            version: known.map(|known| known.greeting.version),
+            is_blank: known.is_some_and(|known| known.is_blank(now) && known.greeting.seed == 0),
+            heard_ms,
+            snapshot: progress.map(|(_, sent, total)| (sent, total)),
+            replica,
+        }
     }
 
     fn log_changes(&mut self) {
-        let Some(Open { set, engine, .. }) = &self.open else { return };
+        let Some(Open { set, store, .. }) = &self.open else { return };
         if std::mem::replace(&mut self.logged.disk, set.disk()) != set.disk() {
             let what = match set.disk() {
                 Disk::Healthy => None,
                 Disk::Full => Some("is full".into()),
                 Disk::Stalled => Some("has stalled".into()),
                 Disk::Failed => {
-                    Some(format!("has failed ({})", engine.failure().unwrap_or_default()))
+                    Some(format!("has failed ({})", store.failure().unwrap_or_default()))
                 }
             };
             match what {
@@ -133,7 +180,7 @@ impl Worker {
 }
 
 /// A full disk is no problem here: clients need the node in order to delete data.
-fn problem_of(Open { set, .. }: &Open) -> Option<&'static str> {
+fn problem_of<S>(Open { set, .. }: &Open<S>) -> Option<&'static str> {
     match set.disk() {
         Disk::Failed => Some("the disk has failed"),
         Disk::Stalled => Some("the disk has stalled"),

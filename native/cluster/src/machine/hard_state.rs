@@ -1,12 +1,13 @@
 //! Keeps MEMBER in step with the store, and suspends the node while that is not possible.
 
 use std::fmt::Display;
+use std::sync::atomic::Ordering;
 
 use ferric_consensus::member::{Member, MemberError};
 use ferric_consensus::{Ballot, FrameId};
 
-use super::Worker;
-use crate::clock::now_ms;
+use super::{Environment, Machine, Store};
+use crate::configuration::{Configuration, Membership, VERSION};
 use crate::ownership;
 
 /// Time between two attempts to resume.
@@ -19,7 +20,33 @@ pub(super) struct Suspension {
     pub retry_at: Option<u64>,
 }
 
-impl Worker {
+impl<E: Environment> Machine<E> {
+    /// Writes MEMBER with another configuration or store, and publishes that.
+    pub(super) fn write_member(&mut self, member: Member) -> Result<(), MemberError> {
+        self.member.write(member)?;
+        self.membership = Membership::decode(&self.member.member().extension);
+        self.publish_configuration();
+        Ok(())
+    }
+
+    pub(super) fn publish_configuration(&self) {
+        let member = self.member.member();
+        let membership = self.membership.as_ref().filter(|it| it.roster.version >= VERSION);
+        let configuration = membership.map(|membership| Configuration::of(member, membership));
+        self.board.is_finalized.store(configuration.is_some(), Ordering::Release);
+        *self.board.snapshot_header.write() =
+            configuration.as_ref().map(Configuration::encode).unwrap_or_default();
+        self.board.store.write().clone_from(&member.store);
+        let mut own = self.board.own.write();
+        (own.node, own.cluster) = (member.node, member.cluster);
+        own.seed =
+            self.seed.as_ref().filter(|_| member.cluster == 0).map_or(0, |it| it.fingerprint);
+        own.members = if membership.is_some() { Vec::new() } else { member.members.voters.clone() };
+        own.members_of = member.members_of.number;
+        own.ids = self.roster().iter().map(|node| node.id).collect();
+        own.initial = configuration.filter(|it| it.is_initial_for(member.node)).map(Box::new);
+    }
+
     /// Records that the store which has just been opened is this node's, and the election timeout
     /// that the node is about to promise to leaders.
     pub(super) fn claim_store(&mut self) -> Result<(), String> {
@@ -41,7 +68,7 @@ impl Worker {
     /// Records a shorter election timeout once no lease can rely on the longer one.
     pub(super) fn lower_promise(&mut self, now: u64) {
         let (before, promised_ms) = (self.member.member().promised_ms, self.election_ms());
-        if self.open.is_some() && before > promised_ms && now > self.started + before {
+        if self.open.is_some() && before > promised_ms && now > self.started_at + before {
             let member = Member { promised_ms, ..self.member.member().clone() };
             if let Err(error) = self.member.write(member) {
                 self.suspend(&error);
@@ -54,8 +81,8 @@ impl Worker {
         let term = ballot.term;
         if ballot.vote == self.member.member().node {
             log::info!("standing for election in term {term}");
-        } else if let Some(link) = self.link_to(ballot.vote) {
-            log::info!("voted for {} in term {term}", link.peer.name);
+        } else if let Some(known) = self.known_by_id(ballot.vote) {
+            log::info!("voted for {} in term {term}", known.greeting.name);
         }
         Ok(())
     }
@@ -69,17 +96,37 @@ impl Worker {
         }
     }
 
+    /// Records where the log ends at a graceful shutdown, to detect a disk that loses frames.
+    pub(super) fn record_end(&mut self) {
+        // Frames that are already missing must stay so.
+        if let Some(open) = self.open.as_ref().filter(|open| !open.set.is_lossy()) {
+            let member = Member { end: Some(open.written), ..self.member.member().clone() };
+            // If this fails, the next start is like one after a crash.
+            let _ = self.member.write(member);
+        }
+    }
+
+    /// The log is about to be truncated after `last`. MEMBER must not expect more.
+    pub(super) fn forget_end(&mut self, last: u64) -> Result<(), MemberError> {
+        let member = self.member.member().clone();
+        let is_lossy = self.open.as_ref().is_some_and(|open| open.set.is_lossy());
+        if is_lossy || member.end.is_none_or(|end| end.number <= last) {
+            return Ok(());
+        }
+        self.member.write(Member { end: None, ..member })
+    }
+
     /// Stops taking part, and tries again later.
-    pub(super) fn suspend(&mut self, reason: &dyn Display) {
+    pub fn suspend(&mut self, reason: &dyn Display) {
         let reason = reason.to_string();
         if self.suspension.as_ref().is_none_or(|before| before.reason != reason) {
             log::error!("this node is out of the cluster until its disk works again: {reason}");
         }
-        if let Some(open) = &self.open {
-            open.engine.abandon(&reason);
+        if let Some(open) = &mut self.open {
+            open.store.abandon(&reason);
         }
         let is_ending = self.open.as_ref().is_some_and(|open| open.closing);
-        let retry_at = (!is_ending).then(|| now_ms() + RETRY_MS);
+        let retry_at = (!is_ending).then(|| self.env.now_ms() + RETRY_MS);
         self.suspension = Some(Suspension { reason, retry_at });
         self.close();
     }
@@ -91,7 +138,7 @@ impl Worker {
             let repaired = self.member.repair(&*self.settings.io, &self.settings.dir);
             *retry_at = repaired.is_err().then_some(now + RETRY_MS);
             if repaired.is_ok() {
-                self.host.reopen();
+                self.env.reopen();
             }
         }
     }

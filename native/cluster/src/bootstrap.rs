@@ -1,0 +1,166 @@
+//! Decides what a node without a cluster does, from the greetings of its peers.
+//!
+//! Every node stores a random ID at its first start. One node creates the cluster once *all* listed
+//! nodes have reported that they have none, and the others join when they find their ID in its
+//! greeting. A node with a new disk has a new ID, so it never votes as if it had the old log.
+
+use ferric_engine::replica::Identity;
+
+use crate::configuration::{Configuration, VERSION};
+use crate::greeting::Greeting;
+
+/// The lowest bits of a cluster's ID encode the segment size of its stores.
+const SHIFT_BITS: u32 = 4;
+const LEAST_SHIFT: u32 = 16;
+
+/// What a blank node does next.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Create the cluster, of all listed nodes.
+    Create,
+    /// Join a cluster that has just been created.
+    Join(Box<Configuration>),
+    /// The same for a cluster with the first version: its ID and its voters.
+    JoinFixed(u128, Vec<u64>),
+    /// Nothing, for this reason.
+    Wait(String),
+}
+
+/// A new cluster's ID.
+pub(crate) fn cluster_id(random: u128, segment_shift: u32) -> u128 {
+    let shift = segment_shift.saturating_sub(LEAST_SHIFT).min((1 << SHIFT_BITS) - 1);
+    // The top bit, because 0 means no cluster.
+    random >> SHIFT_BITS << SHIFT_BITS | u128::from(shift) | 1 << 127
+}
+
+/// What the stores of a cluster have in common, unless it was seeded.
+pub(crate) fn identity(cluster: u128) -> Identity {
+    let shift = LEAST_SHIFT + (cluster as u32 & ((1 << SHIFT_BITS) - 1));
+    Identity::new((cluster >> 64) as u64, (cluster >> SHIFT_BITS) as u64, shift)
+}
+
+pub(crate) fn next_step(own: &Greeting, others: &[&Greeting]) -> Step {
+    let members: Vec<&Greeting> = others.iter().copied().filter(|it| it.cluster != 0).collect();
+    if let Some(first) = members.first() {
+        let offer = members.iter().find_map(|member| offer(member, own));
+        return offer.unwrap_or_else(|| Step::Wait(admission(first, own)));
+    }
+    let greeting_of =
+        |name: &String| others.iter().copied().chain([own]).find(|it| it.name == *name);
+    let missing = own.nodes.iter().filter(|name| greeting_of(name).is_none());
+    let missing: Vec<&str> = missing.map(String::as_str).collect();
+    if !missing.is_empty() {
+        return Step::Wait(format!("waiting for {}", missing.join(", ")));
+    }
+    let all: Vec<&Greeting> = own.nodes.iter().filter_map(greeting_of).collect();
+    if let Some(Greeting { name, nodes, .. }) = all.iter().find(|other| other.nodes != own.nodes) {
+        let nodes = nodes.join(", ");
+        return Step::Wait(format!(
+            "peer {name} has a different FERRICSTORE_CLUSTER_NODES: {nodes}"
+        ));
+    }
+    let seed = all.iter().find(|node| node.seed != 0);
+    if let Some(seed) = seed {
+        if let Some(other) = all.iter().find(|node| node.seed != 0 && node.seed != seed.seed) {
+            return Step::Wait(format!(
+                "{} and {} hold different data; keep it on one node, and restart the others with \
+                 empty data directories",
+                seed.name, other.name
+            ));
+        }
+        if let Some(old) = all.iter().find(|node| node.version < VERSION) {
+            let (old, seed) = (&old.name, &seed.name);
+            return Step::Wait(format!("upgrade {old}: it cannot receive the data of {seed}"));
+        }
+    }
+    match seed.or(all.first()) {
+        Some(creator) if creator.name == own.name => Step::Create,
+        _ => Step::Wait("waiting for the cluster to bootstrap".into()),
+    }
+}
+
+/// How `own` joins the cluster of `member` with an empty log, if it may.
+fn offer(member: &Greeting, own: &Greeting) -> Option<Step> {
+    match &member.initial {
+        _ if own.seed != 0 => None,
+        Some(initial) if initial.is_initial_for(own.node) => Some(Step::Join(initial.clone())),
+        _ if member.members.contains(&own.node) => {
+            Some(Step::JoinFixed(member.cluster, member.members.clone()))
+        }
+        _ => None,
+    }
+}
+
+/// What has to happen before `own` joins the cluster of `member`.
+fn admission(member: &Greeting, own: &Greeting) -> String {
+    let (peer, name) = (&member.name, &own.name);
+    if member.ids.contains(&own.node) {
+        "waiting for a snapshot from the leader".into()
+    } else if own.seed != 0 {
+        format!(
+            "peer {peer} already belongs to a cluster, and this node holds other data; restart it \
+             with an empty data directory"
+        )
+    } else {
+        format!(
+            "peer {peer} already belongs to a cluster; run `cluster replace {name}` if this node \
+             has lost its data, or `cluster add {name}` if it is new"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn greetings() -> [Greeting; 3] {
+        [("a", 5), ("b", 3), ("c", 9)].map(|(name, node)| Greeting {
+            name: name.into(),
+            node,
+            nodes: ["a", "b", "c"].map(String::from).to_vec(),
+            version: VERSION,
+            ..Greeting::default()
+        })
+    }
+
+    fn reason(own: &Greeting, others: &[&Greeting]) -> String {
+        let Step::Wait(reason) = next_step(own, others) else { panic!("it goes on") };
+        reason
+    }
+
+    #[test]
+    fn the_first_node_creates_the_cluster_when_all_others_are_blank() {
+        let [a, b, c] = greetings();
+        assert_eq!(reason(&a, &[&b]), "waiting for c");
+        assert_eq!(reason(&b, &[&a, &c]), "waiting for the cluster to bootstrap");
+        assert_eq!(next_step(&a, &[&b, &c]), Step::Create);
+        let a = Greeting { cluster: 7, members: vec![3, 5, 9], ..a };
+        assert_eq!(next_step(&b, &[&a]), Step::JoinFixed(7, vec![3, 5, 9]));
+        // A node with a new disk is not taken for the one that was there.
+        assert!(reason(&Greeting { node: 4, ..b }, &[&a, &c]).contains("`cluster replace b`"));
+    }
+
+    #[test]
+    fn nodes_with_different_lists_create_nothing() {
+        let [a, b, mut c] = greetings();
+        c.nodes.push("d".into());
+        assert_eq!(
+            reason(&a, &[&b, &c]),
+            "peer c has a different FERRICSTORE_CLUSTER_NODES: a, b, c, d"
+        );
+    }
+
+    #[test]
+    fn the_node_with_data_creates_the_cluster_unless_data_would_be_lost() {
+        let [a, mut b, mut c] = greetings();
+        (b.seed, c.seed) = (1, 1);
+        assert_eq!(reason(&a, &[&b, &c]), "waiting for the cluster to bootstrap");
+        assert_eq!(next_step(&b, &[&a, &c]), Step::Create);
+        let other = Greeting { seed: 2, ..c.clone() };
+        assert!(reason(&b, &[&a, &other]).starts_with("b and c hold different data"));
+        let old = Greeting { version: 1, ..a };
+        assert!(reason(&b, &[&old, &c]).starts_with("upgrade a"));
+        let created = Greeting { cluster: 7, members: vec![3, 5, 9], ..old };
+        assert!(reason(&b, &[&created, &c]).contains("holds other data"));
+    }
+}

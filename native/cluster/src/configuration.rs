@@ -1,0 +1,240 @@
+//! Who belongs to a cluster, as MEMBER stores it and as a joining node receives it.
+//!
+//! A membership change is a Raft entry, but its frame has no record of it: any frame can carry one.
+//! Every node stores the change under the frame's number and term *before* it stores the frame, and
+//! keeps it for as long as it may send that frame to others. Number and term identify an entry, so
+//! this is equivalent to having the change in the frame, and a backup carries no membership.
+
+use ferric_consensus::member::Member;
+use ferric_consensus::{Change, FrameId, Members};
+use ferric_engine::replica::Identity;
+
+use crate::codec::{Reader, Writer};
+
+/// The cluster version of release 1eb4713, whose members are fixed.
+pub const FIRST_VERSION: u32 = 1;
+/// The highest cluster version that this build supports.
+pub const VERSION: u32 = 2;
+/// The most nodes in a cluster, including learners.
+pub const MAX_NODES: usize = 15;
+/// The longest name or address of a node, in bytes.
+pub const MAX_NAME: usize = 300;
+/// Applied changes are forgotten beyond these limits. A node that lacks them gets a snapshot.
+const KEPT_CHANGES: usize = 32;
+const KEPT_BYTES: usize = 48 << 10;
+
+/// A member's name and address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Its Raft ID. A node that replaces another has the same name and a new ID.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// Where it listens for its peers, `host:port`.
+    pub address: String,
+}
+
+/// What a membership change says besides IDs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roster {
+    /// The cluster version.
+    pub version: u32,
+    /// All members.
+    pub nodes: Vec<Entry>,
+}
+
+impl Roster {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.number(self.version.into()).list(&self.nodes, |out, node| {
+            out.number(node.id).bytes(node.name.as_bytes()).bytes(node.address.as_bytes());
+        });
+        out.finish()
+    }
+
+    /// The roster that a change begins, if it begins one.
+    pub(crate) fn of(change: &Change) -> Option<Roster> {
+        let Change::Begin { context, .. } = change else { return None };
+        Roster::decode(context)
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Roster> {
+        let mut input = Reader(bytes);
+        let version = input.number()?.try_into().ok()?;
+        let nodes = input.list(|input| {
+            Some(Entry { id: input.number()?, name: input.text()?, address: input.text()? })
+        })?;
+        Some(Roster { version, nodes })
+    }
+}
+
+/// The extension of MEMBER. Clusters of release 1eb4713 have none until they are finalized.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// What the stores of the cluster have in common.
+    pub identity: Identity,
+    /// The roster that is in effect.
+    pub roster: Roster,
+    /// Frames up to this one are never sent, because their changes are no longer known or because
+    /// they are older than the cluster.
+    pub horizon: u64,
+    /// The changes after the horizon, applied or not, in log order.
+    pub changes: Vec<(FrameId, Change)>,
+    /// The fingerprint of the store that seeded the cluster, or 0.
+    pub seed: u64,
+    /// This node is starting a cluster from its own store, whose last frame is not known yet.
+    pub is_seeding: bool,
+}
+
+impl Membership {
+    pub(crate) fn new(identity: Identity, roster: Roster) -> Membership {
+        Membership { identity, roster, horizon: 0, changes: Vec::new(), seed: 0, is_seeding: false }
+    }
+
+    /// Reads the extension of MEMBER. `None` if it is empty or malformed.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Membership> {
+        let mut input = Reader(bytes);
+        Some(Membership {
+            identity: Identity::from_bytes(input.bytes()?).ok()?,
+            roster: Roster::decode(input.bytes()?)?,
+            horizon: input.number()?,
+            changes: input.list(|input| Some((input.frame()?, Change::decode(input.bytes()?)?)))?,
+            seed: input.number()?,
+            is_seeding: input.number()? != 0,
+        })
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.bytes(&self.identity.to_bytes()).bytes(&self.roster.encode()).number(self.horizon);
+        out.list(&self.changes, |out, (frame, change)| {
+            out.frame(*frame).bytes(&change.encode());
+        });
+        out.number(self.seed).number(self.is_seeding.into());
+        out.finish()
+    }
+
+    pub(crate) fn change_at(&self, frame: FrameId) -> Option<&Change> {
+        self.changes.iter().find(|(id, _)| *id == frame).map(|(_, change)| change)
+    }
+
+    /// The changes after the frame `before` up to `last` have taken effect, and left `members`.
+    pub(crate) fn apply(&mut self, before: u64, last: u64, members: &Members) {
+        let applied = self.changes.iter().filter(|(id, _)| id.number > before && id.number <= last);
+        if let Some(roster) = applied.rev().find_map(|(_, change)| Roster::of(change)) {
+            self.roster = roster;
+        }
+        self.roster.nodes.retain(|node| members.contains(node.id));
+        while let Some((oldest, _)) = self.changes.first()
+            && oldest.number <= last
+            && (self.changes.len() > KEPT_CHANGES || self.encode().len() > KEPT_BYTES)
+        {
+            self.horizon = self.changes.remove(0).0.number;
+        }
+    }
+}
+
+/// The committed configuration of a cluster. It precedes every snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Configuration {
+    /// The cluster's ID.
+    pub cluster: u128,
+    /// Its voters and learners.
+    pub members: Members,
+    /// The frame that left them so.
+    pub members_of: FrameId,
+    /// Without changes after that frame.
+    pub membership: Membership,
+}
+
+impl Configuration {
+    pub(crate) fn of(member: &Member, membership: &Membership) -> Configuration {
+        let mut membership = membership.clone();
+        membership.changes.retain(|(frame, _)| frame.number <= member.members_of.number);
+        let Member { cluster, members_of, .. } = *member;
+        Configuration { cluster, members: member.members.clone(), members_of, membership }
+    }
+
+    /// `member` with this configuration.
+    pub(crate) fn install(self, member: Member) -> Member {
+        let Configuration { cluster, members, members_of, membership } = self;
+        Member { cluster, members, members_of, extension: membership.encode(), ..member }
+    }
+
+    /// Whether a blank node may start with this configuration and an empty log. Otherwise it needs
+    /// a snapshot.
+    pub(crate) fn is_initial_for(&self, id: u64) -> bool {
+        let is_initial = self.members_of.number == 0 && self.membership.seed == 0;
+        is_initial && self.members.votes(id)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.bytes(&self.cluster.to_le_bytes());
+        let Members { voters, learners, leaving, demoted } = &self.members;
+        for ids in [voters, learners, leaving, demoted] {
+            out.list(ids, |out, id| {
+                out.number(*id);
+            });
+        }
+        out.frame(self.members_of).bytes(&self.membership.encode());
+        out.finish()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Configuration> {
+        let mut input = Reader(bytes);
+        let cluster = u128::from_le_bytes(input.bytes()?.try_into().ok()?);
+        let mut ids = || input.list(Reader::number);
+        let members =
+            Members { voters: ids()?, learners: ids()?, leaving: ids()?, demoted: ids()? };
+        let (members_of, membership) = (input.frame()?, Membership::decode(input.bytes()?)?);
+        Some(Configuration { cluster, members, members_of, membership })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn roster(ids: impl IntoIterator<Item = u64>) -> Roster {
+        let long = "n".repeat(MAX_NAME);
+        let entry = |id| Entry { id, name: long.clone(), address: long.clone() };
+        Roster { version: VERSION, nodes: ids.into_iter().map(entry).collect() }
+    }
+
+    fn adding(id: u64, roster: &Roster) -> Change {
+        let context = roster.encode();
+        Change::Begin { voters: vec![], learners: vec![id], removed: vec![], context }
+    }
+
+    #[test]
+    fn a_configuration_is_read_back_without_pending_changes_and_never_from_a_part() {
+        let mut membership = Membership::new(Identity::new(1, 2, 20), roster([1, 2]));
+        let [applied, pending] = [4, 5].map(|number| FrameId { number, term: 2 });
+        membership.changes = vec![(applied, adding(2, &roster([1, 2]))), (pending, Change::Finish)];
+        let members = Members { learners: vec![2], leaving: vec![1], ..Members::voting(&[1]) };
+        let member =
+            Member { cluster: 9 << 100, members, members_of: applied, ..Member::default() };
+        let sent = Configuration::of(&member, &membership);
+        assert_eq!(sent.membership.changes, membership.changes[..1]);
+        let bytes = sent.encode();
+        assert_eq!(Configuration::decode(&bytes), Some(sent));
+        assert!((0..bytes.len()).all(|len| Configuration::decode(&bytes[..len]).is_none()));
+    }
+
+    #[test]
+    fn the_largest_rosters_fit_into_a_change_and_old_ones_are_forgotten() {
+        let ids: Vec<u64> = (1..=MAX_NODES as u64).collect();
+        let largest = roster(ids.clone());
+        assert!(largest.encode().len() <= Change::MAX_CONTEXT);
+        let mut membership = Membership::new(Identity::new(1, 2, 20), roster([1]));
+        for number in 1..100 {
+            membership.changes.push((FrameId { number, term: 1 }, adding(2, &largest)));
+            membership.apply(number - 1, number, &Members::voting(&ids[1..]));
+            assert!(membership.encode().len() <= KEPT_BYTES);
+            assert_eq!(membership.changes[0].0.number, membership.horizon + 1);
+        }
+        assert_eq!(membership.roster.nodes, largest.nodes[1..]);
+    }
+}

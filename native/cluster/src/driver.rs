@@ -1,0 +1,141 @@
+//! Runs the state machine on a thread, with a real clock, sockets and store.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use ferric_consensus::{FrameId, Message};
+use ferric_engine::Engine;
+
+use crate::clock::now_ms;
+use crate::copy;
+use crate::event::Event;
+use crate::follower::Follower;
+use crate::links::Link;
+use crate::machine::{Environment, Machine, Peer};
+use crate::shared::Shared;
+use crate::status::Standing;
+
+/// What the node's thread waits for.
+pub(crate) enum Input {
+    Event(Event),
+    /// The host has opened the store.
+    Attached(Arc<Engine>),
+    Stop,
+}
+
+pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
+    let mut next_tick = now_ms() + machine.tick_ms();
+    loop {
+        match inputs.recv_timeout(Duration::from_millis(next_tick.saturating_sub(now_ms()))) {
+            Ok(Input::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+            Ok(Input::Event(event)) => machine.handle(event),
+            Ok(Input::Attached(engine)) => {
+                match Follower::start(engine, &machine.environment().shared) {
+                    Ok(store) => machine.attach(store),
+                    Err(error) => machine.suspend(&error),
+                }
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        let now = now_ms();
+        if now >= next_tick {
+            // Never two at once: the time that this thread was paused is no silence of its peers.
+            next_tick = now + machine.tick_ms();
+            machine.tick();
+        }
+    }
+}
+
+pub(crate) struct Driver {
+    shared: Arc<Shared>,
+    links: Vec<Link>,
+}
+
+impl Driver {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Driver {
+        Driver { shared: Arc::clone(shared), links: Vec::new() }
+    }
+
+    /// Returns false if there is no thread for `work`.
+    fn spawn(&self, name: &str, work: impl FnOnce(&Shared) + Send + 'static) -> bool {
+        let shared = Arc::clone(&self.shared);
+        let spawned = std::thread::Builder::new().name(name.into()).spawn(move || work(&shared));
+        spawned.inspect_err(|error| self.lacks_thread(error)).is_ok()
+    }
+
+    fn lacks_thread(&self, error: &std::io::Error) {
+        self.shared.warnings.warn(&format!("cannot start a thread: {error}"));
+    }
+}
+
+impl Environment for Driver {
+    type Store = Follower;
+
+    fn now_ms(&self) -> u64 {
+        now_ms()
+    }
+
+    fn random(&mut self) -> u64 {
+        getrandom::u64().unwrap_or_else(|_| fastrand::u64(..))
+    }
+
+    fn connect(&mut self, peers: &[Peer]) {
+        self.links.retain(|link| peers.contains(&link.peer));
+        for peer in peers {
+            if self.links.iter().all(|link| link.peer != *peer) {
+                match Link::start(peer.clone(), &self.shared) {
+                    Ok(link) => self.links.push(link),
+                    Err(error) => self.lacks_thread(&error),
+                }
+            }
+        }
+    }
+
+    fn disconnect_except(&mut self, ids: &[u64]) {
+        self.shared.incoming.lock().retain(|(id, _), _| ids.contains(id));
+    }
+
+    fn send(&mut self, peer: &str, message: Message) {
+        if let Some(link) = self.links.iter().find(|link| link.peer.name == peer) {
+            link.send(message);
+        }
+    }
+
+    fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId) {
+        let (peer, engine) = (peer.clone(), self.shared.engine.read().clone());
+        let is_started = engine.is_some_and(|engine| {
+            self.spawn("ferric-copy", move |shared| {
+                let (sent, name) = (copy::send(shared, engine, &peer, version, last), &peer.name);
+                match &sent {
+                    Ok(()) => log::info!("sent a snapshot to {name}"),
+                    Err(error) => {
+                        let text = format!("sending a snapshot to {name} failed: {error}");
+                        shared.warnings.warn(&text);
+                    }
+                }
+                shared.tell(Event::SnapshotSent(id, sent.is_ok()));
+            })
+        });
+        if !is_started {
+            self.shared.tell(Event::SnapshotSent(id, false));
+        }
+    }
+
+    fn remove_old_store(&mut self) {
+        // Whatever stays is removed before the next snapshot is received.
+        self.spawn("ferric-trash", |shared| {
+            let _alone = shared.copying.lock();
+            let old = copy::other(&shared.store.read());
+            let _ = copy::remove(&*shared.io, &shared.dir.join(old));
+        });
+    }
+
+    fn reopen(&mut self) {
+        self.shared.host.reopen();
+    }
+
+    fn changed(&mut self, standing: Standing) {
+        self.shared.host.changed(standing);
+    }
+}

@@ -1,0 +1,73 @@
+//! What the state machine publishes, for other threads to read without waiting for it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use ferric_engine::replica::Identity;
+use parking_lot::{Condvar, Mutex, RwLock};
+
+use crate::greeting::Greeting;
+use crate::replicas::Replicas;
+use crate::status::Status;
+use crate::warnings::Warnings;
+
+/// How the node's store is to be opened.
+#[derive(Clone, Debug, Default)]
+pub struct Opening {
+    /// `None` while the node has no cluster.
+    pub identity: Option<Identity>,
+    /// The last frame that the log may keep.
+    pub last_frame: Option<u64>,
+    /// What a node without a cluster is waiting for.
+    pub lacking: String,
+}
+
+/// The published state of one node.
+#[derive(Default)]
+pub struct Board {
+    /// The end of the leader's lease; 0 without one.
+    serves_until: AtomicU64,
+    pub(super) is_finalized: AtomicBool,
+    /// What this node says in a handshake.
+    pub own: RwLock<Greeting>,
+    /// The name of the store's directory.
+    pub store: RwLock<String>,
+    /// How the store is to be opened.
+    pub opening: Mutex<Opening>,
+    /// Notified when the node has joined a cluster.
+    pub(crate) joined: Condvar,
+    /// The committed configuration. Empty until the cluster is finalized.
+    pub snapshot_header: RwLock<Vec<u8>>,
+    /// The receiver of the snapshot that is being sent, bytes sent, and bytes in all.
+    pub(super) progress: Mutex<Option<(String, u64, u64)>>,
+    /// Updated at every tick.
+    pub status: Mutex<Status>,
+    /// The time of that tick.
+    pub(crate) status_at: AtomicU64,
+    /// Where clients reach the leader, if that is another node.
+    pub leader: RwLock<Option<String>>,
+    pub(crate) replicas: Replicas,
+    pub(crate) warnings: Warnings,
+}
+
+impl Board {
+    /// Whether the node leads and no other one can, so that what it has read is current. `now` is
+    /// only called if it has a lease.
+    pub fn serves(&self, now: impl FnOnce() -> u64) -> bool {
+        let until = self.serves_until.load(Ordering::Acquire);
+        until != 0 && now() < until
+    }
+
+    pub(super) fn serve_until(&self, until: u64) {
+        self.serves_until.store(until, Ordering::Release);
+    }
+
+    /// Whether no member can be a node of release 1eb4713.
+    pub fn is_finalized(&self) -> bool {
+        self.is_finalized.load(Ordering::Acquire)
+    }
+
+    /// Reports how much of a snapshot the peer `name` has.
+    pub fn snapshot_progress(&self, name: &str, sent: u64, total: u64) {
+        *self.progress.lock() = Some((name.to_owned(), sent, total));
+    }
+}

@@ -1,0 +1,97 @@
+//! Everything that the state machine does to the world, except for reading and writing MEMBER.
+
+use ferric_consensus::{FrameId, Message};
+use ferric_engine::replica::LogEnd;
+
+use crate::backlog::Charge;
+use crate::status::Standing;
+
+/// Another node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Peer {
+    /// Its name.
+    pub name: String,
+    /// Where it listens, `host:port`.
+    pub address: String,
+}
+
+/// A node's clock, network and host. No method waits.
+pub trait Environment {
+    /// An open store.
+    type Store: Store;
+
+    /// Milliseconds on a clock that never goes back and runs while the machine is suspended.
+    fn now_ms(&self) -> u64;
+
+    /// A number that no other node draws.
+    fn random(&mut self) -> u64;
+
+    /// Keeps connections to exactly these peers. Every handshake, in either direction, results in
+    /// [`crate::Event::Met`]. With a peer of another cluster, or of none, it is repeated.
+    fn connect(&mut self, peers: &[Peer]);
+
+    /// Closes the connections from other nodes, except for these IDs.
+    fn disconnect_except(&mut self, ids: &[u64]);
+
+    /// Sends a message with the frames that it lists. It may be lost.
+    fn send(&mut self, peer: &str, message: Message);
+
+    /// Sends the member `id` a snapshot that has at least the frame `last`, and reports
+    /// [`crate::Event::SnapshotSent`].
+    fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId);
+
+    /// Removes the store that a snapshot has replaced.
+    fn remove_old_store(&mut self);
+
+    /// Has the host close the store and open it again, as [`super::Board::opening`] says.
+    fn reopen(&mut self);
+
+    /// The node's standing or its leader has changed.
+    fn changed(&mut self, standing: Standing);
+}
+
+/// A store with a replicated log. No method waits. Dropping it ends the node's use of the store.
+pub trait Store {
+    /// The end of the log when the store was opened.
+    fn log_end(&self) -> LogEnd;
+
+    /// Appends the leader's frames, and reports [`crate::Event::Written`] or [`crate::Event::Lost`].
+    fn append(&mut self, frames: Vec<u8>, charge: Charge);
+
+    /// After those, writes the first frame of `term` and reports [`crate::Event::Prepared`]. From
+    /// then on it seals frames of its own.
+    fn lead(&mut self, term: u32);
+
+    /// Seals a frame soon, even if no client writes.
+    fn force_frame(&mut self);
+
+    /// The frames up to `number` are committed, so their replies may be sent.
+    fn commit(&mut self, number: u64);
+
+    /// Fails all replies that wait, and all later writes.
+    fn abandon(&mut self, reason: &str);
+
+    /// Why the log takes no more frames, if it has failed or was abandoned.
+    fn failure(&self) -> Option<String>;
+
+    /// Whether it refuses writes for lack of disk space.
+    fn is_full(&self) -> bool;
+
+    /// Whether it has writes that are not committed, in a frame or not.
+    fn has_uncommitted_writes(&self) -> bool;
+
+    /// The log position up to which everything is committed.
+    fn committed_position(&self) -> u64;
+
+    /// How many bytes of the log it can afford to keep for other nodes.
+    fn keepable_log(&self) -> u64;
+
+    /// Compaction must keep the log from this position on.
+    fn keep_from(&mut self, position: u64);
+
+    /// The ticket of the replies that wait for a ReadIndex round, if there are any.
+    fn take_unconfirmed(&mut self) -> Option<u64>;
+
+    /// Releases the replies up to this ticket.
+    fn confirm(&mut self, ticket: u64);
+}

@@ -1,0 +1,208 @@
+//! Starting a node, and creating or joining a cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ferric_consensus::Members;
+use ferric_consensus::member::{Member, MemberFile};
+
+use super::{Board, ELECTION_TICKS, Environment, Machine, health};
+use crate::bootstrap::{self, Step};
+use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
+use crate::greeting::Greeting;
+use crate::seed::{self, Seed};
+use crate::{Settings, StartError, copy, ownership};
+
+impl<E: Environment> Machine<E> {
+    /// Reads the node's identity, or creates it, and starts to look for its peers.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start(settings: Settings, board: Arc<Board>, mut env: E) -> Result<Self, StartError> {
+        let nodes = listed_names(&settings)?;
+        let (io, dir) = (&*settings.io, &settings.dir);
+        let failed = |what: &str| {
+            let what = format!("{what} {}", dir.display());
+            move |source| StartError::Io { what, source }
+        };
+        io.create_dir(dir).map_err(failed("creating the data directory"))?;
+        let found = MemberFile::open(io, dir)?;
+        let membership = found.as_ref().map(|file| membership_of(file.member(), &settings));
+        let membership = membership.transpose()?.flatten();
+        if let Some(file) = &found
+            && membership.as_ref().is_some_and(|it| it.is_seeding)
+        {
+            seed::move_into(io, dir, &file.member().store).map_err(failed("moving the data in"))?;
+        }
+        let seed = Seed::find(io, dir).map_err(failed("reading the data in"))?;
+        let mut member = match found {
+            Some(file) => file,
+            None => {
+                let (node, store) = (env.random().max(1), copy::FIRST.into());
+                MemberFile::create(io, dir, Member { node, store, ..Member::default() })?
+            }
+        };
+        if seed.is_some() && member.member().cluster != 0 {
+            return Err(StartError::Config(format!(
+                "{} holds both a cluster node and a backup or a single server's data. To restore a \
+                 backup, start a new cluster from otherwise empty data directories",
+                dir.display()
+            )));
+        }
+        ownership::check(io, dir, &mut member)?;
+        let listed = settings.nodes.iter().find(|(name, _)| *name == settings.name);
+        *board.own.write() = Greeting {
+            name: settings.name.clone(),
+            address: listed.map(|(_, address)| address.clone()).unwrap_or_default(),
+            nodes,
+            clients: settings.clients.clone(),
+            version: VERSION,
+            ..Greeting::default()
+        };
+        let now = env.now_ms();
+        let mut machine = Machine {
+            env,
+            tick_ms: (settings.election.as_millis() as u64 / ELECTION_TICKS).max(1),
+            settings,
+            board,
+            started_at: now,
+            member,
+            membership,
+            seed,
+            known: BTreeMap::new(),
+            peers: Vec::new(),
+            is_removed: false,
+            open: None,
+            sending: None,
+            suspension: None,
+            shortage: None,
+            logged: health::Logged::default(),
+        };
+        machine.publish_configuration();
+        machine.bootstrap();
+        machine.update_peers(now);
+        machine.publish_status(now);
+        Ok(machine)
+    }
+
+    /// Creates or joins a cluster if the node has none and that is possible, and then lets the
+    /// host open the store.
+    pub(super) fn bootstrap(&mut self) {
+        if self.member.member().cluster == 0
+            && let Err(lacking) = self.try_to_join()
+        {
+            self.board.opening.lock().lacking = lacking;
+            return;
+        }
+        if self.board.opening.lock().identity.is_some() {
+            return;
+        }
+        let (io, dir, member) = (&*self.settings.io, &self.settings.dir, self.member.member());
+        if self.membership.as_ref().is_some_and(|it| it.is_seeding)
+            && let Err(error) = seed::move_into(io, dir, &member.store)
+        {
+            self.board.opening.lock().lacking = format!("cannot move its data: {error}");
+            return;
+        }
+        self.seed = None;
+        let stored = self.membership.as_ref().map(|membership| membership.identity);
+        self.board.opening.lock().identity =
+            Some(stored.unwrap_or_else(|| bootstrap::identity(member.cluster)));
+        self.board.joined.notify_all();
+    }
+
+    fn try_to_join(&mut self) -> Result<(), String> {
+        let own = self.board.own.read().clone();
+        let others: Vec<&Greeting> = self.known.values().map(|known| &known.greeting).collect();
+        let blank = self.member.member().clone();
+        let member = match bootstrap::next_step(&own, &others) {
+            Step::Wait(reason) => return Err(reason),
+            Step::Create => self.create(&own)?,
+            Step::Join(configuration) => configuration.install(blank),
+            Step::JoinFixed(cluster, ids) => {
+                Member { cluster, members: Members::voting(&ids), ..blank }
+            }
+        };
+        let repaired = self.member.repair(&*self.settings.io, &self.settings.dir);
+        repaired.and_then(|()| self.write_member(member)).map_err(|error| error.to_string())
+    }
+
+    /// MEMBER for a new cluster of all listed nodes.
+    fn create(&mut self, own: &Greeting) -> Result<Member, String> {
+        let cluster = self.new_cluster_id();
+        let greeting = |name: &String| match self.known.get(name) {
+            Some(known) if *name != own.name => &known.greeting,
+            _ => own,
+        };
+        let nodes = self.settings.nodes.iter().map(|(name, address)| Entry {
+            id: greeting(name).node,
+            name: name.clone(),
+            address: address.clone(),
+        });
+        let roster = Roster { version: VERSION, nodes: nodes.collect() };
+        let mut ids: Vec<u64> = roster.nodes.iter().map(|node| node.id).collect();
+        ids.sort_unstable();
+        if ids.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err("two nodes have the same ID; do not copy MEMBER between them".into());
+        }
+        let mut members = Members::voting(&ids);
+        let extension = if let Some(seed) = &self.seed {
+            log::info!("starting a new cluster with the data in {}", self.settings.dir.display());
+            // The others have no vote until they have received the data.
+            ids.retain(|id| *id != own.node);
+            members = Members { learners: ids, ..Members::voting(&[own.node]) };
+            let (seed, membership) = (seed.fingerprint, Membership::new(seed.identity, roster));
+            Membership { seed, is_seeding: true, ..membership }.encode()
+        } else if own.nodes.iter().all(|name| greeting(name).version >= VERSION) {
+            Membership::new(bootstrap::identity(cluster), roster).encode()
+        } else {
+            Vec::new()
+        };
+        Ok(Member { cluster, members, extension, ..self.member.member().clone() })
+    }
+
+    pub(super) fn new_cluster_id(&mut self) -> u128 {
+        let random = u128::from(self.env.random()) << 64 | u128::from(self.env.random());
+        bootstrap::cluster_id(random, self.settings.segment_shift)
+    }
+}
+
+/// The names of the listed nodes, sorted.
+fn listed_names(settings: &Settings) -> Result<Vec<String>, StartError> {
+    let mut names: Vec<String> = settings.nodes.iter().map(|(name, _)| name.clone()).collect();
+    names.sort_unstable();
+    names.dedup();
+    let is_too_long = |(name, address): &(String, String)| name.len().max(address.len()) > MAX_NAME;
+    let problem = if names.len() != settings.nodes.len() {
+        "a node is listed twice in FERRICSTORE_CLUSTER_NODES".into()
+    } else if !names.contains(&settings.name) {
+        let (name, names) = (&settings.name, names.join(", "));
+        format!("this node, {name}, is not in the cluster's member list: {names}")
+    } else if settings.nodes.iter().any(is_too_long) {
+        format!("a name in FERRICSTORE_CLUSTER_NODES is longer than {MAX_NAME} bytes")
+    } else if names.len() > MAX_NODES {
+        format!("FERRICSTORE_CLUSTER_NODES lists more than {MAX_NODES} nodes")
+    } else {
+        return Ok(names);
+    };
+    Err(StartError::Config(problem))
+}
+
+/// The extension of MEMBER, if this node can run with it.
+fn membership_of(member: &Member, settings: &Settings) -> Result<Option<Membership>, StartError> {
+    if member.extension.is_empty() {
+        return Ok(None);
+    }
+    let dir = settings.dir.display();
+    let membership = Membership::decode(&member.extension);
+    let membership = membership.filter(|it| it.roster.version <= VERSION).ok_or_else(|| {
+        StartError::Config(format!("{dir} belongs to a cluster of a newer FerricStore version"))
+    })?;
+    match membership.roster.nodes.iter().find(|node| node.id == member.node) {
+        Some(Entry { name, .. }) if *name != settings.name => Err(StartError::Config(format!(
+            "{dir} belongs to the node {name}, but this node is {}; a member cannot be renamed",
+            settings.name
+        ))),
+        _ => Ok(Some(membership)),
+    }
+}

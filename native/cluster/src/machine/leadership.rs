@@ -1,0 +1,106 @@
+//! Becoming leader, publishing the lease, and transferring leadership at shutdown.
+
+use std::sync::mpsc::SyncSender;
+
+use ferric_consensus::Role;
+
+use super::{Environment, Machine, Store};
+use crate::status::Standing;
+
+/// How long another node may take to take over. All disks may be slow for a while.
+const HAND_OVER_MS: u64 = 8000;
+
+/// A leadership transfer before shutdown.
+pub(super) struct HandOver {
+    /// Told whether it has succeeded.
+    pub answer: SyncSender<bool>,
+    until: u64,
+}
+
+impl<E: Environment> Machine<E> {
+    /// Takes a role that needs no reopening of the store.
+    pub(super) fn take_role(&mut self, role: Role) {
+        let Some(open) = &mut self.open else { return };
+        open.standing = match role {
+            Role::Leader { opening } => {
+                // The log has 32 bits for terms: more than one a second for a century.
+                open.store.lead(opening.term as u32);
+                Standing::Leader
+            }
+            Role::Follower { leader: Some(_), .. } => Standing::Follower,
+            Role::Follower { leader: None, .. } => Standing::Seeking,
+        };
+    }
+
+    pub(super) fn hand_over(&mut self, answer: SyncSender<bool>) {
+        let now = self.env.now_ms();
+        match &mut self.open {
+            Some(open) if open.standing == Standing::Leader => {
+                self.board.serve_until(0);
+                open.handing_over = Some(HandOver { answer, until: now + HAND_OVER_MS });
+                self.continue_hand_over(now);
+            }
+            _ => drop(answer.send(false)),
+        }
+    }
+
+    /// Asks another node to take over if none is about to: the one that was asked may have died.
+    pub(super) fn continue_hand_over(&mut self, now: u64) {
+        let (id, members) = (self.id(), &self.member.member().members);
+        let is_alone = members.voters.iter().chain(&members.leaving).all(|voter| *voter == id);
+        let Some(open) = &mut self.open else { return };
+        let Some(HandOver { until, .. }) = open.handing_over else { return };
+        if open.set.is_handing_over() {
+            return;
+        }
+        if now >= until || is_alone {
+            if let Some(HandOver { answer, .. }) = open.handing_over.take() {
+                let _ = answer.send(false);
+            }
+            return self.publish_standing();
+        }
+        // There may be no candidate for a moment, until one has answered a heartbeat.
+        self.step(|set| set.heir().and_then(|heir| set.hand_over(heir).ok()));
+    }
+
+    /// Publishes that this node neither leads nor knows a leader.
+    pub(super) fn withdraw(&self) {
+        self.board.serve_until(0);
+        let mut status = self.board.status.lock();
+        (status.standing, status.leader) = (Standing::Seeking, None);
+    }
+
+    /// Publishes whether clients may be answered, and who leads.
+    pub(super) fn publish_standing(&mut self) {
+        let id = self.id();
+        let Some(open) = &mut self.open else { return };
+        let is_ready = open.handing_over.is_none() && open.prepared == open.set.term();
+        let until = open.set.serves_until().filter(|_| is_ready);
+        self.board.serve_until(until.unwrap_or(0));
+        let leader = open.set.leader().filter(|_| !self.is_removed);
+        let state = Some((leader, open.standing, until.is_some()));
+        if std::mem::replace(&mut open.published, state) == state {
+            return;
+        }
+        // A leader serves once its first frame is committed.
+        let standing = match open.standing {
+            Standing::Leader if until.is_none() => Standing::Seeking,
+            Standing::Follower if leader.is_none() => Standing::Seeking,
+            standing => standing,
+        };
+        let leads = open.standing == Standing::Leader;
+        let other = leader.filter(|leader| *leader != id).and_then(|it| self.known_by_id(it));
+        let clients = other.map(|known| known.greeting.clients.clone());
+        if *self.board.leader.read() != clients {
+            *self.board.leader.write() = clients;
+        }
+        let name =
+            if leads { Some(&self.settings.name) } else { other.map(|it| &it.greeting.name) };
+        let mut status = self.board.status.lock();
+        if (status.standing, status.leader.as_ref()) != (standing, name) {
+            (status.standing, status.leader) = (standing, name.cloned());
+            drop(status);
+            self.env.changed(standing);
+        }
+    }
+}

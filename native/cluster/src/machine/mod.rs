@@ -1,0 +1,181 @@
+//! A node's logic as a state machine: events and ticks go in, and calls on an [`Environment`] come
+//! out. It has no threads, sockets or clock, so that the simulation runs the code that ships.
+
+mod board;
+mod commands;
+mod environment;
+mod hard_state;
+mod health;
+mod joining;
+mod leadership;
+mod membership;
+mod peers;
+mod reads;
+mod replication;
+mod snapshots;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use ferric_consensus::member::MemberFile;
+use ferric_consensus::{FrameId, ReplicaSet};
+
+pub use board::{Board, Opening};
+pub use environment::{Environment, Peer, Store};
+
+use crate::Settings;
+use crate::configuration::Membership;
+use crate::event::Event;
+use crate::seed::Seed;
+use crate::status::Standing;
+
+/// The election timeout and the heartbeat interval, in ticks.
+const ELECTION_TICKS: u64 = 20;
+const HEARTBEAT_TICKS: usize = 2;
+
+/// One node.
+pub struct Machine<E: Environment> {
+    env: E,
+    settings: Settings,
+    board: Arc<Board>,
+    tick_ms: u64,
+    started_at: u64,
+    member: MemberFile,
+    /// The extension of `member`.
+    membership: Option<Membership>,
+    /// Data that a node without a cluster has found in its directory.
+    seed: Option<Seed>,
+    /// The nodes that it has met, by name.
+    known: BTreeMap<String, peers::Known>,
+    /// The nodes that it stays connected to.
+    peers: Vec<Peer>,
+    /// A later configuration than its own does not include this node.
+    is_removed: bool,
+    open: Option<Open<E::Store>>,
+    sending: Option<snapshots::Sending>,
+    suspension: Option<hard_state::Suspension>,
+    shortage: Option<health::Shortage>,
+    logged: health::Logged,
+}
+
+/// The state that lasts while the store is open.
+struct Open<S> {
+    store: S,
+    set: ReplicaSet,
+    /// The last frame that was given to the store, or that it has sealed.
+    last: u64,
+    /// The last frame that is known to be on this node's disk.
+    written: FrameId,
+    /// The term in which the store takes writes.
+    prepared: u64,
+    /// The role that the store has been given.
+    standing: Standing,
+    /// The leader, the standing and whether the node served, as last published.
+    published: Option<(Option<u64>, Standing, bool)>,
+    handing_over: Option<leadership::HandOver>,
+    /// The store is being closed.
+    closing: bool,
+    /// ReadIndex rounds in progress, at most two, each with the last reply that it covers.
+    rounds: VecDeque<(u64, u64)>,
+    proposal: Option<membership::Proposal>,
+    /// The commit index at each of the last [`ELECTION_TICKS`] ticks.
+    commits: VecDeque<u64>,
+}
+
+impl<E: Environment> Machine<E> {
+    /// Milliseconds between two calls of [`Machine::tick`], and never less.
+    pub fn tick_ms(&self) -> u64 {
+        self.tick_ms
+    }
+
+    /// The environment that it was started with.
+    pub fn environment(&mut self) -> &mut E {
+        &mut self.env
+    }
+
+    /// The store, while it is attached.
+    pub fn store(&mut self) -> Option<&mut E::Store> {
+        self.open.as_mut().map(|open| &mut open.store)
+    }
+
+    /// Time has passed.
+    pub fn tick(&mut self) {
+        let now = self.env.now_ms();
+        self.report_disk(now);
+        if !self.is_removed {
+            self.step(|set| Some(set.tick(now)));
+        }
+        self.lower_promise(now);
+        self.try_to_resume(now);
+        self.continue_hand_over(now);
+        self.continue_change(now);
+        self.send_snapshots_to_new_members(now);
+        self.release_log(now);
+        self.update_peers(now);
+        self.publish_status(now);
+    }
+
+    /// Something has happened. Whoever has asked for an answer may have given up by now.
+    pub fn handle(&mut self, event: Event) {
+        match event {
+            Event::Met(greeting) => self.meet(*greeting),
+            Event::Message(received) => {
+                self.receive(*received);
+                self.publish_replicas(self.env.now_ms());
+            }
+            Event::ConfirmationWanted => self.begin_confirmation(),
+            Event::Sealed(frame) => self.sealed(frame),
+            Event::Written(number, term) => self.written(FrameId { number, term: term.into() }),
+            Event::Prepared(term) => {
+                if let Some(open) = &mut self.open {
+                    open.prepared = term.into();
+                }
+                self.publish_standing();
+            }
+            Event::Lost(reason) => self.lost(reason),
+            Event::SnapshotReceived(snapshot, answer) => {
+                let _ = answer.send(self.install_snapshot(snapshot));
+            }
+            Event::SnapshotSent(to, is_installed) => self.snapshot_sent(to, is_installed),
+            Event::Closing => {
+                if let Some(suspension) = &mut self.suspension {
+                    suspension.retry_at = None;
+                }
+                if let Some(open) = &mut self.open {
+                    open.closing = true;
+                }
+            }
+            Event::Detach(answer) => {
+                self.record_end();
+                self.close();
+                let _ = answer.send(());
+            }
+            Event::HandOver(answer) => self.hand_over(answer),
+            Event::Command(command, answer) => {
+                let outcome = self.run(command);
+                // Whoever asked looks at the status next.
+                self.publish_status(self.env.now_ms());
+                let _ = answer.send(outcome);
+            }
+        }
+    }
+
+    fn id(&self) -> u64 {
+        self.member.member().node
+    }
+
+    fn election_ms(&self) -> u64 {
+        self.tick_ms * ELECTION_TICKS
+    }
+
+    /// The open store, if this node leads.
+    fn leading(&self) -> Option<&Open<E::Store>> {
+        self.open.as_ref().filter(|open| open.standing == Standing::Leader)
+    }
+}
+
+impl<E: Environment> Drop for Machine<E> {
+    fn drop(&mut self) {
+        self.board.serve_until(0);
+    }
+}

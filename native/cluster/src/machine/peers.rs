@@ -1,0 +1,97 @@
+//! Which nodes this one knows of and stays connected to.
+
+use std::collections::BTreeMap;
+
+use super::{Environment, Machine, Peer};
+use crate::configuration::{Entry, Roster};
+use crate::greeting::Greeting;
+
+/// A blank node repeats its handshake several times a second. After this long it counts as gone.
+const BLANK_MS: u64 = 3000;
+/// A node that is no peer is forgotten after this long without contact.
+const FORGOTTEN_MS: u64 = 30_000;
+
+/// A node that has completed a handshake.
+pub(super) struct Known {
+    pub greeting: Greeting,
+    met_at: u64,
+    /// When its last message arrived. A handshake does not show that it receives this node's.
+    pub heard_at: u64,
+}
+
+impl Known {
+    /// Whether it is running without a cluster.
+    pub(super) fn is_blank(&self, now: u64) -> bool {
+        self.greeting.cluster == 0 && now < self.met_at + BLANK_MS
+    }
+}
+
+impl<E: Environment> Machine<E> {
+    pub(super) fn meet(&mut self, greeting: Greeting) {
+        let (now, member) = (self.env.now_ms(), self.member.member());
+        // IDs are never reused, so a removal is final.
+        if !self.is_removed
+            && member.cluster != 0
+            && greeting.cluster == member.cluster
+            && greeting.members_of > member.members_of.number
+            && !greeting.ids.contains(&member.node)
+        {
+            log::warn!("this node has been removed from the cluster");
+            self.is_removed = true;
+            self.publish_standing();
+        }
+        let before = self.known.get(&greeting.name).filter(|it| it.greeting.node == greeting.node);
+        let heard_at = before.map_or(now, |known| known.heard_at);
+        self.known.insert(greeting.name.clone(), Known { greeting, met_at: now, heard_at });
+        self.bootstrap();
+    }
+
+    pub(super) fn known_by_id(&self, id: u64) -> Option<&Known> {
+        self.known.values().find(|known| known.greeting.node == id)
+    }
+
+    /// The members' names and addresses. Empty until the cluster is finalized.
+    pub(super) fn roster(&self) -> &[Entry] {
+        self.membership.as_ref().map_or(&[], |membership| &membership.roster.nodes)
+    }
+
+    pub(super) fn update_peers(&mut self, now: u64) {
+        let peers = self.wanted_peers(now);
+        self.env.connect(&peers);
+        self.known.retain(|name, known| {
+            now < known.met_at.max(known.heard_at) + FORGOTTEN_MS
+                || peers.iter().any(|peer| peer.name == *name)
+        });
+        self.peers = peers;
+    }
+
+    fn wanted_peers(&self, now: u64) -> Vec<Peer> {
+        let member = self.member.member();
+        let mut peers: BTreeMap<String, String> = BTreeMap::new();
+        if let Some(membership) = &self.membership {
+            let pending = membership.changes.iter();
+            let pending = pending.filter(|(frame, _)| frame.number > member.members_of.number);
+            let added =
+                pending.filter_map(|(_, change)| Roster::of(change)).flat_map(|it| it.nodes);
+            let nodes = self.roster().iter().cloned().chain(added);
+            peers.extend(nodes.map(|node| (node.name, node.address)));
+        }
+        for Known { greeting, met_at, heard_at } in self.known.values() {
+            // A node that lags may have to answer a leader that joined later.
+            let is_newer = greeting.members_of > member.members_of.number
+                && now < met_at.max(heard_at) + FORGOTTEN_MS;
+            let is_wanted = is_newer || peers.contains_key(&greeting.name);
+            if is_wanted && greeting.cluster == member.cluster && !greeting.address.is_empty() {
+                peers.insert(greeting.name.clone(), greeting.address.clone());
+            }
+        }
+        // The operator knows best how this node reaches another.
+        for (name, address) in &self.settings.nodes {
+            if self.roster().is_empty() || peers.contains_key(name) {
+                peers.insert(name.clone(), address.clone());
+            }
+        }
+        peers.remove(&self.settings.name);
+        peers.into_iter().map(|(name, address)| Peer { name, address }).collect()
+    }
+}

@@ -1,0 +1,249 @@
+//! Connects the replica set to the store: frames in, commits out, and reopening.
+
+use std::collections::VecDeque;
+
+use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
+use ferric_engine::replica::{FrameAt, LogEnd};
+
+use super::leadership::HandOver;
+use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, Open, Store};
+use crate::event::Received;
+use crate::status::Standing;
+
+impl<E: Environment> Machine<E> {
+    /// The host has opened the store: the node takes part from now on.
+    pub fn attach(&mut self, store: E::Store) {
+        let mut log = log_of(&store.log_end());
+        let loaded = self.claim_store().and_then(|()| self.load_changes(&mut log));
+        if let Err(reason) = loaded {
+            return self.suspend(&reason);
+        }
+        let member = self.member.member();
+        log.expected = member.end.unwrap_or_default();
+        let settings = ferric_consensus::Settings {
+            node: member.node,
+            tick: self.tick_ms,
+            heartbeat_ticks: HEARTBEAT_TICKS,
+            election_ticks: ELECTION_TICKS as usize,
+            seed: self.env.random(),
+            promised_ms: member.promised_ms,
+        };
+        let (members, members_of) = (&member.members, member.members_of.number);
+        let set = match ReplicaSet::new(settings, &log, member.ballot, members, members_of) {
+            Ok(set) => set,
+            Err(error) => return self.suspend(&error),
+        };
+        self.board.opening.lock().last_frame = None;
+        self.env.remove_old_store();
+        let written = set.last();
+        self.open = Some(Open {
+            store,
+            set,
+            last: written.number,
+            written,
+            prepared: 0,
+            standing: Standing::Seeking,
+            published: None,
+            handing_over: None,
+            closing: false,
+            rounds: VecDeque::new(),
+            proposal: None,
+            commits: VecDeque::new(),
+        });
+        if let Err(error) = self.write_expected_end() {
+            return self.suspend(&error);
+        }
+        if self.suspension.take().is_some() {
+            log::info!("this node takes part in the cluster again");
+        }
+        let now = self.env.now_ms();
+        self.release_log(now);
+        self.publish_status(now);
+    }
+
+    pub(super) fn receive(&mut self, received: Received) {
+        let Received { cluster, message, frames: mut bytes, charge } = received;
+        // A connection can outlast a forced recovery, which makes a new cluster.
+        let is_current = cluster == self.member.member().cluster;
+        let Some(open) = self.open.as_mut().filter(|_| is_current) else { return };
+        let now = self.env.now_ms();
+        if let Some(sender) = self.known.values_mut().find(|it| it.greeting.node == message.from())
+            && !message.is_vote_request()
+        {
+            sender.heard_at = now;
+        }
+        let frames: Vec<Frame> = message.frames().collect();
+        let changes: Vec<_> = message.changes().collect();
+        let actions = match open.set.receive(message, now) {
+            Ok(actions) => actions,
+            Err(error) => return self.board.warnings.warn(&format!("ignored an {error}")),
+        };
+        if let Some(from) = actions.write {
+            if from <= open.last {
+                log::info!("discarding uncommitted frames from {from} on");
+                return self.reopen(Some(from - 1));
+            }
+            // A store that has led takes no frames until it has been reopened, which follows.
+            let follows = open.standing != Standing::Leader;
+            let last = open.set.last().number;
+            if follows && let Err(error) = self.record_changes(from, changes) {
+                return self.suspend(&error);
+            }
+            if let Some(open) = self.open.as_mut().filter(|_| follows) {
+                let known = frames.len().saturating_sub((last + 1).saturating_sub(from) as usize);
+                let known: u64 = frames[..known].iter().map(|frame| frame.len).sum();
+                bytes.drain(..known as usize);
+                open.last = last;
+                open.store.append(bytes, charge);
+            }
+        }
+        self.act(actions);
+    }
+
+    pub(super) fn sealed(&mut self, frame: FrameAt) {
+        let Some(open) = &mut self.open else { return };
+        open.last = frame.number;
+        let frame = frame_of(&frame);
+        match self.take_proposal(frame.id) {
+            // If the frame is refused, this node no longer leads, and the store will be reopened.
+            Ok(change) => self.step(|set| set.sealed(frame, change.as_ref()).ok()),
+            Err(error) => self.suspend(&error),
+        }
+    }
+
+    pub(super) fn written(&mut self, last: FrameId) {
+        if let Some(open) = &mut self.open {
+            open.written = last;
+        }
+        self.step(|set| Some(set.frames_written(last)));
+    }
+
+    pub(super) fn lost(&mut self, reason: String) {
+        // A store that is being closed refuses frames as a matter of course.
+        if let Some(open) = self.open.as_ref().filter(|open| !open.closing) {
+            log::error!("reopening the store: {}", open.store.failure().unwrap_or(reason));
+            self.reopen(None);
+        }
+    }
+
+    /// Passes something to the replica set, and carries out what follows.
+    pub(super) fn step(&mut self, input: impl FnOnce(&mut ReplicaSet) -> Option<Actions>) {
+        if let Some(actions) = self.open.as_mut().and_then(|open| input(&mut open.set)) {
+            self.act(actions);
+        }
+    }
+
+    pub(super) fn act(&mut self, actions: Actions) {
+        let Actions { role, ballot, send, agreed, members, behind, confirmed, .. } = actions;
+        let steps_down = self.leading().is_some() && matches!(role, Some(Role::Follower { .. }));
+        if steps_down {
+            // Before MEMBER is written, which may hang.
+            self.stop_serving();
+        } else if let Some(role) = role {
+            self.take_role(role);
+        }
+        // Before anything else can apply a later change, and before the commit lets compaction
+        // remove the frame.
+        if let Some((members, frame)) = members
+            && let Err(error) = self.apply_change(members, frame)
+        {
+            return self.suspend(&error);
+        }
+        if let Some(ballot) = ballot {
+            match self.write_ballot(ballot) {
+                Ok(()) => self.step(|set| Some(set.ballot_written(ballot))),
+                // Its vote is withheld, and the reopening below repairs MEMBER.
+                Err(_) if steps_down => {}
+                Err(error) => return self.suspend(&error),
+            }
+        }
+        if !steps_down && let Err(error) = self.write_expected_end() {
+            return self.suspend(&error);
+        }
+        for message in send {
+            if let Some(known) = self.known.values().find(|it| it.greeting.node == message.to()) {
+                self.env.send(&known.greeting.name, message);
+            }
+        }
+        if let Some(Role::Follower { end, .. }) = role
+            && steps_down
+        {
+            // Only now: its vote may be the one that the next leader lacks.
+            return self.reopen(Some(end.number));
+        }
+        for id in behind {
+            self.send_snapshot(id);
+        }
+        let Some(open) = &mut self.open else { return };
+        if let Some(number) = agreed {
+            open.store.commit(number);
+        }
+        if let Some(round) = confirmed {
+            open.end_confirmation(round);
+        }
+        self.publish_standing();
+    }
+
+    /// Lets compaction have the part of the log that no member will be sent.
+    pub(super) fn release_log(&mut self, now: u64) {
+        let Some(open) = &mut self.open else { return };
+        let held = self.sending.as_ref().and_then(|sending| sending.held(&open.set, now));
+        let kept = self.settings.kept.min(open.store.keepable_log());
+        let wanted = open.set.wanted_from(kept).into_iter();
+        if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
+            open.store.keep_from(frame.address);
+            let horizon = self.membership.as_ref().map_or(0, |membership| membership.horizon);
+            open.set.merged((frame.id.number - 1).max(horizon));
+        }
+    }
+
+    /// Has the store closed, and reopened without the frames after `last_frame`.
+    pub(super) fn reopen(&mut self, last_frame: Option<u64>) {
+        self.stop_serving();
+        if let Some(Err(error)) = last_frame.map(|last| self.forget_end(last)) {
+            return self.suspend(&error);
+        }
+        let mut opening = self.board.opening.lock();
+        opening.last_frame = last_frame.or(opening.last_frame);
+        drop(opening);
+        let is_ending =
+            self.open.as_ref().is_some_and(|open| open.closing || open.handing_over.is_some());
+        self.close();
+        if !is_ending {
+            self.env.reopen();
+        }
+    }
+
+    /// Fails the replies that wait for this node's log.
+    fn stop_serving(&mut self) {
+        self.withdraw();
+        if let Some(open) = &mut self.open {
+            open.store.abandon("this node is no longer the leader");
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        self.withdraw();
+        *self.board.leader.write() = None;
+        if let Some(open) = self.open.take() {
+            if let Some(HandOver { answer, .. }) = &open.handing_over {
+                let _ = answer.send(true);
+            }
+            self.env.changed(Standing::Seeking);
+        }
+    }
+}
+
+fn frame_of(frame: &FrameAt) -> Frame {
+    let id = FrameId { number: frame.number, term: frame.incarnation.into() };
+    Frame { id, address: frame.address, len: frame.len }
+}
+
+fn log_of(end: &LogEnd) -> Log {
+    Log {
+        before: FrameId { number: end.before.0, term: end.before.1.into() },
+        frames: end.frames.iter().map(|frame| (frame_of(frame), None)).collect(),
+        agreed: end.agreed,
+        expected: FrameId::default(),
+    }
+}

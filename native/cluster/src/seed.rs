@@ -1,0 +1,93 @@
+//! A single server's store, or a backup, in the data directory of a node without a cluster.
+
+use std::io::{Error, ErrorKind, Result};
+use std::path::{Path, PathBuf};
+
+use ferric_engine::io::{Io, LockGuard, OpenMode};
+use ferric_engine::replica::Identity;
+use sha2::{Digest, Sha256};
+
+use crate::ownership::MANIFEST;
+
+const LOG_PREFIX: &str = "segment-";
+const MERGED_PREFIX: &str = "merged-";
+/// How the names of a store's other files begin; see the engine's FORMAT.md.
+const OTHER_PREFIXES: [&str; 7] =
+    ["checkpoint", "segment.", "merged.", "SEGMENTS", "STORE.", "spare", "reserve-"];
+/// Bytes that are read at once.
+const PIECE: u64 = 1 << 20;
+
+pub(crate) struct Seed {
+    pub identity: Identity,
+    /// Equal for copies of one store, and never 0.
+    pub fingerprint: u64,
+    /// Keeps a single server from writing to the store meanwhile.
+    _lock: Box<dyn LockGuard>,
+}
+
+impl Seed {
+    /// The store that lies directly in `dir`, if there is one.
+    pub(crate) fn find(io: &dyn Io, dir: &Path) -> Result<Option<Seed>> {
+        let mut files = io.list(dir)?;
+        if !files.contains(&dir.join(MANIFEST)) {
+            return Ok(None);
+        }
+        let lock = io.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => Error::other("a running server uses it"),
+            _ => error,
+        })?;
+        let mut manifest = Vec::new();
+        read(io, &dir.join(MANIFEST), |piece| manifest.extend_from_slice(piece))?;
+        let identity = Identity::from_bytes(&manifest)
+            .map_err(|reason| Error::other(format!("{MANIFEST}: {reason}")))?;
+        // Only the last segment of the log is ever written to.
+        files.sort_unstable();
+        let mut digest = Sha256::new_with_prefix(identity.to_bytes());
+        let segments = files.iter().map(|path| name(path));
+        for name in
+            segments.filter(|it| it.starts_with(LOG_PREFIX) || it.starts_with(MERGED_PREFIX))
+        {
+            digest.update(name);
+        }
+        if let Some(last) = files.iter().rfind(|path| name(path).starts_with(LOG_PREFIX)) {
+            read(io, last, |piece| digest.update(piece))?;
+        }
+        let fingerprint = digest.finalize().first_chunk().copied().map_or(0, u64::from_le_bytes);
+        Ok(Some(Seed { identity, fingerprint: fingerprint.max(1), _lock: lock }))
+    }
+}
+
+/// Moves a store from `dir` into its subdirectory `store`. Can be repeated after a crash.
+pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
+    let (files, target) = (io.list(dir)?, dir.join(store));
+    let prefixes = || OTHER_PREFIXES.iter().chain(&[LOG_PREFIX, MERGED_PREFIX]);
+    let manifest = files.iter().filter(|path| name(path) == MANIFEST);
+    let others = files.iter().filter(|path| prefixes().any(|it| name(path).starts_with(it)));
+    // The manifest goes first, so that a single server never opens what is left.
+    for group in [manifest.collect::<Vec<&PathBuf>>(), others.collect()] {
+        if !group.is_empty() {
+            io.create_dir(&target)?;
+            io.sync_dir(dir)?;
+            group.iter().try_for_each(|path| io.rename(path, &target.join(name(path))))?;
+            io.sync_dir(&target)?;
+            io.sync_dir(dir)?;
+        }
+    }
+    Ok(())
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+fn read(io: &dyn Io, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {
+    let file = io.open(path, OpenMode::Read)?;
+    let len = file.len()?;
+    let mut buffer = vec![0; len.min(PIECE) as usize];
+    for offset in (0..len).step_by(PIECE as usize) {
+        let piece = &mut buffer[..(len - offset).min(PIECE) as usize];
+        file.read_exact_at(piece, offset)?;
+        take(piece);
+    }
+    Ok(())
+}

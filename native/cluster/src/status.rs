@@ -1,0 +1,93 @@
+//! What a node reports to operators.
+
+use ferric_consensus::Disk;
+
+/// A node's place in its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// It does not belong to one yet.
+    #[default]
+    Blank,
+    /// No leader is known.
+    Seeking,
+    /// It replicates another node's log.
+    Follower,
+    /// It takes writes.
+    Leader,
+}
+
+/// A node's view of itself and its cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// The node's Raft ID.
+    pub id: u64,
+    /// The cluster's ID, or 0.
+    pub cluster: u128,
+    /// The cluster version, or 0.
+    pub version: u32,
+    /// The node's own standing.
+    pub standing: Standing,
+    /// The term of the log's last frame.
+    pub term: u64,
+    /// The last frame of its log.
+    pub last: u64,
+    /// The commit index.
+    pub agreed: u64,
+    /// The name of the leader.
+    pub leader: Option<String>,
+    /// The state of this node's disk.
+    pub disk: Disk,
+    /// Why the cluster cannot rely on this node at the moment.
+    pub problem: Option<String>,
+    /// The members, including this node. Empty until the cluster is finalized.
+    pub members: Vec<MemberStatus>,
+    /// A membership change is in progress.
+    pub is_changing: bool,
+    /// The other nodes.
+    pub peers: Vec<PeerStatus>,
+}
+
+/// A member of the committed configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// Its Raft ID.
+    pub id: u64,
+    /// Its name. While a node is replaced, two members have it.
+    pub name: String,
+    /// False for a learner.
+    pub is_voter: bool,
+}
+
+/// Another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerStatus {
+    /// Its name.
+    pub name: String,
+    /// Where it listens for its peers.
+    pub address: String,
+    /// The ID in its last greeting.
+    pub id: Option<u64>,
+    /// The highest cluster version that it supports.
+    pub version: Option<u32>,
+    /// It is running, and has neither data nor a cluster.
+    pub is_blank: bool,
+    /// Milliseconds since its last message.
+    pub heard_ms: Option<u64>,
+    /// Bytes sent and bytes in all, of a snapshot that this node is sending to it.
+    pub snapshot: Option<(u64, u64)>,
+    /// What the leader knows about it. `None` on other nodes.
+    pub replica: Option<ReplicaStatus>,
+}
+
+/// A follower, as its leader sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaStatus {
+    /// It has not answered for more than an election timeout.
+    pub is_silent: bool,
+    /// Frames of the leader's log that it has not acknowledged.
+    pub lag: u64,
+    /// Its disk is full, stalled or failed.
+    pub is_impaired: bool,
+    /// It has lost frames, and has no vote until it has them again.
+    pub is_recovering: bool,
+}

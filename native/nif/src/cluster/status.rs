@@ -1,0 +1,135 @@
+//! A node's status as an Elixir map.
+
+use ferric_cluster::{Disk, MemberStatus, PeerStatus, ReplicaStatus};
+use rustler::{Atom, NifMap, NifUnitEnum, ResourceArc};
+
+use super::{ClusterNode, atom_of};
+use crate::atoms;
+
+/// IDs are hexadecimal strings, because JSON readers round long integers.
+#[derive(NifMap)]
+#[rustler(encode)]
+struct NodeStatus {
+    name: String,
+    id: String,
+    cluster: Option<String>,
+    cluster_version: u32,
+    finalized: bool,
+    standing: Atom,
+    term: u64,
+    last: u64,
+    agreed: u64,
+    leader: Option<String>,
+    /// Where the leader's clients connect.
+    leader_address: Option<String>,
+    disk: DiskState,
+    problem: Option<String>,
+    members: Vec<Member>,
+    changing: bool,
+    peers: Vec<Peer>,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Member {
+    id: String,
+    name: String,
+    voter: bool,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Peer {
+    name: String,
+    address: String,
+    id: Option<String>,
+    max_cluster_version: Option<u32>,
+    blank: bool,
+    heard_ms: Option<u64>,
+    snapshot: Option<Snapshot>,
+    replica: Option<Replica>,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Snapshot {
+    sent_bytes: u64,
+    total_bytes: u64,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Replica {
+    silent: bool,
+    lag: u64,
+    impaired: bool,
+    recovering: bool,
+}
+
+#[derive(NifUnitEnum)]
+enum DiskState {
+    Healthy,
+    Full,
+    Stalled,
+    Failed,
+}
+
+fn hex(id: u64) -> String {
+    format!("{id:016x}")
+}
+
+impl From<MemberStatus> for Member {
+    fn from(MemberStatus { id, name, is_voter }: MemberStatus) -> Member {
+        Member { id: hex(id), name, voter: is_voter }
+    }
+}
+
+impl From<PeerStatus> for Peer {
+    fn from(peer: PeerStatus) -> Peer {
+        let replica = peer.replica.map(|replica: ReplicaStatus| Replica {
+            silent: replica.is_silent,
+            lag: replica.lag,
+            impaired: replica.is_impaired,
+            recovering: replica.is_recovering,
+        });
+        Peer {
+            name: peer.name,
+            address: peer.address,
+            id: peer.id.map(hex),
+            max_cluster_version: peer.version,
+            blank: peer.is_blank,
+            heard_ms: peer.heard_ms,
+            snapshot: (peer.snapshot)
+                .map(|(sent_bytes, total_bytes)| Snapshot { sent_bytes, total_bytes }),
+            replica,
+        }
+    }
+}
+
+#[rustler::nif]
+fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
+    let status = node.node.status();
+    NodeStatus {
+        name: node.name.clone(),
+        id: hex(status.id),
+        cluster: (status.cluster != 0).then(|| format!("{:032x}", status.cluster)),
+        cluster_version: status.version,
+        finalized: node.node.is_finalized(),
+        standing: if node.node.serves() { atoms::leader() } else { atom_of(status.standing) },
+        term: status.term,
+        last: status.last,
+        agreed: status.agreed,
+        leader: status.leader,
+        leader_address: node.node.leader(),
+        disk: match status.disk {
+            Disk::Healthy => DiskState::Healthy,
+            Disk::Full => DiskState::Full,
+            Disk::Stalled => DiskState::Stalled,
+            Disk::Failed => DiskState::Failed,
+        },
+        problem: status.problem,
+        members: status.members.into_iter().map(Member::from).collect(),
+        changing: status.is_changing,
+        peers: status.peers.into_iter().map(Peer::from).collect(),
+    }
+}
