@@ -52,6 +52,17 @@ groups:
             List them with FERRICSTORE.DAMAGED, then overwrite them from a backup or delete them.
             Check the disk for errors.
 
+      - alert: FerricStoreCorruptFiles
+        expr: ferricstore_corrupt_files > 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: Files of the store are corrupt and have not been repaired.
+          description: >-
+            The log names them. In a cluster, check that a node without corruption is running. On
+            a single server, overwrite the keys that FERRICSTORE.DAMAGED lists and run
+            FERRICSTORE.MERGE, or restore a backup. Check the disk for errors.
+
       - alert: FerricStoreNoLeader
         expr: ferricstore_cluster_has_leader == 0
         for: 30s

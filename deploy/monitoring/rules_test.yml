@@ -17,6 +17,17 @@ tests:
           - { labels: '{alertname="FerricStoreUnreachable", instance="gone"}', value: 1 }
           - { labels: '{alertname="FerricStoreNotServing", instance="failed"}', value: 1 }
 
+  - name: corruption alerts unless it is repaired soon
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_corrupt_files{instance="repaired"}', values: 0 1 1 1 0x16 }
+      - { series: 'ferricstore_corrupt_files{instance="corrupt"}', values: 0 1x19 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreCorruptFiles", instance="corrupt"}', value: 1 }
+
   - name: a disk with little usable space is named, however much of it is garbage
     interval: 1m
     input_series:

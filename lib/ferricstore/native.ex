@@ -345,6 +345,21 @@ defmodule FerricStore.Native do
   @spec notices(store()) :: [{boolean(), String.t()}]
   def notices(_store), do: :erlang.nif_error(:nif_not_loaded)
 
+  @doc "Starts a scrub. It has ended when `finished` in `scrub_status/1` reaches the result."
+  @spec scrub(store()) :: pos_integer()
+  def scrub(_store), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "The progress of the scrub in bytes, and a line for each corrupt file."
+  @spec scrub_status(store()) :: %{
+          finished: non_neg_integer(),
+          done: non_neg_integer(),
+          total: non_neg_integer(),
+          rewritten: non_neg_integer(),
+          error: String.t() | nil,
+          corruption: [String.t()]
+        }
+  def scrub_status(_store), do: :erlang.nif_error(:nif_not_loaded)
+
   @doc "The store's counters and sizes; see `FerricStore.HTTP.Metrics` for what they mean."
   @spec stats(store()) :: map()
   def stats(_store), do: :erlang.nif_error(:nif_not_loaded)

@@ -53,7 +53,8 @@ defmodule FerricStore.Store do
     databases: 16,
     max_memory: 0,
     compression: :lz4,
-    merge_rate: 128 * 1024 * 1024
+    merge_rate: 128 * 1024 * 1024,
+    scrub_interval: 86_400
   ]
 
   # How often to look whether the log has failed, in milliseconds: async writers hear of it from nobody else.
@@ -80,6 +81,8 @@ defmodule FerricStore.Store do
     * `:compression` - how compaction compresses values: `:lz4` (default), `:zstd` or `:none`
     * `:merge_rate` - the rate limit of compaction in bytes per second, or 0 for none. Defaults to
       128 MiB
+    * `:scrub_interval` - seconds between the starts of two scrubs, which verify all files on disk,
+      or 0 for none. Defaults to one day
     * `:acl_file` - an existing file from which users are loaded and to which `ACL SAVE` writes.
       Defaults to `users.acl` in the data directory
     * `:disabled_commands` - commands, or subcommands such as `config|set`, to disable for all

@@ -4,6 +4,7 @@ defmodule FerricStore.DamageTest do
   import ExUnit.CaptureLog
   import FerricStore.Test.Stores
   require Logger
+  alias FerricStore.Cluster.Repair
   alias FerricStore.HTTP.{HealthHandler, Metrics}
   alias FerricStore.Store
 
@@ -41,6 +42,24 @@ defmodule FerricStore.DamageTest do
       tries == 0 -> flunk("it never happens")
       true -> Process.sleep(10) && await(condition, tries - 1)
     end
+  end
+
+  test "a scrub on request names the corrupt file, and passes an intact store" do
+    print = &send(self(), {:line, &1})
+    assert {:error, "the store is not open" <> _} = Repair.scrub(print, :no_such_store)
+    assert Repair.scrub(print, start_store(data_dir: temporary_directory())) == :ok
+
+    {directory, file} = damaged_directory()
+
+    capture_log(fn ->
+      store = start_store(data_dir: directory, segment_size: 65_536)
+      assert {:error, "corrupt files: 1. " <> _} = Repair.scrub(print, store)
+      assert_received {:line, "corrupt data in " <> place}
+      assert place =~ file
+      metrics = IO.iodata_to_binary(Metrics.render(Store.stats(store)))
+      assert metrics =~ "\nferricstore_corrupt_files 1\n"
+      stop_supervised!(store)
+    end)
   end
 
   test "a damaged value is told once, in the log, by health and metrics, until it is mended" do

@@ -38,6 +38,7 @@ settings:
   IO: ""
   COMPRESSION: ""
   MERGE_RATE: ""
+  SCRUB_INTERVAL: ""
   MAX_MEMORY: ""
   MAX_DATA: ""
   EVICTION_POLICY: ""

@@ -101,6 +101,7 @@ defmodule FerricStore.Config.Environment do
         max_memory: values.max_memory,
         compression: values.compression,
         merge_rate: values.merge_rate,
+        scrub_interval: values.scrub_interval,
         password: values.password,
         acl_file: values.acl_file,
         disabled_commands: values.disabled_commands || [],

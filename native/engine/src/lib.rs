@@ -47,6 +47,7 @@ mod prefetch;
 mod record;
 mod recovery;
 pub mod replica;
+mod scrub;
 mod seal;
 mod shard;
 mod spaces;
@@ -74,6 +75,7 @@ pub use object::{Codec, Image, Malformed, Object};
 pub use observer::{Change, Changed, Observer};
 pub use options::{Durability, Options};
 pub use record::compressed::Compression;
+pub use scrub::{Corruption, ScrubStatus, Verifier, VerifyError};
 pub use stats::Stats;
 pub use usage::{Usage, Use};
 

@@ -52,6 +52,8 @@ pub struct Options {
     pub compression: Compression,
     /// Bytes a second that merging reads and writes at most; 0 = as fast as it goes.
     pub merge_rate: u64,
+    /// How often the scrub begins to verify all files; zero for only on request.
+    pub scrub_interval: Duration,
     /// Whether the file of the next segment is filled with zeros ahead of need, in the background:
     /// writes are faster then, for one segment more of disk space.
     pub spare_segments: bool,
@@ -109,6 +111,7 @@ impl Options {
             max_memory: u64::MAX,
             compression: Compression::default(),
             merge_rate: 128 << 20,
+            scrub_interval: Duration::from_secs(86_400),
             spare_segments: true,
             maintenance: true,
             checkpoint_bytes: 64 << 20,

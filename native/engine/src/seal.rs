@@ -9,6 +9,7 @@ use crate::record::View;
 use crate::record::frame::{self, BLOCK};
 use crate::record::hint::{Frames, Hint, HintWriter};
 use crate::record::segment_header::SegmentHeader;
+use crate::record::summary::Summary;
 use crate::stats::Counters;
 
 /// Notes what is in a sealed segment whose frames are all durable, and appends its hint to its file
@@ -35,14 +36,11 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
     }
     // What is behind the frames does not matter, whether it can be read or not.
     let end = expected.map_or(place.end, |end| end - start);
-    let mut writer = HintWriter::default();
-    let frames = with_bytes(segments, number, &*place.file, end, |bytes| {
-        each_record(bytes, log_id, start, |address, record| {
-            writer.add(address - start, &record.header, record.key, record.value);
-        })
-    });
-    let frames = frames.map_err(failed("reading it"))?;
+    let listed = list_records(segments, log_id, number, &*place.file, end);
+    let (writer, frames) =
+        listed.inspect_err(|_| core.suspect(start)).map_err(failed("reading it"))?;
     if expected.is_some_and(|end| end != frames.end) {
+        core.suspect(start);
         return Err(format!("sealing segment {number:#x}: damaged at address {:#x}", frames.end));
     }
     let (block, summary) = writer.finish(log_id, start, frames);
@@ -56,6 +54,39 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
     Counters::add(&core.log.counters.hints, block.len() as u64);
     segments.set_summary(number, summary);
     Ok(())
+}
+
+/// Replaces the corrupt hint of a segment that was sealed with this `summary`.
+///
+/// # Errors
+/// The frames cannot be read as they were, or the hint cannot be written.
+pub(crate) fn rewrite_hint(core: &Core, number: u64, summary: Summary) -> std::io::Result<()> {
+    let (segments, log_id) = (&core.log.segments, core.log_id);
+    let start = segments.start(number);
+    let Some(place) = segments.on_disk(start) else { return Ok(()) };
+    let (writer, frames) =
+        list_records(segments, log_id, number, &*place.file, summary.end - start)?;
+    if frames.end != summary.end {
+        return Err(std::io::Error::other("its frames changed while the hint was rebuilt"));
+    }
+    write_in_pieces(&*place.file, &writer.finish(log_id, start, frames).0, place.end)
+}
+
+/// The entries of a hint for the frames before the offset `end`, and which frames these are.
+fn list_records(
+    segments: &Segments,
+    log_id: u64,
+    number: u64,
+    file: &dyn File,
+    end: u64,
+) -> std::io::Result<(HintWriter, Frames)> {
+    let (start, mut writer) = (segments.start(number), HintWriter::default());
+    let frames = with_bytes(segments, number, file, end, |bytes| {
+        each_record(bytes, log_id, start, |address, record| {
+            writer.add(address - start, &record.header, record.key, record.value);
+        })
+    })?;
+    Ok((writer, frames))
 }
 
 /// Visits the records of the frames of a segment that begins at `start`, and says which frames

@@ -91,6 +91,10 @@ pub struct Stats {
     pub damaged: u64,
     /// Keys whose values are known to be damaged now.
     pub damaged_keys: u64,
+    /// Files that are known to be corrupt now.
+    pub corrupt_files: u64,
+    /// What the scrub has done.
+    pub scrub: crate::ScrubStatus,
     /// Bytes of records, in segments, that some key points to.
     pub live_bytes: u64,
     /// Bytes of records that no key points to any more.

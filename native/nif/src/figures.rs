@@ -55,6 +55,10 @@ struct Figures<'a> {
     fetch_bytes: u64,
     damaged_records: u64,
     damaged_keys: u64,
+    corrupt_files: u64,
+    scrub_bytes: u64,
+    scrub_rewritten: u64,
+    last_scrub_s: u64,
     cache_hits: u64,
     cache_evictions: u64,
     log_segments: u64,
@@ -144,6 +148,10 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         fetch_bytes: stats.fetch_bytes,
         damaged_records: stats.damaged,
         damaged_keys: stats.damaged_keys,
+        corrupt_files: stats.corrupt_files,
+        scrub_bytes: stats.scrub.bytes,
+        scrub_rewritten: stats.scrub.rewritten,
+        last_scrub_s: stats.scrub.completed_s,
         cache_hits: stats.cache_hits,
         cache_evictions: stats.cache_evictions,
         log_segments: stats.segments,
@@ -176,6 +184,31 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
 fn notices(store: ResourceArc<Store>) -> Vec<(bool, String)> {
     let notices = store.server.engine().notices().into_iter();
     notices.map(|notice| (notice.is_bad, notice.text)).collect()
+}
+
+#[rustler::nif]
+fn scrub(store: ResourceArc<Store>) -> u64 {
+    store.server.engine().scrub_now()
+}
+
+#[derive(rustler::NifMap)]
+#[rustler(encode)]
+struct Scrub {
+    finished: u64,
+    done: u64,
+    total: u64,
+    rewritten: u64,
+    error: Option<String>,
+    corruption: Vec<String>,
+}
+
+#[rustler::nif]
+fn scrub_status(store: ResourceArc<Store>) -> Scrub {
+    let engine = store.server.engine();
+    let ferric_engine::ScrubStatus { finished, pass_done, pass_total, rewritten, error, .. } =
+        engine.scrub_status();
+    let corruption = engine.corruption().iter().map(ToString::to_string).collect();
+    Scrub { finished, done: pass_done, total: pass_total, rewritten, error, corruption }
 }
 
 /// Name, calls, microseconds, failures.

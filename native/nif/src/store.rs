@@ -82,6 +82,7 @@ struct OpenOptions {
     max_memory: u64,
     compression: Atom,
     merge_rate: u64,
+    scrub_interval: u32,
     version: String,
     messenger: LocalPid,
     cluster: Option<ResourceArc<ClusterNode>>,
@@ -195,6 +196,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     engine.max_memory = max_memory(options.max_memory)?;
     engine.compression = compression(options.compression)?;
     engine.merge_rate = options.merge_rate;
+    engine.scrub_interval = Duration::from_secs(options.scrub_interval.into());
     let messenger = options.messenger;
     engine.waiters_called = Arc::new(move || waiting::deliver(messenger));
     let server = ServerOptions {

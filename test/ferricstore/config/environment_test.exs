@@ -68,6 +68,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              max_memory: 0,
              compression: :lz4,
              merge_rate: 134_217_728,
+             scrub_interval: 86_400,
              password: nil,
              acl_file: nil,
              disabled_commands: [],

@@ -144,6 +144,11 @@ const STORAGE: &[Setting] = &[
         "Bytes per second that compaction may read and write. 0 means no limit. The limit is \
          ignored while more than two thirds of the used disk space is garbage.",
     ),
+    setting("scrub-interval", integer(0, I32_MAX), "86400").doc(
+        "Seconds between the starts of two scrubs, which read all files from disk to find \
+         corruption. 0 disables them. A scrub reads 4 to 64 MiB per second, depending on the size \
+         of the store.",
+    ),
 ];
 
 /// In the order in which Redis lists them.

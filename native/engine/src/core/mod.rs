@@ -30,6 +30,7 @@ use crate::options::Options;
 use crate::record::compressed::Compression;
 use crate::record::in_memory::RecordRef;
 use crate::record::manifest::Manifest;
+use crate::scrub::Scrub;
 use crate::shard::{Damage, Shard, View};
 use crate::stats::Counters;
 use crate::usage::Usage;
@@ -85,6 +86,7 @@ pub(crate) struct Core {
     pub expired: Mutex<Vec<Changed>>,
     /// Messages for operators.
     pub notices: Notices,
+    pub scrub: Scrub,
 
     pub time: Time,
     pub expiry_marks: MarkWriter,
@@ -129,6 +131,7 @@ impl Core {
             chunks,
             fetcher: Arc::new(Fetcher::new(FETCH_BYTES, waiters_called())),
             notices: Notices::default(),
+            scrub: Scrub::default(),
             leaving: Mutex::default(),
             lasting: Lasting::default(),
             layout: Mutex::default(),
@@ -199,6 +202,7 @@ impl Core {
 
     /// Notes that the value of the entry with the address `at` is damaged: reading it is an error from now on.
     pub(crate) fn note_damage(&self, shard: &mut Shard, at: u64, damage: Damage) {
+        self.suspect(damage.record);
         shard.damages.note(at, damage);
         Counters::add(&self.log.counters.damaged, 1);
     }

@@ -39,6 +39,8 @@ impl Engine {
             index_bytes: core.naming.bytes(),
             damaged: get(&counters.damaged),
             damaged_keys: core.damaged_keys(),
+            corrupt_files: core.corruption().len() as u64,
+            scrub: core.scrub_status(),
             object_bytes: core.objects.heap.bytes(),
             objects_loaded: get(&counters.loaded),
             objects_evicted: get(&counters.evicted),

@@ -26,6 +26,7 @@ use crate::objects;
 use crate::options::{Durability, Options};
 use crate::record::manifest::Identity;
 use crate::recovery::{self, Recovered, Report};
+use crate::scrub;
 use crate::stats::Stats;
 use crate::sweep::Sweeper;
 use threads::Threads;
@@ -142,6 +143,10 @@ impl Engine {
         let make_objects = move || objects::run(&core);
         self.threads.start("ferric-objects", make_objects).map_err(no_thread())?;
 
+        let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
+        let scrub = scrub::Worker::new(core, files, Arc::clone(&self.maintainer), options);
+        self.threads.start("ferric-scrub", move || scrub.run()).map_err(no_thread())?;
+
         let worker = Worker::new(Arc::clone(&self.maintainer), start, options);
         self.threads.start("ferric-maintain", move || worker.run()).map_err(no_thread())
     }
@@ -165,10 +170,15 @@ impl Engine {
         &self.core
     }
 
+    pub(crate) fn files(&self) -> &Files {
+        &self.files
+    }
+
     fn stop(&self) {
         self.core.stopped.store(true, Ordering::Relaxed);
         self.core.fetcher.stop();
         self.core.objects.stop();
+        self.core.scrub.stop();
         self.maintainer.merging.stop();
         self.core.log.stop();
         self.sweeper.stop();

@@ -77,6 +77,21 @@ fn bytes_come_back() {
 }
 
 #[test]
+fn uncached_reads_need_no_alignment_and_see_unsynced_writes() {
+    on_each(|io, dir| {
+        let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();
+        let bytes = pattern(10_000);
+        file.write_all_at(&bytes, 0).unwrap();
+        for range in [0..4096, 1..2, 4000..9000, 8192..10_000, 10_000..10_000] {
+            let mut read = vec![0; range.len()];
+            file.read_uncached(&mut read, range.start as u64).unwrap();
+            assert_eq!(read, bytes[range]);
+        }
+        assert_eq!(kind(file.read_uncached(&mut [0; 2], 9_999)), ErrorKind::UnexpectedEof);
+    });
+}
+
+#[test]
 fn reads_past_the_end_are_errors() {
     on_each(|io, dir| {
         let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();

@@ -138,6 +138,12 @@ pub trait File: Send + Sync {
     /// `UnexpectedEof` when the file ends inside the range.
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()>;
 
+    /// [`File::read_exact_at`] from the device itself where the file system allows that, so that
+    /// the page cache neither hides corruption nor is displaced. For large, infrequent reads.
+    fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        self.read_exact_at(buf, offset)
+    }
+
     /// Writes all of `buf` at `offset`; durable only after [`File::sync_data`].
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()>;
 

@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{Error, ErrorKind, Result};
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use super::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
 /// Largest single write of [`File::fill_zero`]: large enough to keep the device busy, small enough
 /// not to matter as memory.
 const ZERO_CHUNK: u64 = 1 << 20;
+/// Direct reads align their memory, offset and length to this.
+const DIRECT_BLOCK: usize = 4096;
 
 /// Files by ordinary system calls; never touches io_uring.
 #[derive(Clone, Copy, Debug, Default)]
@@ -219,6 +221,30 @@ impl File for PosixFile {
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         read_fully(buf, offset, |buf, offset| self.file.read_at(buf, offset))
+    }
+
+    fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        check_range(buf.len(), offset)?;
+        // The file may have another name by now, or none, so it is found by its descriptor.
+        let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let Ok(direct) = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path)
+        else {
+            return self.read_exact_at(buf, offset);
+        };
+        let lead = (offset % DIRECT_BLOCK as u64) as usize;
+        let needed = lead + buf.len();
+        let mut memory = vec![0; needed.next_multiple_of(DIRECT_BLOCK) + DIRECT_BLOCK];
+        let aligned = memory.as_ptr().addr().wrapping_neg() % DIRECT_BLOCK;
+        let blocks = &mut memory[aligned..aligned + needed.next_multiple_of(DIRECT_BLOCK)];
+        match direct.read_at(blocks, offset - lead as u64) {
+            Ok(read) if read >= needed => {
+                buf.copy_from_slice(&blocks[lead..needed]);
+                Ok(())
+            }
+            Err(error) if super::is_unreadable(&error) => Err(error),
+            // The file ends early, or the file system wants another alignment.
+            _ => self.read_exact_at(buf, offset),
+        }
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {

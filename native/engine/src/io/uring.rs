@@ -236,6 +236,10 @@ impl File for UringFile {
         self.posix.read_exact_at(buf, offset)
     }
 
+    fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        self.posix.read_uncached(buf, offset)
+    }
+
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {
         let result = self.posix.write_all_at(buf, offset);
         // Even a failed write may have left some bytes; and marking before the write would let a

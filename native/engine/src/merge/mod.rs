@@ -336,6 +336,7 @@ impl Merger {
         let wait = known.map_or(FIRST_RETRY, |(_, wait)| (2 * *wait).min(LAST_RETRY));
         self.unreadable.insert(number, (Instant::now(), wait));
         self.core.notices.suspect(number);
+        self.core.suspect(self.core.log.segments.start(number));
     }
 
     /// A segment that cannot be read is no input for a while, unless there was just no descriptor for it.

@@ -25,7 +25,10 @@ use crate::engine::Engine;
 use crate::error::{CloseError, Failure};
 use crate::log::Write;
 use crate::record::Kind;
+use crate::record::frame;
+use crate::scrub::{Corruption, VerifyError, is_loss};
 use crate::spaces::RESERVED;
+use crate::tools::verify_frames;
 
 /// The file in a store's directory by which a cluster node recognizes its store. Opening the store
 /// without an [`Agreement`] removes it, because its log then diverges from the cluster's.
@@ -119,14 +122,16 @@ impl Engine {
     /// The bytes of a frame.
     ///
     /// # Errors
-    /// `NotFound` if merging has taken it away; else what the disk says.
+    /// `NotFound` if merging has taken it away; `InvalidData` if it is corrupt on disk, which
+    /// [`Engine::corruption`] lists from then on; else what the disk says.
     pub fn read_frame(&self, frame: &FrameAt) -> IoResult<Vec<u8>> {
         let mut bytes = Vec::with_capacity(frame.len as usize);
         self.read_frame_part(frame, 0..frame.len as usize, &mut bytes)?;
         Ok(bytes)
     }
 
-    /// Adds some of a frame's bytes to `out`.
+    /// Adds some of a frame's bytes to `out`. A frame that comes from disk is verified before its
+    /// last part is returned, so a corrupt one is never read whole.
     ///
     /// # Errors
     /// As [`Engine::read_frame`].
@@ -149,8 +154,30 @@ impl Engine {
         drop(guard);
         let place = segments.on_disk(frame.address);
         let place = place.ok_or_else(|| Error::from(ErrorKind::NotFound))?;
-        let at = out.len();
+        let (at, log_id) = (out.len(), self.core().log_id);
         out.resize(at + part.len(), 0);
-        place.file.read_exact_at(&mut out[at..], place.offset + part.start as u64)
+        let offset = place.offset + part.start as u64;
+        let is_last = part.end == frame.len as usize;
+        let verified = match place.file.read_exact_at(&mut out[at..], offset) {
+            Err(error) if is_loss(&error) => Err((offset, error.to_string())),
+            Err(error) => return Err(error),
+            Ok(()) if part.start == 0 && is_last => frame::read(&out[at..], log_id, frame.address)
+                .map(drop)
+                .map_err(|what| (offset, what.into())),
+            // Known corruption is not sent up to the last part again and again.
+            Ok(()) if is_last || part.start == 0 && self.core().is_corrupt_at(frame.address) => {
+                let file = place.file.opened()?.unwrap_or(place.file);
+                let (start, end) = (frame.address - place.offset, place.offset + frame.len);
+                verify_frames(&*file, end, log_id, start, place.offset, Some(end))
+            }
+            Ok(()) => Ok(()),
+        };
+        verified.map_err(|(offset, what)| {
+            out.truncate(at);
+            let file = self.files().path_of((frame.address - place.offset) / segments.size());
+            let corruption = Corruption { file, offset, what };
+            self.report_corruption(corruption.clone());
+            VerifyError::from(corruption).into()
+        })
     }
 }

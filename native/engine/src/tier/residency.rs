@@ -142,6 +142,7 @@ impl Core {
             Err(error) if is_damage(&error) => {
                 self.log.segments.set_damaged(segment.number);
                 self.notices.suspect(segment.number);
+                self.suspect(self.log.segments.start(segment.number));
                 self.log.segments.replace(segment.number, None, &self.log.trash);
             }
             // For want of memory or of descriptors: it is tried again.

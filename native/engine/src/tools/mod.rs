@@ -28,6 +28,7 @@ pub use check::check;
 pub use meter::Progress;
 pub use report::{CheckReport, Damage, Loss, Meaning, SalvageReport, StatReport, Totals};
 pub use salvage::salvage;
+pub(crate) use segment::verify_frames;
 pub use stat::stat;
 
 /// How a tool works.

@@ -6,6 +6,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::window::{Unreadable, Window};
 use crate::address::ALIGN;
+use crate::io::File;
 use crate::record::compressed::decompress;
 use crate::record::delta::{Base, DeltaHead};
 use crate::record::frame::{BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Incarnation};
@@ -66,6 +67,8 @@ pub(super) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
 pub(super) enum Look {
     /// All of it, by its checksum.
     Verify,
+    /// The same, but without decoding its value.
+    Checksum,
     /// Header and key, of a record that was verified before.
     Key,
 }
@@ -124,6 +127,37 @@ pub(super) struct Walked {
     pub torn: bool,
 }
 
+/// Verifies the checksums of the frames between the offsets `from` and `end` in the first `len`
+/// bytes of a segment's file, in one pass. Without an `end`, they stop where none follows.
+///
+/// # Errors
+/// The offset of the first corrupt place, and what is wrong there.
+pub(crate) fn verify_frames(
+    file: &dyn File,
+    len: u64,
+    log_id: u64,
+    start: u64,
+    from: u64,
+    end: Option<u64>,
+) -> Result<(), (u64, String)> {
+    let limit = end.unwrap_or(len);
+    let mut reader = Reader::new(Window::new(file, len.min(limit)), log_id, start, 0);
+    let (mut at, mut chain) = (from, Chain { gap: true, ..Chain::default() });
+    let describe = |trouble: Trouble| (trouble.offset, trouble.what);
+    while at < limit {
+        let frame = match reader.frame(at, limit) {
+            Ok(frame) if chain.follows(&frame) => frame,
+            _ if end.is_none() && reader.next_frame(at, limit, &chain, false).is_none() => break,
+            Ok(frame) => return Err((at, format!("frame {} is out of order", frame.number))),
+            Err(trouble) => return Err(describe(trouble)),
+        };
+        reader.frame_records(at, &frame, Look::Checksum, &mut |_, _| {}).map_err(describe)?;
+        chain.take(&frame);
+        at = frame.end() - start;
+    }
+    Ok(())
+}
+
 /// Reads the records of a segment's file.
 pub(super) struct Reader<'f> {
     window: Window<'f>,
@@ -167,19 +201,26 @@ impl<'f> Reader<'f> {
         })?;
         let checksum = u32_at(&head, 0);
         let mut seen = Seen { header, checksum, hash: hash.digest128(), table: None };
-        if look == Look::Verify {
-            self.verify_value(offset, &mut seen, crc)?;
+        if look != Look::Key {
+            self.verify_value(offset, &mut seen, crc, look)?;
         }
         Ok(seen)
     }
 
     /// Verifies value and padding of a record whose checksum is `crc` so far.
-    fn verify_value(&mut self, offset: u64, seen: &mut Seen, mut crc: u32) -> Result<(), Trouble> {
+    fn verify_value(
+        &mut self,
+        offset: u64,
+        seen: &mut Seen,
+        mut crc: u32,
+        look: Look,
+    ) -> Result<(), Trouble> {
         let header = &seen.header;
         let value_at = offset + HEADER as u64 + u64::from(header.key_len);
         let end = value_at + u64::from(header.value_len);
         let is_table = header.kind == Kind::Spaces && u64::from(header.value_len) <= MAX_TABLE;
         let most = match header.kind {
+            _ if look == Look::Checksum => 0,
             Kind::PutCompressed | Kind::Base | Kind::Shared => MAX_VALUE,
             Kind::Delta => DeltaHead::LEN,
             _ if is_table => MAX_TABLE as usize,
@@ -202,6 +243,7 @@ impl<'f> Reader<'f> {
             return Err(Trouble::at(end, "record padding is not zero"));
         }
         let wrong = match header.kind {
+            _ if look == Look::Checksum => None,
             Kind::PutCompressed => decompress(&kept, MAX_VALUE).err(),
             Kind::Delta if DeltaHead::decode(&kept).is_none() => Some("malformed delta"),
             Kind::Base | Kind::Shared if Base::decode(&kept).is_none() => {

@@ -29,6 +29,7 @@ mod reads;
 mod recovery;
 mod replica;
 mod reserved;
+mod scrub;
 mod share;
 mod store;
 mod tiers;

@@ -536,3 +536,29 @@ fn a_backup_has_no_uncommitted_frames() {
     }
     leader.engine.abandon("nobody commits the rest");
 }
+
+#[test]
+fn a_corrupt_frame_is_not_read_for_a_follower() {
+    let mut pair = Pair::new();
+    for n in 0..40u8 {
+        let lsn = put(&pair.leader.engine, &[n], &[n; 10_000]).expect("put");
+        pair.settle(lsn, 9);
+    }
+    let Pair { leader: Node { io, engine, .. }, frames, .. } = pair;
+    engine.set_max_memory(1);
+    engine.sweep_now();
+    let (frame, bytes) = frames.iter().find(|(frame, _)| frame.len > 10_000).expect("a value");
+    let (len, mut out) = (frame.len as usize, Vec::new());
+    engine.read_frame_part(frame, 0..100, &mut out).expect("intact");
+    engine.read_frame_part(frame, 100..len, &mut out).expect("intact");
+    assert_eq!((&out, engine.corruption()), (bytes, vec![]));
+
+    let file = std::path::Path::new("/store/segment-000000000000");
+    io.corrupt(file, frame.address + 5_000, 1).expect("it is there");
+    // The last part is intact itself.
+    for part in [len - 100..len, 0..100, 0..len] {
+        let refused = engine.read_frame_part(frame, part, &mut out).expect_err("corrupt");
+        assert_eq!((refused.kind(), out.len()), (std::io::ErrorKind::InvalidData, len));
+        assert_eq!(engine.corruption()[0].file, file);
+    }
+}
