@@ -20,8 +20,8 @@ defmodule FerricStore.REST do
 
   alias FerricStore.HTTP.Listeners
   alias FerricStore.REST.{BodyBudget, Connection, CORS, KeysHandler, NotFoundHandler, OpenAPI}
-  alias FerricStore.REST.{Spans, StreamHandler, SubscriptionHandler, Upload}
-  alias FerricStore.Server.{Listener, Tls}
+  alias FerricStore.REST.{Credentials, Spans, StreamHandler, SubscriptionHandler, Upload}
+  alias FerricStore.Server.Listener
 
   # Well below the minute after which most proxies close a silent connection.
   @heartbeat_ms 15_000
@@ -48,7 +48,8 @@ defmodule FerricStore.REST do
     * `:name` - of this process
     * `:bind` - addresses, as tuples
     * `:port` - 0 for any free one, nil for none
-    * `:tls` - a map of `:port` and `t:FerricStore.Server.Tls.settings/0`
+    * `:tls` - a map of `:port` and `t:FerricStore.Server.Tls.settings/0`. Files that change are
+      reloaded within a second or two
     * `:max_connections`
     * `:cors_origins` - origins whose pages may call the API; see `FerricStore.REST.CORS`
     * `:heartbeat_ms` - the interval between heartbeats on a subscription
@@ -119,14 +120,13 @@ defmodule FerricStore.REST do
 
   defp secured(%{tls: nil}, _protocol, _most), do: {:ok, []}
 
-  defp secured(%{tls: settings} = options, protocol, most) do
-    case Tls.load(settings) do
-      {:ok, tls} ->
-        places = Enum.map(options.bind, &{&1, settings.port})
-        Listener.child_specs({options.name, :tls}, places, protocol, most, tls)
+  defp secured(%{tls: settings} = options, {module, argument}, most) do
+    name = Credentials.name(options.name)
+    places = Enum.map(options.bind, &{&1, settings.port})
+    protocol = {module, Map.put(argument, :ferric_credentials, name)}
 
-      {:error, refusal} ->
-        {:error, Tls.describe(refusal)}
-    end
+    with {:ok, credentials} <- Credentials.load(settings),
+         {:ok, listeners} <- Listener.child_specs({options.name, :tls}, places, protocol, most),
+         do: {:ok, [Credentials.child_spec({name, credentials}) | listeners]}
   end
 end

@@ -16,6 +16,7 @@ defmodule FerricStore.Server do
 
   use GenServer
   alias FerricStore.Native
+  alias FerricStore.REST.Credentials
   alias FerricStore.Server.{Acceptor, Address, ListeningSocket, Tls, UnixSocket}
   alias FerricStore.Store
 
@@ -30,6 +31,7 @@ defmodule FerricStore.Server do
     unix_socket_mode: nil,
     unix_socket_group: nil,
     tls: nil,
+    https: nil,
     socket_buffers: 65_536,
     on_listening: nil,
     on_error: nil,
@@ -52,6 +54,7 @@ defmodule FerricStore.Server do
     * `:port` - TCP port; 0 for any that is free (see `port/1`), nil for none
     * `:tls` - a port for TLS, `port:`, with the settings of `t:FerricStore.Server.Tls.settings/0`, as a map; none by
       default. Certificates and keys that change on disk are taken for new clients within a second or two
+    * `:https` - the name of a `FerricStore.REST` with TLS, to which `CONFIG SET tls-…` also applies
     * `:unix_socket` - path of a Unix socket, none by default
     * `:unix_socket_mode` - its permissions, such as `0o770`; by default only its owner can connect
     * `:unix_socket_group` - its group, by name or number
@@ -125,7 +128,7 @@ defmodule FerricStore.Server do
   # CONFIG SET of what only we know.
   def handle_info({:ferric_configure, number, changes}, state) do
     {wrong, state} =
-      case Tls.Ports.change(state.secured, changes) do
+      case change_tls(state, changes) do
         {:ok, secured} -> {nil, %{state | secured: secured}}
         {:error, message} -> {message, state}
       end
@@ -159,6 +162,15 @@ defmodule FerricStore.Server do
     # Without a store no command comes to its end.
     timeout = if reason == {:shutdown, :store_ended}, do: 0, else: @drain_timeout
     if state.network, do: Native.network_stop(state.network, timeout)
+  end
+
+  defp change_tls(%{https: nil} = state, changes), do: Tls.Ports.change(state.secured, changes)
+
+  defp change_tls(state, changes) do
+    with {:ok, commit} <- Credentials.prepare(Credentials.name(state.https), changes),
+         {:ok, secured} <- Tls.Ports.change(state.secured, changes),
+         :ok <- commit.(),
+         do: {:ok, secured}
   end
 
   defp listen_everywhere(state) do

@@ -254,6 +254,15 @@ defmodule FerricStore.RESTTest do
     assert post(follower, "/get/a", "") == {200, ~S({"result":null})}
   end
 
+  test "a follower reaches a leader that has only an IPv6 address" do
+    # A machine without IPv6 cannot have such a leader.
+    with {:ok, _socket} <- :gen_tcp.listen(0, ip: {0, 0, 0, 0, 0, 0, 0, 1}) do
+      port = start_rest(start_store(data_dir: :memory), bind: [{0, 0, 0, 0, 0, 0, 0, 1}])
+      follower = start_rest(start_store(data_dir: :memory), leader: fn -> {"::1", port} end)
+      assert post(follower, "/ping", "") == {200, ~S({"result":"PONG"})}
+    end
+  end
+
   test "a follower returns the response to a client that has closed its sending half" do
     {_store, port} = start()
     follower = start_rest(start_store(data_dir: :memory), leader: fn -> {"127.0.0.1", port} end)

@@ -2,8 +2,10 @@ defmodule FerricStore.REST.Connection do
   @moduledoc """
   The process of one HTTP connection: a Ranch protocol (see `:ranch_protocol`) around Cowboy.
 
-  It does three things that `:cowboy_clear` and `:cowboy_tls` do not:
+  It does four things that `:cowboy_clear` and `:cowboy_tls` do not:
 
+    * It makes the TLS handshake itself, with the current `FerricStore.REST.Credentials`. Ranch
+      would keep the certificate that it was started with.
     * On a follower it forwards the connection to the leader (`FerricStore.REST.Relay`).
     * It declines `Upgrade: h2c`, because Cowboy loses the body of a request that it upgrades.
       Clients that start with HTTP/2 get HTTP/2.
@@ -11,10 +13,11 @@ defmodule FerricStore.REST.Connection do
       during which the session would still count against `maxclients`.
   """
 
-  alias FerricStore.REST.{Client, Relay}
+  alias FerricStore.REST.{Client, Credentials, Relay}
 
   # Bytes of the first request that are read to find its headers. Cowboy enforces its own limits.
   @max_head 64 * 1024
+  @handshake_timeout_ms 5_000
 
   @doc "Whether this Cowboy upgrades to HTTP/2 even if it is told to speak HTTP/1.1 only."
   @spec forces_upgrades?() :: boolean()
@@ -39,8 +42,10 @@ defmodule FerricStore.REST.Connection do
     connection = {parent, listener, socket, transport}
 
     cond do
-      transport.secure() ->
-        serve(connection, :cowboy_http, options)
+      credentials = options[:ferric_credentials] ->
+        with {:ok, secured} <-
+               :ssl.handshake(socket, Credentials.options(credentials), @handshake_timeout_ms),
+             do: serve({parent, listener, secured, :ranch_ssl}, :cowboy_http, options)
 
       place = leader && leader.() ->
         Relay.forward(socket, place, leader)

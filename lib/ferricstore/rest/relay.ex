@@ -21,14 +21,19 @@ defmodule FerricStore.REST.Relay do
   @doc "Forwards `client` to `place`, until the leader closes or `leader` names another place."
   @spec forward(:gen_tcp.socket(), {String.t(), :inet.port_number()}, leader()) :: term()
   def forward(client, {host, port} = place, leader) do
-    with {:ok, server} <-
-           :gen_tcp.connect(to_charlist(host), port, [:binary | @socket], @connect),
+    with {:ok, server} <- connect(to_charlist(host), port),
          {:ok, from} <- :inet.peername(client),
          {:ok, to} <- :inet.peername(server),
          # A client from outside must not pass for one of the leader's own machine.
          true <- Address.loopback?(from) or not Address.loopback?(to),
          :ok <- :inet.setopts(client, @socket),
          do: pass(client, server, place, leader)
+  end
+
+  # Erlang looks a name up in one address family only.
+  defp connect(host, port) do
+    with {:error, _reason} <- :gen_tcp.connect(host, port, [:inet, :binary | @socket], @connect),
+         do: :gen_tcp.connect(host, port, [:inet6, :binary | @socket], @connect)
   end
 
   defp pass(client, server, place, leader) do

@@ -20,15 +20,14 @@ defmodule FerricStore.Server.Listener do
     end
   end
 
-  @doc "Specifications of listeners for HTTP at `places`, to be children of a supervisor; with options of a handshake, for TLS."
+  @doc "Specifications of listeners for HTTP at `places`, to be children of a supervisor."
   @spec child_specs(
           term(),
           [Address.t()],
           {module(), argument :: map()},
-          pos_integer(),
-          [:ssl.tls_server_option()] | nil
+          pos_integer()
         ) :: {:ok, [Supervisor.child_spec()]} | {:error, message :: String.t()}
-  def child_specs(name, places, {module, argument}, max_connections, tls \\ nil) do
+  def child_specs(name, places, {module, argument}, max_connections) do
     # Cowboy's connection processes supervise those of their requests, and say so to Ranch.
     kind = %{connection_type: :supervisor}
     argument = Map.merge(argument, kind)
@@ -36,19 +35,17 @@ defmodule FerricStore.Server.Listener do
     options =
       Map.merge(kind, %{max_connections: max_connections, shutdown: :brutal_kill, socket_opts: []})
 
-    transport = if tls, do: :ranch_ssl, else: :ranch_tcp
-
     places
     |> Enum.with_index()
     |> Enum.reduce_while({:ok, []}, fn {place, index}, {:ok, specs} ->
       options = %{
         options
-        | socket_opts: ListeningSocket.options(place, @socket_buffers) ++ (tls || [])
+        | socket_opts: ListeningSocket.options(place, @socket_buffers)
       }
 
       case try_place(place, @socket_buffers) do
         :ok ->
-          spec = :ranch.child_spec({name, index}, transport, options, module, argument)
+          spec = :ranch.child_spec({name, index}, :ranch_tcp, options, module, argument)
           {:cont, {:ok, specs ++ [spec]}}
 
         error ->
