@@ -12,6 +12,11 @@ case environment do
   _unchanged -> :ok
 end
 
+with %{"RELEASE_CONTROL_SOCKET" => name, "RELEASE_CONTROL_TOKEN" => token} <- environment do
+  config :ferricstore, control: [name: name, token: token], node_name: environment["RELEASE_NODE"]
+  config :ferricstore, notify_socket: environment["NOTIFY_SOCKET"]
+end
+
 # Kubernetes sets this variable to a URL beside a Service named ferricstore.
 port = environment["FERRICSTORE_PORT"]
 asked? = config_env() == :dev and port != nil and not String.contains?(port, "://")

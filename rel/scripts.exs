@@ -19,7 +19,8 @@ defmodule FerricStore.ReleaseScripts do
       bench          Measures a server, or two side by side
       doctor         Checks this machine and the settings
       health         Reports whether the running server is ready
-      cluster status Shows the leader and the nodes of the cluster\
+      cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME] | finalize | recover | scrub
+                     Shows or changes the cluster of the running server\
   """
 
   # The help is inside double quotes in the script, where backticks and $ would be expanded.
@@ -55,6 +56,7 @@ defmodule FerricStore.ReleaseScripts do
     change(Path.join(bin, "#{release.name}"), [
       {@last_help, @last_help <> @tool_help},
       {@start_help, "Starts the server; 'start --help' lists its options\n"},
+      {" via a remote command", ""},
       {@cookie, @given_cookie},
       {@first_line, @stoppable},
       {@run_start, @untrap <> @run_start}

@@ -44,6 +44,7 @@ defmodule FerricStore.Application do
 
   defp serving do
     for warning <- Application.get_env(:ferricstore, :warnings, []), do: Logger.warning(warning)
+    for notice <- Application.get_env(:ferricstore, :notices, []), do: Logger.notice(notice)
 
     cluster = Application.get_env(:ferricstore, :cluster)
 
@@ -54,13 +55,14 @@ defmodule FerricStore.Application do
       clustered: cluster != nil
     ]
 
-    server = [store: FerricStore, on_listening: &announce/1, on_error: &abort/1]
-
     http = Application.fetch_env!(:ferricstore, :http)
     http_options = [store: FerricStore, on_error: &abort/1, listening?: &listening?/0] ++ http
 
     rest = Application.get_env(:ferricstore, :rest, [])
     tracing = Application.get_env(:ferricstore, :tracing)
+
+    https = if rest[:tls], do: FerricStore.REST
+    server = [store: FerricStore, on_listening: &announce/1, on_error: &abort/1, https: https]
 
     rest_options =
       [
@@ -72,6 +74,8 @@ defmodule FerricStore.Application do
 
     [
       FerricStore.Signals,
+      control(),
+      systemd(),
       if(tracing, do: {FerricStore.Tracing, Keyword.delete(tracing, :ratio)}),
       if(cluster, do: {FerricStore.Cluster, [on_error: &abort/1] ++ cluster}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
@@ -82,6 +86,30 @@ defmodule FerricStore.Application do
     ]
     |> Enum.reject(&is_nil/1)
   end
+
+  # The start script names the socket.
+  defp control do
+    with options when options != nil <- Application.get_env(:ferricstore, :control) do
+      health = fn -> FerricStore.HTTP.HealthHandler.check(:ready, FerricStore, &listening?/0) end
+      own = [health: health, after: FerricStore.Supervisor, on_error: &abort/1]
+      {FerricStore.Control, own ++ options}
+    end
+  end
+
+  defp systemd do
+    if socket = Application.get_env(:ferricstore, :notify_socket),
+      do: {FerricStore.Systemd, socket: socket, status: &start_status/0}
+  end
+
+  defp start_status do
+    if FerricStore.Cluster.standing() == :blank,
+      do: "Waiting for the other nodes of the cluster",
+      else: "Opening the store"
+  end
+
+  @doc "Returns the server's node name, which `node/0` knows only with Erlang distribution."
+  @spec node_name() :: String.t()
+  def node_name, do: Application.get_env(:ferricstore, :node_name) || Atom.to_string(node())
 
   # Nodes tell each other only their port for Redis clients. Where that is the same, they are on different hosts and set up alike.
   defp http_of_leader(http_port) do
@@ -137,6 +165,7 @@ defmodule FerricStore.Application do
 
   defp announce(places) do
     :persistent_term.put({__MODULE__, :listener}, self())
+    FerricStore.Systemd.ready()
     stats = FerricStore.Store.stats(FerricStore)
 
     IO.puts(

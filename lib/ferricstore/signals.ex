@@ -16,7 +16,14 @@ defmodule FerricStore.Signals do
 
   @doc "Starts handling signals."
   @spec start_link(term()) :: GenServer.on_start()
-  def start_link(_argument), do: GenServer.start_link(__MODULE__, :running)
+  def start_link(_argument), do: GenServer.start_link(__MODULE__, :running, name: __MODULE__)
+
+  @doc "Shuts the server down as a signal does."
+  @spec stop() :: :ok
+  def stop do
+    send(__MODULE__, {:ferric_signal, "stop command"})
+    :ok
+  end
 
   @impl GenServer
   def init(state) do

@@ -135,7 +135,7 @@ defmodule FerricStore.Tracing do
     resource = %{
       "service.name" => "ferricstore",
       "service.version" => Native.version(),
-      "service.instance.id" => "#{node()}",
+      "service.instance.id" => FerricStore.Application.node_name(),
       "host.name" => "#{host}"
     }
 

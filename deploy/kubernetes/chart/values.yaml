@@ -29,6 +29,8 @@ settings:
   HTTPS_PORT: ""
   HTTP_BIND: ""
   HTTP_CORS_ORIGINS: ""
+  DISTRIBUTION: ""
+  DISTRIBUTION_PORT: ""
   SOCKET_BUFFERS: ""
   MAXCLIENTS: ""
   DATA_DIR: /data

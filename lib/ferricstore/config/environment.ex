@@ -19,7 +19,8 @@ defmodule FerricStore.Config.Environment do
           cluster: keyword() | nil,
           tracing: keyword() | nil,
           log_level: Logger.level() | :none | nil,
-          warnings: [String.t()]
+          warnings: [String.t()],
+          notices: [String.t()]
         ]
 
   @prefix "FERRICSTORE_"
@@ -135,9 +136,21 @@ defmodule FerricStore.Config.Environment do
       cluster: cluster(loaded.cluster, values),
       tracing: tracing(values),
       log_level: log_level(values),
-      warnings: loaded.warnings
+      warnings: loaded.warnings,
+      notices: notices(loaded)
     ]
   end
+
+  # Replicas of a Kubernetes Deployment, for one, would look like a cluster and share nothing.
+  defp notices(%{cluster: nil, values: %{node_name: name}}) when name != nil do
+    [
+      "#{name} has a node name but no peers, so it is a single server: its data is not " <>
+        "replicated or shared with any other node. To run a cluster, list the nodes in " <>
+        "#{@prefix}CLUSTER_NODES; see docs/operations/cluster.md"
+    ]
+  end
+
+  defp notices(_loaded), do: []
 
   # It shows data, and takes passwords without TLS: by itself only where the port for Redis clients does the same.
   defp dashboard?(%{dashboard: :auto, bind: bind} = values) do

@@ -42,7 +42,7 @@ defmodule FerricStore.Dashboard.API do
          %{} = figures <- Store.figures(store) || {:error, "LOADING the store is not open"} do
       {200, %{},
        figures
-       |> Map.merge(%{cluster: Cluster.status(), node: node()})
+       |> Map.merge(%{cluster: Cluster.status(), node: FerricStore.Application.node_name()})
        |> plain()
        |> JSON.encode()}
     end

@@ -13,19 +13,23 @@ defmodule FerricStore.HTTP.HealthHandler do
 
   # Of the behaviour :cowboy_handler, which not every application has.
   @doc false
-  def init(request, %{check: check, store: store} = state) do
-    answer = fn ->
-      {status, damaged_keys} = Store.health(store)
-      early? = status == :running and state.listening? != nil and not state.listening?.()
-      status = if early?, do: :recovering, else: status
-
-      case placement(check, Cluster.status()) do
-        :ok -> answer(check, status, damaged_keys)
-        {:unavailable, reason} -> unavailable(reason)
-      end
-    end
-
+  def init(request, state) do
+    answer = fn -> check(state.check, state.store, state.listening?) end
     {:ok, HTTP.Reply.get(request, answer), state}
+  end
+
+  @doc "Runs a check. The store is not ready until `listening?`, if given, returns true."
+  @spec check(:live | :ready | :leader, Store.name(), (() -> boolean()) | nil) ::
+          HTTP.Reply.answer()
+  def check(check, store, listening?) do
+    {status, damaged_keys} = Store.health(store)
+    early? = status == :running and listening? != nil and not listening?.()
+    status = if early?, do: :recovering, else: status
+
+    case placement(check, Cluster.status()) do
+      :ok -> answer(check, status, damaged_keys)
+      {:unavailable, reason} -> unavailable(reason)
+    end
   end
 
   defp placement(:ready, %{standing: standing, problem: problem})

@@ -7,7 +7,7 @@ use crate::settings::Settings;
 use crate::value::network;
 
 /// The cookie of a named node that was given none.
-pub(crate) const PUBLIC_COOKIE: &str = "ferricstore";
+pub const PUBLIC_COOKIE: &str = "ferricstore";
 
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -55,8 +55,21 @@ impl Environment {
         self.sources.extend(overrides.sources.clone());
     }
 
-    pub(crate) fn raw(&self, variable: &str) -> &str {
+    /// The text of a variable, which is empty if it is not set.
+    pub fn raw(&self, variable: &str) -> &str {
         self.variables.get(variable).map_or("", String::as_str)
+    }
+
+    /// The variables that hold relative paths, with those paths resolved against `base`.
+    pub fn absolute_paths(&self, base: &Path) -> Vec<(String, String)> {
+        let paths = table::settings().filter(|it| it.kind.is_path()).filter_map(Setting::variable);
+        let resolve = |variable: String| {
+            let path = Kind::File.clean(self.raw(&variable)).ok()?;
+            let is_relative = !matches!(path.split('/').next(), Some("" | "~"));
+            is_relative.then(|| (variable, base.join(path).to_string_lossy().into_owned()))
+        };
+        let secrets = table::settings().filter_map(Setting::file_variable);
+        paths.chain(secrets).filter_map(resolve).collect()
     }
 
     /// How a message names the origin of a setting's value.

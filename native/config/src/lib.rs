@@ -17,7 +17,7 @@ mod settings;
 mod tests;
 mod value;
 
-pub use cluster::{Cluster, Node};
+pub use cluster::{Cluster, Node, PUBLIC_COOKIE};
 pub use environment::Environment;
 pub use setting::{Access, PREFIX, Setting};
 pub use settings::Settings;

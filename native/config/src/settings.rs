@@ -65,13 +65,21 @@ impl Settings {
         &self.values
     }
 
+    fn is_distributed(&self) -> bool {
+        self.get("distribution").text() == Some("on")
+    }
+
     fn check_ports(&self, env: &Environment) -> Result<(), String> {
         let own = self.cluster.as_ref().map(|cluster| cluster.own.port);
         let mut taken: Vec<(&str, u16)> = Vec::new();
-        for name in ["port", "tls-port", "health-port", "http-port", "https-port"] {
+        for name in ["port", "tls-port", "health-port", "http-port", "https-port"]
+            .into_iter()
+            .chain(self.is_distributed().then_some("distribution-port"))
+        {
             let Some(port @ 1..) = self.get(name).integer::<u16>() else { continue };
             // The HTTP ports may be bound to other addresses than the peer port is.
-            let clashes_with_peers = own == Some(port) && matches!(name, "port" | "tls-port");
+            let clashes_with_peers =
+                own == Some(port) && matches!(name, "port" | "tls-port" | "distribution-port");
             let other = match taken.iter().find(|(_, other)| *other == port) {
                 Some((other, _)) => env.source(other),
                 None if clashes_with_peers => "this node's port for peer traffic".to_owned(),
@@ -114,14 +122,15 @@ impl Settings {
 
     fn collect_warnings(&self, env: &Environment) -> Vec<String> {
         let is_set = |name| *self.get(name) != Value::None;
-        let cookie = (is_set("node-name") && !is_set("cookie")).then(|| {
-            format!(
-                "{} is set without {}: the cookie is the public default {PUBLIC_COOKIE:?}, so \
+        let cookie =
+            (self.is_distributed() && is_set("node-name") && !is_set("cookie")).then(|| {
+                format!(
+                    "{} is set without {}: the cookie is the public default {PUBLIC_COOKIE:?}, so \
                  anyone who reaches the Erlang distribution port controls this node",
-                env.source("node-name"),
-                env.source("cookie")
-            )
-        });
+                    env.source("node-name"),
+                    env.source("cookie")
+                )
+            });
         let unknown = env.unknown_variables();
         let unknown = unknown.map(|name| format!("{name} is set, but there is no such setting"));
         cookie.into_iter().chain(unknown).collect()

@@ -1,31 +1,57 @@
-//! `health`: asks the server of this machine whether it is ready, for images that have no HTTP client.
+//! `health`: asks the server of this machine whether it is ready.
 
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::{DAMAGED, Outcome, WELL, print, variables};
+use ferric_config::{Environment, table};
+
+use crate::instance::{self, Identity, Server};
+use crate::{DAMAGED, Outcome, WELL, control, print, variables};
 
 const HELP: &str = "\
 health [FILE] [--NAME VALUE...]...
 
-Prints the local server's response to /health/ready. The server is found through its environment
-variables, or through the arguments it was started with.
+Prints whether the local server is ready, as /health/ready does. It needs no health port. The
+server is found through its environment variables, or through the arguments it was started with.
 
 Exit status: 0 = ready, 1 = not ready.
 ";
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANSWER: u64 = 64 << 10;
 
-/// Does it; the exit status.
+/// Runs the command and returns its exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
-    if !words.is_empty() {
+    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    if matches!(words.first().map(String::as_str), Some("--help" | "-h" | "help")) {
         return Ok(print(HELP, WELL));
     }
-    let host = variables::own_host(&["health-bind", "bind"])?;
-    let port = variables::value("health-port")?.integer().unwrap_or_default();
+    let (env, server) = control::locate(&words)?;
+    let port = env.value(table::get("health-port"))?.integer().unwrap_or_default();
+    let server = server.filter(|server| port == 0 || !names_another_address(&env, server));
+    match server.map(|server| server.socket) {
+        Some(Some(socket)) => {
+            socket.set_timeout(TIMEOUT)?;
+            let exit = socket.run("", &["health"])?;
+            if exit.message.is_empty() { Ok(exit.status) } else { Err(exit.message.into()) }
+        }
+        Some(None) if port == 0 => Err("the server has not opened its control socket".into()),
+        None if port == 0 => Err(instance::missing(&Identity::of(&env)?).into()),
+        _ => over_http(&env, port),
+    }
+}
+
+/// A health port alone is enough to address a server, and may be another one's.
+fn names_another_address(env: &Environment, server: &Server) -> bool {
+    let address = ["FERRICSTORE_HEALTH_PORT", "FERRICSTORE_HEALTH_BIND", "FERRICSTORE_BIND"];
+    server.differences(env).iter().any(|name| address.contains(&&**name))
+}
+
+/// This also reaches a server of an older release.
+fn over_http(env: &Environment, port: u16) -> Outcome<u8> {
+    let host = variables::own_host(env, &["health-bind", "bind"])?;
     let answer =
         ask(&host, port).map_err(|error| format!("cannot reach {host}:{port}: {error}"))?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
@@ -34,7 +60,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
 
 fn ask(host: &str, port: u16) -> std::io::Result<String> {
     let mut stream = TcpStream::connect((host, port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET /health/ready HTTP/1.0\r\n\r\n")?;
     std::io::read_to_string(stream.take(MAX_ANSWER))
 }

@@ -1,20 +1,23 @@
-//! `ferricstore-tool`: the commands of the release's `bin/ferricstore` that need no virtual machine. It looks after stores
-//! that are not open, imports what Redis has saved, is a client and a benchmark, examines the machine, and tells the start
-//! script what the arguments of a start mean.
+//! `ferricstore-tool`: the commands of the release's `bin/ferricstore` that need no virtual
+//! machine. It prepares a start, controls the running server, checks and repairs stores, imports
+//! Redis data, examines the machine, and is a client and a benchmark.
 
 mod arguments;
 mod bench;
 mod cli;
 mod client;
 mod companions;
+mod control;
+mod distribution;
 mod doctor;
 mod health;
 mod import;
 mod input;
+mod instance;
 mod json;
 mod progress;
-mod settings;
 mod show;
+mod start;
 mod variables;
 
 use std::ffi::OsString;
@@ -45,6 +48,10 @@ fn main() -> ExitCode {
         "bench" => bench::run(&words[1..]),
         "doctor" => doctor::run(&words[1..]),
         "health" => health::run(&words[1..]),
+        "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => {
+            control::run(name, &words[1..])
+        }
+        "daemon" => start::daemon::run(),
         _ => return run_on_files(name, &words),
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
@@ -62,7 +69,7 @@ fn run_on_files(name: &str, words: &[OsString]) -> ExitCode {
     let status = match arguments::parse(words) {
         Ok(Invocation::Help(text)) => print(text, WELL),
         Ok(Invocation::Import(options)) => import::run(&options),
-        Ok(Invocation::Settings(words)) => settings::run(&words),
+        Ok(Invocation::Settings(words)) => start::run(&words),
         Ok(Invocation::Run(command)) => run(&command).unwrap_or_else(|error| {
             eprintln!("ferricstore {name}: {error}");
             FAILED

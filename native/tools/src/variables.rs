@@ -10,9 +10,9 @@ pub(crate) fn value(name: &str) -> Result<Value, String> {
 }
 
 /// An address at which this machine reaches the first of these address lists that is set.
-pub(crate) fn own_host(names: &[&str]) -> Result<String, String> {
+pub(crate) fn own_host(env: &Environment, names: &[&str]) -> Result<String, String> {
     for name in names {
-        match value(name)?.addresses().first() {
+        match env.value(table::get(name))?.addresses().first() {
             None => {}
             Some(IpAddr::V6(any)) if any.is_unspecified() => return Ok("::1".into()),
             Some(any) if any.is_unspecified() => break,

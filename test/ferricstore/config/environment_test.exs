@@ -2,6 +2,7 @@ defmodule FerricStore.Config.EnvironmentTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores, only: [temporary_directory: 0]
   alias FerricStore.Config.Environment
+  alias FerricStore.Server.Address
 
   # {variable, wrong value, what the message must say is allowed}
   @wrong [
@@ -79,7 +80,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              port: 6379,
              unix_socket: nil,
              parameters: [
-               {"bind", "0.0.0.0"},
+               {"bind", Enum.map_join(everywhere(), " ", &:inet.ntoa/1)},
                {"maxmemory", "0"},
                {"maxmemory-policy", "noeviction"},
                {"maxmemory-samples", "5"}
@@ -87,15 +88,20 @@ defmodule FerricStore.Config.EnvironmentTest do
            ]
 
     assert settings[:server] == [
-             bind: [{0, 0, 0, 0}],
+             bind: everywhere(),
              port: 6379,
              unix_socket: nil,
              tls: nil,
              socket_buffers: 65_536
            ]
 
-    assert settings[:http] == [bind: [{0, 0, 0, 0}], port: 6380, dashboard: true]
+    assert settings[:http] == [bind: everywhere(), port: 6380, dashboard: true]
     assert settings[:warnings] == []
+  end
+
+  defp everywhere do
+    has_ipv6? = match?({:ok, _socket}, :gen_tcp.listen(0, [:inet6]))
+    [{0, 0, 0, 0} | if(has_ipv6?, do: [{0, 0, 0, 0, 0, 0, 0, 0}], else: [])]
   end
 
   test "the HTTP port may have addresses of its own, or not be there" do
@@ -259,7 +265,7 @@ defmodule FerricStore.Config.EnvironmentTest do
       assert {:ok, same} = @nodes |> Map.merge(others) |> Environment.parse()
       assert same[:cluster][:nodes] == settings[:cluster][:nodes]
       assert {:ok, same} = Environment.parse(%{@nodes | "FERRICSTORE_NODE_NAME" => "c"})
-      assert same[:cluster][:listen] == ["0.0.0.0:7000"]
+      assert same[:cluster][:listen] == Enum.map(everywhere(), &Address.to_text({&1, 7000}))
       assert {:ok, alone} = Environment.parse(%{})
       assert alone[:cluster] == nil
     end
@@ -298,6 +304,21 @@ defmodule FerricStore.Config.EnvironmentTest do
     assert {:ok, settings} = Environment.parse(%{"FERRICSTORE_NODE_NAME" => "store-0"})
     assert [warning] = settings[:warnings]
     assert warning =~ "FERRICSTORE_COOKIE"
+  end
+
+  test "without distribution the cookie of a single server does not matter" do
+    variables = %{"FERRICSTORE_NODE_NAME" => "store-0", "FERRICSTORE_DISTRIBUTION" => "off"}
+    assert {:ok, settings} = Environment.parse(variables)
+    assert settings[:warnings] == []
+  end
+
+  test "only a named node without peers says that it is a single server" do
+    notices = fn variables -> elem(Environment.parse(variables), 1)[:notices] end
+    named = %{"FERRICSTORE_NODE_NAME" => "a@localhost"}
+    assert [notice] = notices.(named)
+    assert notice =~ ~r/single server.*FERRICSTORE_CLUSTER_NODES/
+    assert notices.(%{}) == []
+    assert notices.(Map.put(named, "FERRICSTORE_CLUSTER_NODES", "b@localhost:7000")) == []
   end
 
   test "a variable that does not exist is warned about" do

@@ -67,7 +67,7 @@ fn parameters_reach_the_server_in_the_syntax_of_config_set() {
         "save 60 5",
         "user b on +@all",
     ];
-    let parameters = load(&lines, &[("MAX_DATA", "1gb")]).expect("valid").parameters;
+    let parameters = load(&lines, &[("MAX_DATA", "1gb"), ("BIND", "*")]).expect("valid").parameters;
     let parameters: Vec<_> = parameters.iter().map(|(name, it)| format!("{name} {it}")).collect();
     let expected = [
         "bind 0.0.0.0",

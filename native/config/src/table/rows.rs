@@ -57,7 +57,7 @@ const NETWORK: &[Setting] = &[
     setting("port", PORT_OR_ZERO, "6379")
         .doc("TCP port for Redis clients. 0 disables it, which needs a TLS port or a Unix socket.")
         .config("port", Fixed),
-    setting("bind", Addresses, "0.0.0.0")
+    setting("bind", Addresses, "0.0.0.0 -::")
         .doc(
             "Addresses to listen on. Examples: `127.0.0.1, ::1`, `localhost`, `*`. An address \
              prefixed with `-` is skipped if the machine does not have it.",
@@ -89,6 +89,12 @@ const NETWORK: &[Setting] = &[
         .doc("Addresses for the HTTP and HTTPS ports. Defaults to those of `bind`."),
     setting("http-cors-origins", Origins, "")
         .doc("Origins whose web pages may call the HTTP data API. `*` still requires credentials."),
+    setting("distribution", Choice(&["on", "off"]), "on").doc(
+        "Whether other Erlang nodes can connect. Clusters and the commands of `bin/ferricstore` \
+         work without it. With `off`, no `epmd` is started.",
+    ),
+    setting("distribution-port", PORT, "")
+        .doc("Port for Erlang distribution. By default any free port is used."),
     setting("socket-buffers", SizeOrAuto { min: 4 * KB, max: GB }, "64kb").doc(
         "Kernel buffer size for each direction of a connection. `auto` lets the kernel choose.",
     ),

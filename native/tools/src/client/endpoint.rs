@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ferric_config::Environment;
 use lexopt::{Parser, ValueExt};
 use percent_encoding::percent_decode_str;
 
@@ -101,7 +102,7 @@ impl Endpoint {
         let mut password = std::env::var("REDISCLI_AUTH").ok();
         if self.host.is_none() && self.port.is_none() && self.socket.is_none() {
             let name = if self.tls.is_some() { "tls-port" } else { "port" };
-            self.host = Some(variables::own_host(&["bind"])?);
+            self.host = Some(variables::own_host(&Environment::of_process(), &["bind"])?);
             self.port = variables::value(name)?.integer();
             if self.port == Some(0) {
                 self.socket = variables::value("unix-socket")?.text().map(PathBuf::from);

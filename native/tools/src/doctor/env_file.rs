@@ -12,16 +12,24 @@ const PACKAGE_ROOT: &str = "/opt/ferricstore";
 const PACKAGE_FILE: &str = "/etc/ferricstore.env";
 const PACKAGE_DATA_DIR: &str = "/var/lib/ferricstore";
 
-/// This process's variables on top of those in the file. Removes `--env-file` from the arguments.
+/// The variables of the package's service, if this program is the package's and may read them.
+pub(crate) fn service_environment() -> Option<Environment> {
+    is_packaged().then(|| environment(None, &mut Vec::new()).ok())?
+}
+
+fn is_packaged() -> bool {
+    std::env::current_exe().is_ok_and(|it| it.starts_with(PACKAGE_ROOT))
+}
+
+/// This process's variables on top of those in the file, which defaults to the package's.
 pub(super) fn environment(
-    arguments: &mut Vec<String>,
+    path: Option<String>,
     findings: &mut Vec<Finding>,
 ) -> Result<Environment, Finding> {
     let has_service = Path::new(PACKAGE_FILE).exists();
-    let is_packaged = std::env::current_exe().is_ok_and(|it| it.starts_with(PACKAGE_ROOT));
-    let path = match take_option(arguments)? {
+    let path = match path {
         Some(path) => path,
-        None if has_service && is_packaged => PACKAGE_FILE.to_owned(),
+        None if has_service && is_packaged() => PACKAGE_FILE.to_owned(),
         // The service's password says nothing about a server that is run from elsewhere.
         None if has_service => {
             findings.push(Finding::new("variables", format!("{PACKAGE_FILE} is not used")).advise(
@@ -47,7 +55,8 @@ pub(super) fn environment(
     Ok(Environment::new(unit.into_iter().chain(parse(&text)).chain(own)))
 }
 
-fn take_option(arguments: &mut Vec<String>) -> Result<Option<String>, Finding> {
+/// Removes `--env-file` from the arguments, and returns its value.
+pub(super) fn take_option(arguments: &mut Vec<String>) -> Result<Option<String>, Finding> {
     let is_option = |word: &String| word.split('=').next() == Some("--env-file");
     let Some(index) = arguments.iter().position(is_option) else { return Ok(None) };
     match arguments.remove(index).split_once('=') {

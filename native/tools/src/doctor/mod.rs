@@ -5,14 +5,17 @@ mod env_file;
 mod finding;
 mod libraries;
 mod machine;
+mod running;
 mod settings;
 mod start;
 
 use std::ffi::OsString;
 use std::path::Path;
 
+pub(crate) use env_file::service_environment;
 use finding::{Finding, Verdict};
 
+use crate::instance::Server;
 use crate::{DAMAGED, Outcome, WELL, print};
 
 const HELP: &str = "\
@@ -23,8 +26,9 @@ data directory's file system and sync time, swap, huge pages, file limits, proce
 mode, the round trip to other nodes and the age of the HTTP library. It writes and removes one
 small file.
 
-Run it as the server's user, with the server's variables and the arguments of its `start`. For a
-container, run it inside the container.
+Run it as the server's user, and for a container inside the container. If the server is running,
+its actual settings are checked, unless your variables or arguments contradict them. Otherwise
+give it the variables and arguments of the `start`.
 
     --env-file PATH   also read variables from this file, in systemd's syntax. In the Debian
                       package the default is /etc/ferricstore.env; an empty PATH reads none
@@ -50,8 +54,13 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
 
 /// Stops at a wrong setting: every other check depends on the settings.
 fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<(), Finding> {
-    let env = env_file::environment(&mut arguments, findings)?;
-    let (settings, effective) = start::examine(&arguments, env, findings)?;
+    let path = env_file::take_option(&mut arguments)?;
+    let is_complete = path.as_ref().is_some_and(|path| !path.is_empty());
+    let mut env = env_file::environment(path, findings)?;
+    let notes = crate::start::apply(&arguments, &mut env).map_err(start::refused)?.notes;
+    let server = Server::find(&env, !arguments.is_empty()).map_err(start::refused)?;
+    let env = running::choose(env, server, is_complete, findings);
+    let (settings, effective) = start::examine(env, &notes, findings)?;
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

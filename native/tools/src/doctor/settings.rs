@@ -30,7 +30,7 @@ pub(super) fn examine(settings: &Settings, effective: Effective, cores: usize) -
     findings
 }
 
-fn access(settings: &Settings, effective: Effective) -> Finding {
+pub(super) fn access(settings: &Settings, effective: Effective) -> Finding {
     let mut addresses = ["bind", "http-bind"].map(|name| settings.get(name).addresses()).concat();
     if settings.get("dashboard").text() == Some("on") {
         addresses.extend(settings.get("health-bind").addresses());

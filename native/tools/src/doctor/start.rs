@@ -10,17 +10,16 @@ use ferric_server::config::startup::{self, Effective};
 
 use super::finding::Finding;
 
-fn refused(why: String) -> Finding {
+pub(super) fn refused(why: String) -> Finding {
     Finding::new("settings", why).problem("The server would not start. Correct the setting.")
 }
 
-/// The settings that a start with these arguments would use.
+/// The settings that a start with these variables would use. `notes` are about its arguments.
 pub(super) fn examine(
-    arguments: &[String],
-    mut env: Environment,
+    env: Environment,
+    notes: &[String],
     findings: &mut Vec<Finding>,
 ) -> Result<(Settings, Effective), Finding> {
-    let notes = crate::settings::apply(arguments, &mut env).map_err(refused)?.notes;
     let settings = startup::load(&env).map_err(refused)?;
     let effective = startup::dry_run(&settings).map_err(refused)?;
     let errors = [addresses(&settings), files(&settings), group(&settings), tls(&settings, &env)];

@@ -1,0 +1,126 @@
+defmodule FerricStore.Control.Session do
+  @moduledoc """
+  Runs one command for a client of the control socket.
+
+  Every frame is preceded by its length in four bytes. The client's first frame is the token, the
+  command and its arguments, separated by zero bytes. Later frames begin with a letter:
+
+  | Frame | Sender | Meaning |
+  |---|---|---|
+  | `o` text | server | standard output |
+  | `r` | server | a request for standard input |
+  | `i` text | client | the input; empty at its end |
+  | `x` status text | server | the last frame: one byte of exit status, and an error message |
+  """
+
+  alias FerricStore.Control.Terminal
+
+  @request_timeout_ms 10_000
+  @max_message_bytes 65_536
+
+  @doc "Serves a connection that the calling process owns. `options` are `FerricStore.Control`'s."
+  @spec serve(:gen_tcp.socket(), map()) :: :ok
+  def serve(socket, options) do
+    with {:ok, request} <- :gen_tcp.recv(socket, 0, @request_timeout_ms) do
+      [token | command] = :binary.split(request, <<0>>, [:global])
+      allowed? = command == ["health"] or digest(token) == digest(options.token)
+
+      case if(allowed?, do: run(command, socket, options), else: {:error, "access denied"}) do
+        :ok -> :gen_tcp.send(socket, <<?x, 0>>)
+        {:error, message} -> :gen_tcp.send(socket, [?x, 1, truncate(message)])
+        :closed -> :ok
+      end
+    end
+
+    :gen_tcp.close(socket)
+  end
+
+  # Comparing digests takes a time that reveals nothing about the token.
+  defp digest(token), do: :crypto.hash(:sha256, token)
+
+  defp truncate(message), do: binary_part(message, 0, min(byte_size(message), @max_message_bytes))
+
+  defp run(["health"], socket, options) do
+    {status, _content_type, body} = options.health.()
+    Terminal.write(socket, body)
+    if status == 200, do: :ok, else: {:error, ""}
+  end
+
+  defp run(["stop"], _socket, _options), do: FerricStore.Signals.stop()
+  defp run(["restart"], _socket, _options), do: FerricStore.Application.restart()
+
+  defp run(["cluster" | arguments], socket, options) do
+    command = fn -> options.cluster.(arguments, &Terminal.write(socket, &1)) end
+    {worker, result} = await(socket, command)
+    if result == :closed, do: Process.exit(worker, :kill)
+    result
+  end
+
+  # As over Erlang distribution, the expression runs to its end even if the client goes away.
+  defp run(["rpc", expression | _ignored], socket, _options),
+    do: interact(socket, fn -> Code.eval_string(expression) end)
+
+  defp run(["remote"], socket, _options), do: interact(socket, &shell/0)
+  defp run(_command, _socket, _options), do: {:error, "the server does not know this command"}
+
+  defp interact(socket, function) do
+    session = self()
+
+    {_worker, result} =
+      await(socket, fn ->
+        Process.group_leader(self(), session)
+        function.()
+        :ok
+      end)
+
+    result
+  end
+
+  # IEx is part of every release, but not a dependency of this application.
+  defp shell do
+    {:ok, _started} = Application.ensure_all_started(:iex)
+    apply(IEx.Server, :run, [[dot_iex_path: "", dot_iex: "", register: false]])
+  end
+
+  defp await(socket, function) do
+    session = self()
+    {worker, monitor} = spawn_monitor(fn -> send(session, {self(), guard(function)}) end)
+    :inet.setopts(socket, active: :once)
+    {worker, relay(Terminal.new(socket), worker, monitor)}
+  end
+
+  defp guard(function) do
+    function.()
+  catch
+    kind, reason -> {:error, Exception.format(kind, reason, __STACKTRACE__)}
+  end
+
+  defp relay(terminal, worker, monitor) do
+    receive do
+      {^worker, result} ->
+        result
+
+      {:DOWN, ^monitor, :process, _worker, reason} ->
+        {:error, Exception.format(:exit, reason)}
+
+      {:io_request, from, tag, request} ->
+        terminal |> Terminal.request({from, tag}, request) |> relay(worker, monitor)
+
+      {:tcp, socket, <<?i, input::binary>>} ->
+        :inet.setopts(socket, active: :once)
+        terminal |> Terminal.input(input) |> relay(worker, monitor)
+
+      {:tcp, _socket, _frame} ->
+        :closed
+
+      {:tcp_closed, _socket} ->
+        :closed
+
+      {:tcp_error, _socket, _reason} ->
+        :closed
+
+      _other ->
+        relay(terminal, worker, monitor)
+    end
+  end
+end

@@ -1,0 +1,124 @@
+//! `stop`, `pid`, `restart`, `cluster`, `rpc` and `remote`: commands for the running server.
+//!
+//! They use its control socket. Erlang distribution remains for a server on another machine, of
+//! another user or of an older release, and for a `remote` shell with line editing.
+
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use ferric_config::{Environment, table};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::instance::{self, Identity, Server, TOKEN, process};
+use crate::{Outcome, WELL, distribution, doctor, print, start};
+
+const CLUSTER_USAGE: &str = "\
+cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME]
+        | finalize | recover | scrub
+
+Shows or changes the cluster of the local server. See docs/operations/cluster.md.
+";
+
+/// Longer than draining the connections and the last sync may take.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a virtual machine may take to open its control socket.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Runs the command and returns its exit status.
+pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
+    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    // The others take the arguments of a start.
+    let (own, address) = match command {
+        "rpc" | "cluster" => (&words[..], &[][..]),
+        _ => (&[][..], &words[..]),
+    };
+    match (command, own.first().map(String::as_str), start::help(address)) {
+        (_, _, Some(help)) => return Ok(print(&help, WELL)),
+        ("cluster", Some("--help" | "-h" | "help"), _) => return Ok(print(CLUSTER_USAGE, WELL)),
+        ("rpc", None | Some(""), _) => return Err("an expression is required".into()),
+        _ => {}
+    }
+    let (env, server) = locate(address)?;
+    let request: Vec<&str> = [command].into_iter().chain(own.iter().map(String::as_str)).collect();
+    match (command, server.as_ref().and_then(|server| server.pid)) {
+        ("pid", Some(pid)) => Ok(print(&format!("{pid}\n"), WELL)),
+        ("stop", Some(pid)) => {
+            // A signal also reaches a server that boots. Root may lack CAP_KILL in a container.
+            let status = match kill(Pid::from_raw(pid.try_into()?), Signal::SIGTERM) {
+                Ok(()) => WELL,
+                Err(_) => call(&env, server, &request)?,
+            };
+            if status == WELL { await_exit(pid).map(|()| WELL) } else { Ok(status) }
+        }
+        _ => call(&env, server, &request),
+    }
+}
+
+/// This command's settings, and the server that they address if it runs on this machine.
+pub(crate) fn locate(arguments: &[String]) -> Result<(Environment, Option<Server>), String> {
+    let mut env = Environment::of_process();
+    start::apply(arguments, &mut env)?;
+    let is_set = |name| table::get(name).variables().any(|it| !env.raw(&it).is_empty());
+    let is_addressed = !arguments.is_empty() || is_set("port") || is_set("node-name");
+    let server = match Server::find(&env, !arguments.is_empty())? {
+        None if !is_addressed => doctor::service_environment()
+            .and_then(|service| Server::named(&Identity::of(&service).ok()?.node)),
+        server => server,
+    };
+    Ok((env, server))
+}
+
+fn call(env: &Environment, server: Option<Server>, request: &[&str]) -> Outcome<u8> {
+    let Some(mut server) = server.map(await_socket) else {
+        let identity = Identity::of(env)?;
+        if identity.is_local() {
+            return Err(instance::missing(&identity).into());
+        }
+        return distribution::call(env, None, request);
+    };
+    let wants_editor = request == ["remote"]
+        && std::io::stdin().is_terminal()
+        && distribution::is_reachable(&server);
+    match (server.socket.take(), server.variable(TOKEN)) {
+        (Some(socket), Some(token)) if !wants_editor => {
+            let exit = socket.run(token, request)?;
+            if !exit.message.is_empty() {
+                eprintln!("{}", exit.message.trim_end());
+            }
+            Ok(exit.status)
+        }
+        _ => distribution::call(env, Some(&server), request),
+    }
+}
+
+/// Waits for a server that boots or restarts. One without a token will never have a socket.
+fn await_socket(mut server: Server) -> Server {
+    let deadline = Instant::now() + BOOT_TIMEOUT;
+    while server.socket.is_none()
+        && server.variable(TOKEN).is_some()
+        && server.pid.is_some_and(process::is_alive)
+        && Instant::now() < deadline
+    {
+        sleep(POLL_INTERVAL * 5);
+        if let Some(again) = server.variable("RELEASE_NODE").and_then(Server::named) {
+            server = Server { env: again.env.or(server.env), ..again };
+        }
+    }
+    server
+}
+
+fn await_exit(pid: u32) -> Outcome<()> {
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while process::is_alive(pid) {
+        if Instant::now() > deadline {
+            let seconds = STOP_TIMEOUT.as_secs();
+            return Err(format!("process {pid} is still stopping after {seconds} seconds").into());
+        }
+        sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}

@@ -1,0 +1,96 @@
+defmodule FerricStore.ControlTest do
+  use ExUnit.Case, async: true
+  alias FerricStore.Control
+
+  @timeout 30_000
+
+  setup do
+    name = "ferricstore-test-#{System.pid()}-#{System.unique_integer([:positive])}"
+    test = self()
+
+    cluster = fn
+      ["wait"], print ->
+        send(test, {:running, self()})
+        print.(["half", ?\s, "way"])
+        Process.sleep(:infinity)
+
+      ["crash"], _print ->
+        Process.exit(self(), :kill)
+
+      arguments, _print ->
+        {:error, inspect(arguments)}
+    end
+
+    health = fn -> {503, "application/json", "recovering"} end
+    start_supervised!({Control, name: name, token: "secret", health: health, cluster: cluster})
+    %{name: name}
+  end
+
+  defp request(name, words) do
+    options = [:binary, packet: 4, active: false]
+    {:ok, socket} = :gen_tcp.connect({:local, <<0>> <> name}, 0, options)
+    :ok = :gen_tcp.send(socket, Enum.join(words, <<0>>))
+    socket
+  end
+
+  defp run(name, words, input \\ []), do: finish(request(name, words), input, "")
+
+  defp finish(socket, input, output) do
+    case :gen_tcp.recv(socket, 0, @timeout) do
+      {:ok, "o" <> text} ->
+        finish(socket, input, output <> text)
+
+      {:ok, "r"} ->
+        :ok = :gen_tcp.send(socket, ["i" | Enum.take(input, 1)])
+        finish(socket, Enum.drop(input, 1), output)
+
+      {:ok, <<?x, status, message::binary>>} ->
+        {status, output, message}
+    end
+  end
+
+  test "only health works without the token", %{name: name} do
+    assert run(name, ["", "health"]) == {1, "recovering", ""}
+
+    for token <- ["", "secre", "secrets"],
+        command <- [~w(rpc 1), ~w(remote), ~w(cluster a), []] do
+      assert run(name, [token | command]) == {1, "", "access denied"}
+    end
+
+    assert {1, "", "the server does not know" <> _} = run(name, ~w(secret other))
+  end
+
+  test "a cluster command prints at once, and is killed when its client leaves", %{name: name} do
+    socket = request(name, ~w(secret cluster wait))
+    assert :gen_tcp.recv(socket, 0, @timeout) == {:ok, "ohalf way"}
+    assert_receive {:running, worker}, @timeout
+    monitor = Process.monitor(worker)
+    assert run(name, ["secret", "cluster", "a b", ""]) == {1, "", ~S(["a b", ""])}
+    :gen_tcp.close(socket)
+    assert_receive {:DOWN, ^monitor, :process, _worker, :killed}, @timeout
+  end
+
+  test "a command that fails reports why", %{name: name} do
+    assert run(name, ~w(secret cluster crash)) == {1, "", "** (exit) killed"}
+    assert {1, "", "** (RuntimeError) no" <> _} = run(name, ["secret", "rpc", ~S(raise "no")])
+    assert {1, "", "** (" <> _} = run(name, ["secret", "rpc", "IO.write([:no_text])"])
+  end
+
+  test "an expression reads and writes the client's standard streams", %{name: name} do
+    code = ~S|IO.inspect({IO.gets("? "), IO.getn("", 2), IO.read(:stdio, :eof), IO.gets("")})|
+    input = ["fir", <<"st\nx", 0xC3>>, <<0xA4, "rest\nend">>]
+
+    assert run(name, ["secret", "rpc", code], input) ==
+             {0, ~s|? {"first\\n", "xä", "rest\\nend", :eof}\n|, ""}
+
+    {0, output, ""} = run(name, ["secret", "rpc", ~S|IO.write(String.duplicate("a", 2_000_000))|])
+    assert byte_size(output) == 2_000_000
+  end
+
+  test "a second server of one name is refused", %{name: name} do
+    {module, function, arguments} = Control.child_spec(name: name, token: "other").start
+    Process.flag(:trap_exit, true)
+    assert {:error, {:shutdown, message}} = apply(module, function, arguments)
+    assert message =~ "address already in use"
+  end
+end

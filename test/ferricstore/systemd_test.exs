@@ -1,0 +1,22 @@
+defmodule FerricStore.SystemdTest do
+  use ExUnit.Case, async: true
+  alias FerricStore.Systemd
+
+  test "the start timeout is extended until the server is ready" do
+    name = "ferricstore-test-#{System.pid()}-notify"
+    {:ok, manager} = :gen_udp.open(0, [:binary, ifaddr: {:local, <<0>> <> name}, active: false])
+    start_supervised!({Systemd, socket: "@" <> name, status: fn -> "Waiting" end})
+    next = fn -> with {:ok, {_, _, text}} <- :gen_udp.recv(manager, 0, 30_000), do: text end
+    extension = "EXTEND_TIMEOUT_USEC=90000000\nSTATUS=Waiting"
+
+    assert next.() == extension
+    send(Systemd, :extend)
+    assert next.() == extension
+
+    Systemd.ready()
+    assert "READY=1\n" <> _status = Enum.find(Stream.repeatedly(next), &(&1 != extension))
+    send(Systemd, :extend)
+    :sys.get_state(Systemd)
+    assert :gen_udp.recv(manager, 0, 0) == {:error, :timeout}
+  end
+end
