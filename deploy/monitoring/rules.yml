@@ -93,6 +93,36 @@ groups:
             Its log says which. Free space or repair the disk, and do not stop another node
             meanwhile.
 
+      - alert: FerricStoreNodeNotReady
+        expr: ferricstore_cluster_ready == 0 and ferricstore_cluster_has_leader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: This node lags behind its leader, or does not vote.
+          description: >-
+            `ferricstore cluster status` says why. Do not stop another node until this one is ready.
+
+      - alert: FerricStoreSlowSync
+        expr: >-
+          rate(ferricstore_cluster_sync_seconds_sum[5m])
+          / rate(ferricstore_cluster_sync_seconds_count[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: This node takes more than 100 ms to sync its log.
+          description: >-
+            Check its disk. If it is the leader, run `ferricstore cluster transfer-leader`.
+
+      - alert: FerricStoreUpgradeNotFinalized
+        expr: ferricstore_cluster_version == 1
+        for: 7d
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster has not been finalized since its upgrade.
+          description: >-
+            Until `ferricstore cluster finalize` is run, nodes cannot be replaced and users are not
+            replicated.
+
       - alert: FerricStoreFrequentElections
         expr: changes(ferricstore_cluster_term[15m]) > 5
         labels: { severity: warning }

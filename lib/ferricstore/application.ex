@@ -77,7 +77,10 @@ defmodule FerricStore.Application do
       control(),
       systemd(),
       if(tracing, do: {FerricStore.Tracing, Keyword.delete(tracing, :ratio)}),
-      if(cluster, do: {FerricStore.Cluster, [on_error: &abort/1] ++ cluster}),
+      if(cluster,
+        do: {FerricStore.Cluster, [on_error: &abort/1] ++ Keyword.delete(cluster, :auto_replace)}
+      ),
+      if(cluster, do: {FerricStore.Cluster.Supervisor, Keyword.take(cluster, [:auto_replace])}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
       # Without a port there is none.
       if(http[:port], do: {FerricStore.HTTP, http_options}),

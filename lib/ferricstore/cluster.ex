@@ -1,6 +1,13 @@
 defmodule FerricStore.Cluster do
   @moduledoc """
-  Runs this server as a cluster node. See `docs/operations/cluster.md`.
+  Runs this server as a cluster node, and manages its cluster. See `docs/operations/cluster.md`.
+
+  `add/2`, `replace/2`, `remove/2`, `transfer_leader/2` and `finalize/1` can be called on any node,
+  and return when the change is complete. A change that has begun goes on if the caller exits or
+  the leader changes, and calling the function again waits for it. They take these options:
+
+    * `:progress` - a function that is called with a line of text for each step
+    * `:timeout` - for how many milliseconds to wait while nothing progresses. Default: 60,000
 
   `native/cluster` implements replication on its own threads and connections. This process owns the
   node, logs leadership changes, and reopens the store when the node loses leadership or has to
@@ -9,10 +16,14 @@ defmodule FerricStore.Cluster do
 
   use GenServer
   require Logger
+  alias FerricStore.Cluster.{Membership, Recovery, Report}
   alias FerricStore.{Native, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
   @type standing :: :blank | :seeking | :follower | :leader
+
+  @typedoc "The result of a change. An error says what to do."
+  @type outcome :: :ok | {:error, String.t()}
 
   # How long this process waits for the store to be closed, in milliseconds.
   @reopen_timeout 60_000
@@ -71,32 +82,40 @@ defmodule FerricStore.Cluster do
 
   @doc "Formats `status/0` as text."
   @spec describe(map() | nil) :: String.t()
-  def describe(status \\ status())
-  def describe(nil), do: "this server is not part of a cluster\n"
+  defdelegate describe(status \\ status()), to: Report
 
-  def describe(status) do
-    problem = if status.problem, do: "not ready: #{status.problem}\n"
-    disk = if status.disk != :healthy, do: "disk: #{status.disk}\n"
-    peers = for peer <- status.peers, do: "  #{peer.name} at #{peer.address}#{condition(peer)}\n"
-    hint = if status.standing == :follower, do: "run this on the leader to see their state\n"
+  @doc """
+  Adds a node, `"name@host"` or `"name@host:port"`, that is running with an empty data directory.
+  It receives a snapshot, catches up, and then votes.
+  """
+  @spec add(String.t(), keyword()) :: outcome()
+  defdelegate add(node, options \\ []), to: Membership
 
-    "#{status.standing}; leader: #{status.leader || "none"}; term #{status.term}, " <>
-      "frame #{status.last}, agreed #{status.agreed}\n#{problem}#{disk}other nodes:\n#{peers}#{hint}"
-  end
+  @doc "Replaces a member by the node that is running under its name with an empty data directory."
+  @spec replace(String.t(), keyword()) :: outcome()
+  defdelegate replace(name, options \\ []), to: Membership
 
-  # Only the leader exchanges messages with every node.
-  defp condition(%{heard_ms: nil}), do: ", no contact yet"
-  defp condition(%{replica: nil}), do: ""
+  @doc "Removes a member, whether it is running or not. A leader first transfers its leadership."
+  @spec remove(String.t(), keyword()) :: outcome()
+  defdelegate remove(name, options \\ []), to: Membership
 
-  defp condition(%{replica: %{silent: true}} = peer),
-    do: ", UNREACHABLE for #{div(peer.heard_ms, 1000)} s"
+  @doc "Transfers leadership to the named member, or with `nil` to the most up-to-date one."
+  @spec transfer_leader(String.t() | nil, keyword()) :: outcome()
+  defdelegate transfer_leader(name \\ nil, options \\ []), to: Membership
 
-  defp condition(%{replica: replica}) do
-    lag = if replica.lag == 0, do: ", up to date", else: ", frames behind: #{replica.lag}"
-    disk = if replica.impaired, do: ", disk full, stalled or failed"
-    vote = if replica.recovering, do: ", no vote until its log is restored"
-    "#{lag}#{disk}#{vote}"
-  end
+  @doc """
+  Ends a rolling upgrade, after which no node can be rolled back. If the nodes have different
+  users or settings, the option `:users_from` names the node whose are kept.
+  """
+  @spec finalize(keyword()) :: outcome()
+  defdelegate finalize(options \\ []), to: Membership
+
+  @doc """
+  Makes this node the only member of a new cluster, after a majority has been lost for good.
+  Acknowledged writes can be lost, so it only reports what it would do unless `force: true`.
+  """
+  @spec recover(keyword()) :: outcome()
+  defdelegate recover(options \\ []), to: Recovery
 
   @impl GenServer
   def init(options) do

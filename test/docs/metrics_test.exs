@@ -14,6 +14,11 @@ defmodule FerricStore.Docs.MetricsTest do
     last: 1,
     agreed: 1,
     disk: :healthy,
+    problem: nil,
+    cluster_version: 2,
+    members: [%{voter: true}],
+    sync_count: 1,
+    sync_total_ms: 1,
     peers: [%{name: "b", heard_ms: 1, replica: %{lag: 0}}]
   }
 

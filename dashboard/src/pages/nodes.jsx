@@ -1,21 +1,27 @@
+import * as api from "../api.js";
 import { count, seconds } from "../format.js";
-import { Card, Facts, Table } from "../parts/basics.jsx";
+import { useLoaded } from "../hooks.js";
+import { Card, Facts, Problem, Table } from "../parts/basics.jsx";
 
-/** Followers answer several times a second. */
-const SILENT_MS = 3000;
+/** Each refresh asks every node for its status. */
+const PAUSE_MS = 2000;
 
 /** Only the node that leads lets anybody in, so that is this one. */
 export function Nodes({ figures: { cluster, node, version, uptime_ms, durability, io, shards } }) {
+  const { data, error } = useLoaded(api.nodes, PAUSE_MS);
+  const single = [{ name: node, role: "single server", version }];
   return (
     <>
+      <Problem error={error} />
       <Card title="Nodes" note={!cluster && "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster."}>
         <Table
-          columns={["Node", "Address", "Role", "#Last contact"]}
-          rows={[[cluster?.leader ?? node, "this node", "leader", ""], ...(cluster?.peers.map(peer) ?? [])]}
+          columns={["Node", "Role", "Version", "#Lag", "Disk", "#Sync", "State"]}
+          rows={(cluster ? (data?.nodes ?? []) : single).map(row)}
         />
         {cluster && (
           <Facts
             facts={{
+              "Cluster version": cluster.cluster_version,
               Term: count(cluster.term),
               "Last log index": count(cluster.last),
               "Commit index": count(cluster.agreed),
@@ -38,7 +44,8 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
   );
 }
 
-function peer({ name, address, heard_ms }) {
-  const role = heard_ms !== null && heard_ms < SILENT_MS ? "follower" : <b class="bad">unreachable</b>;
-  return [name, address, role, heard_ms === null ? "never" : `${seconds(heard_ms / 1000)} ago`];
+function row({ name, role, version, lag, disk, sync_ms, problem }) {
+  const sync = typeof sync_ms === "number" ? `${sync_ms.toFixed(1)} ms` : "";
+  const state = problem ? <b class="bad">{problem}</b> : "ready";
+  return [name, role, version ?? "", typeof lag === "number" ? count(lag) : "", disk ?? "", sync, state];
 }

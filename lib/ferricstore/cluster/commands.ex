@@ -1,12 +1,77 @@
 defmodule FerricStore.Cluster.Commands do
-  @moduledoc "The commands of `bin/ferricstore cluster`."
+  @moduledoc """
+  `bin/ferricstore cluster …`, which runs inside the server.
+  """
 
-  @doc "Runs a command. What is passed to `print` appears on its standard output at once."
-  @spec run([String.t()], (iodata() -> any())) :: :ok | {:error, String.t()}
-  def run(["status"], print) do
-    print.(FerricStore.Cluster.describe())
+  alias FerricStore.Cluster
+  alias FerricStore.Cluster.{Repair, Report}
+  alias FerricStore.REST.JSON
+
+  @usage """
+  usage: ferricstore cluster COMMAND
+    status [--json]              show every node's role, version, lag and disk
+    add NAME@HOST[:PORT]         add a node that runs with an empty data directory
+    replace NAME                 replace a member that has lost its data
+    remove NAME                  remove a member
+    transfer-leader [NAME]       make another node the leader
+    finalize [--users-from NAME] end a rolling upgrade
+    recover [--force]            restart a cluster that has lost its majority from this node
+    scrub                        verify this node's data files now
+  Changes take --timeout SECONDS: how long to wait without progress (60).\
+  """
+
+  @switches [json: :boolean, force: :boolean, users_from: :string, timeout: :integer]
+
+  @doc "Runs a command, and passes its output to `print`."
+  @spec run([String.t()], (iodata() -> any())) :: Cluster.outcome()
+  def run(arguments, print) do
+    case OptionParser.parse(arguments, strict: @switches) do
+      {[], ["help"], []} -> output(print, [@usage, "\n"])
+      {[], _words, [{"--help", nil}]} -> output(print, [@usage, "\n"])
+      {options, words, []} -> run(words, Map.new(options), print)
+      {_options, _words, [{option, _} | _]} -> {:error, "invalid option #{option}\n#{@usage}"}
+    end
+  end
+
+  defp run(["status"], options, print) when options == %{},
+    do: output(print, Report.text(Report.overview()))
+
+  defp run(["status"], options, print) when options == %{json: true},
+    do: output(print, [json(Report.summarize(Report.overview())), "\n"])
+
+  defp run(["scrub"], options, print) when options == %{}, do: Repair.scrub(print)
+
+  defp run(words, options, print) do
+    with {allowed, change} <- change(words),
+         [] <- Map.keys(options) -- allowed,
+         true <- Map.get(options, :timeout, 1) > 0 do
+      options = options |> Map.replace_lazy(:timeout, &(&1 * 1000)) |> Keyword.new()
+      change.([progress: &print.([&1, "\n"])] ++ options)
+    else
+      _wrong -> {:error, @usage}
+    end
+  end
+
+  defp change(["add", node]), do: {[:timeout], &Cluster.add(node, &1)}
+  defp change(["replace", name]), do: {[:timeout], &Cluster.replace(name, &1)}
+  defp change(["remove", name]), do: {[:timeout], &Cluster.remove(name, &1)}
+  defp change(["transfer-leader"]), do: {[:timeout], &Cluster.transfer_leader(nil, &1)}
+  defp change(["transfer-leader", name]), do: {[:timeout], &Cluster.transfer_leader(name, &1)}
+  defp change(["finalize"]), do: {[:timeout, :users_from], &Cluster.finalize/1}
+  defp change(["recover"]), do: {[:force], &Cluster.recover/1}
+  defp change(_unknown), do: nil
+
+  defp output(print, text) do
+    print.(text)
     :ok
   end
 
-  def run(_arguments, _print), do: {:error, "unknown cluster command; see cluster --help"}
+  # `JSON.encode/1` is made for Redis replies, which have no booleans.
+  defp json(%{} = map),
+    do: ["{", Enum.map_intersperse(map, ",", fn {key, it} -> [json(key), ":", json(it)] end), "}"]
+
+  defp json(list) when is_list(list), do: ["[", Enum.map_intersperse(list, ",", &json/1), "]"]
+  defp json(boolean) when is_boolean(boolean), do: to_string(boolean)
+  defp json(atom) when is_atom(atom) and atom != nil, do: JSON.encode(to_string(atom))
+  defp json(other), do: JSON.encode(other)
 end

@@ -82,6 +82,7 @@ defmodule FerricStore.Config.Environment do
       secret: cluster.secret,
       data_dir: values.data_dir,
       election_ms: values.election_ms,
+      auto_replace: values.cluster_auto_replace,
       read_index: to_string(values.cluster_reads) == "read-index"
     ]
   end

@@ -4,7 +4,8 @@ defmodule FerricStore.Dashboard.API do
 
   | Request | Response |
   |---|---|
-  | `GET /dashboard/figures` | the metrics and the cluster's nodes, as JSON |
+  | `GET /dashboard/figures` | the metrics and this node's view of its cluster, as JSON |
+  | `GET /dashboard/nodes` | every node's own status, as JSON |
   | `POST /dashboard/commands` | like `/pipeline`, for a fixed list of read-only commands |
   | `POST /dashboard/console` | like `/pipeline`, for any command |
   | `POST /dashboard/edit` | a conditional change: `[[key, expected], read, write, …]` runs the writes as a transaction if the command `read` replies `expected` |
@@ -15,6 +16,7 @@ defmodule FerricStore.Dashboard.API do
   """
 
   alias FerricStore.{Cluster, Store}
+  alias FerricStore.Cluster.Report
   alias FerricStore.Embedded.Session
   alias FerricStore.REST.{Answer, Browser, Client, JSON, Runner}
 
@@ -28,7 +30,7 @@ defmodule FerricStore.Dashboard.API do
 
   @doc false
   @spec init(map(), state) :: {:ok, map(), state}
-        when state: {:figures | :commands | :console | :edit, Store.name()}
+        when state: {:figures | :nodes | :commands | :console | :edit, Store.name()}
   def init(request, {question, store} = state) do
     answer =
       with {:ok, place} <- Client.place(store, request, &Browser.admit_own_page/1),
@@ -45,6 +47,12 @@ defmodule FerricStore.Dashboard.API do
        |> Map.merge(%{cluster: Cluster.status(), node: FerricStore.Application.node_name()})
        |> plain()
        |> JSON.encode()}
+    end
+  end
+
+  defp answer(:nodes, place, _request) do
+    with text when is_binary(text) <- Session.reply(place, ["INFO", "cluster"]) do
+      {200, %{}, Report.overview() |> Report.summarize() |> plain() |> JSON.encode()}
     end
   end
 

@@ -152,6 +152,25 @@ defmodule FerricStore.HTTP.Metrics do
         ]
       ),
       metric(
+        "cluster_ready",
+        :gauge,
+        "1 if this node is a caught-up voter with a working disk.",
+        [
+          {"", "", if(status.problem, do: 0, else: 1)}
+        ]
+      ),
+      metric("cluster_version", :gauge, "The cluster version: 1 until an upgrade is finalized.", [
+        {"", "", status.cluster_version}
+      ]),
+      metric("cluster_members", :gauge, "Members of a finalized cluster.", [
+        {"", labels(role: "voter"), Enum.count(status.members, & &1.voter)},
+        {"", labels(role: "learner"), Enum.count(status.members, &(not &1.voter))}
+      ]),
+      metric("cluster_sync_seconds", :summary, "Time to sync a frame on this node, sampled.", [
+        {"_sum", "", status.sync_total_ms / 1000},
+        {"_count", "", status.sync_count}
+      ]),
+      metric(
         "cluster_peer_lag_frames",
         :gauge,
         "Log entries that each peer has not acknowledged. Reported by the leader only.",

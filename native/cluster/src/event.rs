@@ -74,6 +74,8 @@ pub enum Command {
     Remove(String),
     /// Transfers leadership to this member, or to the best one.
     Transfer(Option<String>),
+    /// Only checks whether [`Command::Finalize`] would be accepted.
+    CheckFinalize,
     /// Raises the cluster version.
     Finalize,
     /// Makes this node the only member of a new cluster, with its own log.

@@ -43,7 +43,7 @@ pub use ferric_consensus::Disk;
 pub use greeting::Greeting;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
-pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status};
+pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status, Syncs};
 
 /// How a node takes part.
 #[derive(Clone)]

@@ -68,8 +68,19 @@ pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
         if !group.is_empty() {
             io.create_dir(&target)?;
             io.sync_dir(dir)?;
-            group.iter().try_for_each(|path| io.rename(path, &target.join(name(path))))?;
+            let mut linked = Vec::new();
+            for path in group {
+                // Not every file system renames between directories atomically, or has links.
+                let to = target.join(name(path));
+                match io.hard_link(path, &to) {
+                    Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                        io.rename(path, &to)?
+                    }
+                    _ => linked.push(path),
+                }
+            }
             io.sync_dir(&target)?;
+            linked.into_iter().try_for_each(|path| io.remove(path))?;
             io.sync_dir(dir)?;
         }
     }

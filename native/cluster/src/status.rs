@@ -39,12 +39,38 @@ pub struct Status {
     pub disk: Disk,
     /// Why the cluster cannot rely on this node at the moment.
     pub problem: Option<String>,
+    /// Its store is open and has every frame that it has acknowledged.
+    pub can_vote: bool,
+    /// It is no longer a member.
+    pub is_removed: bool,
+    /// How long frames take to reach this node's disk.
+    pub syncs: Syncs,
     /// The members, including this node. Empty until the cluster is finalized.
     pub members: Vec<MemberStatus>,
     /// A membership change is in progress.
     pub is_changing: bool,
     /// The other nodes.
     pub peers: Vec<PeerStatus>,
+}
+
+/// Samples of the time from handing a frame to the store until it is synced.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Syncs {
+    /// How many there have been.
+    pub count: u64,
+    /// Their sum.
+    pub total_ms: u64,
+    /// The mean of roughly the last [`Syncs::RECENT`] ones.
+    pub recent_ms: f64,
+}
+
+impl Syncs {
+    const RECENT: u64 = 64;
+
+    pub(crate) fn add(&mut self, ms: u64) {
+        (self.count, self.total_ms) = (self.count + 1, self.total_ms + ms);
+        self.recent_ms += (ms as f64 - self.recent_ms) / self.count.min(Syncs::RECENT) as f64;
+    }
 }
 
 /// A member of the committed configuration.

@@ -35,7 +35,10 @@ impl<E: Environment> Machine<E> {
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
             _ if self.is_changing() => return not_yet("another membership change is in progress"),
-            Command::Finalize if self.board.is_finalized() => return Ok(()),
+            Command::Finalize | Command::CheckFinalize if self.board.is_finalized() => {
+                return Ok(());
+            }
+            Command::CheckFinalize => return self.plan_finalizing().map(drop),
             Command::Finalize => self.plan_finalizing()?,
             _ if !self.board.is_finalized() => {
                 return invalid(

@@ -11,7 +11,7 @@ use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::greeting::Greeting;
 use crate::seed::{self, Seed};
-use crate::{Settings, StartError, copy, ownership};
+use crate::{Settings, StartError, Syncs, copy, ownership};
 
 impl<E: Environment> Machine<E> {
     /// Reads the node's identity, or creates it, and starts to look for its peers.
@@ -42,7 +42,8 @@ impl<E: Environment> Machine<E> {
                 MemberFile::create(io, dir, Member { node, store, ..Member::default() })?
             }
         };
-        if seed.is_some() && member.member().cluster != 0 {
+        let has_store = io.list(&dir.join(&member.member().store)).is_ok_and(|it| !it.is_empty());
+        if seed.is_some() && (member.member().cluster != 0 || has_store) {
             return Err(StartError::Config(format!(
                 "{} holds both a cluster node and a backup or a single server's data. To restore a \
                  backup, start a new cluster from otherwise empty data directories",
@@ -77,6 +78,7 @@ impl<E: Environment> Machine<E> {
             suspension: None,
             shortage: None,
             logged: health::Logged::default(),
+            syncs: Syncs::default(),
         };
         machine.publish_configuration();
         machine.bootstrap();

@@ -27,7 +27,7 @@ use crate::Settings;
 use crate::configuration::Membership;
 use crate::event::Event;
 use crate::seed::Seed;
-use crate::status::Standing;
+use crate::status::{Standing, Syncs};
 
 /// The election timeout and the heartbeat interval, in ticks.
 const ELECTION_TICKS: u64 = 20;
@@ -56,6 +56,7 @@ pub struct Machine<E: Environment> {
     suspension: Option<hard_state::Suspension>,
     shortage: Option<health::Shortage>,
     logged: health::Logged,
+    syncs: Syncs,
 }
 
 /// The state that lasts while the store is open.
@@ -66,6 +67,8 @@ struct Open<S> {
     last: u64,
     /// The last frame that is known to be on this node's disk.
     written: FrameId,
+    /// A frame whose sync is being timed, and since when.
+    timed: Option<(u64, u64)>,
     /// The term in which the store takes writes.
     prepared: u64,
     /// The role that the store has been given.

@@ -41,6 +41,7 @@ impl<E: Environment> Machine<E> {
             set,
             last: written.number,
             written,
+            timed: None,
             prepared: 0,
             standing: Standing::Seeking,
             published: None,
@@ -94,6 +95,7 @@ impl<E: Environment> Machine<E> {
                 let known: u64 = frames[..known].iter().map(|frame| frame.len).sum();
                 bytes.drain(..known as usize);
                 open.last = last;
+                open.timed.get_or_insert((last, now));
                 open.store.append(bytes, charge);
             }
         }
@@ -103,6 +105,7 @@ impl<E: Environment> Machine<E> {
     pub(super) fn sealed(&mut self, frame: FrameAt) {
         let Some(open) = &mut self.open else { return };
         open.last = frame.number;
+        open.timed.get_or_insert_with(|| (frame.number, self.env.now_ms()));
         let frame = frame_of(&frame);
         match self.take_proposal(frame.id) {
             // If the frame is refused, this node no longer leads, and the store will be reopened.
@@ -114,6 +117,9 @@ impl<E: Environment> Machine<E> {
     pub(super) fn written(&mut self, last: FrameId) {
         if let Some(open) = &mut self.open {
             open.written = last;
+            if let Some((_, since)) = open.timed.take_if(|(number, _)| *number <= last.number) {
+                self.syncs.add(self.env.now_ms().saturating_sub(since));
+            }
         }
         self.step(|set| Some(set.frames_written(last)));
     }

@@ -257,6 +257,10 @@ const CLUSTER: &[Setting] = &[
         "How the leader ensures that a read is current. `lease` relies on its clock. `read-index` \
          asks a majority before each reply, and is safe on hosts that may be paused.",
     ),
+    setting("cluster-auto-replace", Bool, "false").doc(
+        "Whether the leader replaces a member that returns with an empty data directory, as \
+         `cluster replace` does, while a majority is healthy.",
+    ),
     setting("election-ms", integer(100, 60_000), "1000")
         .doc("Raft election timeout in milliseconds."),
 ];

@@ -25,6 +25,7 @@ enum Operation {
     Promote(String),
     Remove(String),
     Transfer(Option<String>),
+    CheckFinalize,
     Finalize,
     Recover,
 }
@@ -74,6 +75,7 @@ fn cluster_run(node: ResourceArc<ClusterNode>, operation: Operation) -> Outcome 
         Operation::Promote(name) => Command::Promote(name),
         Operation::Remove(name) => Command::Remove(name),
         Operation::Transfer(name) => Command::Transfer(name),
+        Operation::CheckFinalize => Command::CheckFinalize,
         Operation::Finalize => Command::Finalize,
         Operation::Recover => Command::Recover,
     };

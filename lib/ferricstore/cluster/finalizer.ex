@@ -1,0 +1,31 @@
+defmodule FerricStore.Cluster.Finalizer do
+  @moduledoc """
+  The leader's part of `FerricStore.Cluster.finalize/1`: it replicates one node's users and
+  settings, and then raises the cluster version.
+  """
+
+  alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.{Catalog, Peers}
+
+  @doc "Begins to finalize the cluster, of which `status` is the leader's view."
+  @spec run(map(), String.t() | nil) :: :ok | {:not_yet | :error, String.t()}
+  def run(status, users_from) do
+    # A node that has lost its disk has no users of its own.
+    peers = Enum.reject(status.peers, & &1.blank)
+
+    with :ok <- Native.cluster_run(Cluster.node(), :check_finalize),
+         {:ok, catalogs} <- collect(peers, %{status.name => Catalog.local()}),
+         :ok <- Catalog.adopt(catalogs, users_from) do
+      Native.cluster_run(Cluster.node(), :finalize)
+    end
+  end
+
+  defp collect(peers, own) do
+    peers
+    |> Enum.zip(Peers.call_all(peers, :catalog))
+    |> Enum.reduce_while({:ok, own}, fn
+      {peer, {:ok, catalog}}, {:ok, all} -> {:cont, {:ok, Map.put(all, peer.name, catalog)}}
+      {peer, {:error, why}}, _all -> {:halt, {:not_yet, "cannot reach #{peer.name}: #{why}"}}
+    end)
+  end
+end

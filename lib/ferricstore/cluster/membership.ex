@@ -1,0 +1,228 @@
+defmodule FerricStore.Cluster.Membership do
+  @moduledoc """
+  The workflows behind `FerricStore.Cluster.add/2` and its siblings.
+
+  Each one repeatedly derives its next step from the leader's status, so it survives a change of
+  leader and can be started again after an interruption. `FerricStore.Cluster.Reconciler` completes
+  an addition even if nobody waits for it.
+  """
+
+  alias FerricStore.Cluster
+  alias FerricStore.Cluster.Peers
+
+  # In milliseconds: between two steps, between two lines of progress, and the default timeout.
+  @interval 100
+  @line_interval 1_000
+  @timeout 60_000
+  @default_port 6381
+  @mebibyte 1024 * 1024
+
+  @doc "See `FerricStore.Cluster.add/2`."
+  @spec add(String.t(), keyword()) :: Cluster.outcome()
+  def add(node, options) do
+    with :ok <- clustered(), {:ok, peer} <- locate(node) do
+      drive(options, &join(&1, peer, {:add, peer.name, peer.address}))
+    end
+  end
+
+  @doc "See `FerricStore.Cluster.replace/2`."
+  @spec replace(String.t(), keyword()) :: Cluster.outcome()
+  def replace(given, options) do
+    drive(options, fn leader ->
+      with {:ok, name} <- member_name(leader, given) do
+        case Enum.find(leader.peers, &(&1.name == name)) do
+          nil -> {:done, "#{name} is the leader and has its data; there is nothing to replace"}
+          peer -> join(leader, peer, {:replace, name})
+        end
+      end
+    end)
+  end
+
+  @doc "See `FerricStore.Cluster.remove/2`."
+  @spec remove(String.t(), keyword()) :: Cluster.outcome()
+  def remove(given, options) do
+    # The name is resolved once: afterwards its absence means success.
+    with {:ok, name} <-
+           drive(options, &with({:ok, name} <- member_name(&1, given), do: {:value, name})) do
+      drive(options, fn leader ->
+        cond do
+          leader.changing ->
+            {:not_yet, "waiting for the membership change to commit"}
+
+          leader.name == name ->
+            run({:transfer, nil}, "transferring leadership from #{name}")
+
+          Enum.any?(leader.members, &(&1.name == name)) ->
+            run({:remove, name}, "removing #{name}")
+
+          leader.finalized ->
+            {:done, "#{name} has been removed; stop it and delete its data"}
+
+          true ->
+            run({:remove, name}, "removing #{name}")
+        end
+      end)
+    end
+  end
+
+  @doc "See `FerricStore.Cluster.transfer_leader/2`."
+  @spec transfer_leader(String.t() | nil, keyword()) :: Cluster.outcome()
+  def transfer_leader(given, options) do
+    target = &with({:ok, name} <- member_name(&1, given), do: {:value, {&1.name, name}})
+
+    with {:ok, {first, name}} <- drive(options, target) do
+      drive(options, fn leader ->
+        cond do
+          leader.standing != :leader -> {:not_yet, "waiting for the new leader"}
+          leader.name == name or (name == nil and leader.name != first) -> leads(leader)
+          true -> run({:transfer, name}, "transferring leadership from #{leader.name}")
+        end
+      end)
+    end
+  end
+
+  @doc "See `FerricStore.Cluster.finalize/1`."
+  @spec finalize(keyword()) :: Cluster.outcome()
+  def finalize(options) do
+    {users_from, options} = Keyword.pop(options, :users_from)
+
+    drive(options, fn
+      %{changing: true} ->
+        {:not_yet, "waiting for the membership change to commit"}
+
+      %{finalized: true, cluster_version: version} ->
+        {:done, "the cluster is finalized at version #{version}"}
+
+      leader ->
+        with {:ok, name} <- member_name(leader, users_from),
+             :ok <- Peers.call_leader({:finalize, name}),
+             do: {:not_yet, "raising the cluster version"}
+    end)
+  end
+
+  defp leads(leader), do: {:done, "#{leader.name} is the leader"}
+
+  defp join(%{changing: true}, _peer, _operation),
+    do: {:not_yet, "waiting for the membership change to commit"}
+
+  defp join(%{name: name}, %{name: name}, _operation), do: {:done, "#{name} is the leader"}
+
+  defp join(leader, peer, operation) do
+    with {:ok, node} <- Peers.call_leader({:probe, Map.take(peer, [:name, :address])}) do
+      case Enum.find(leader.members, &(&1.id == node.id)) do
+        nil ->
+          run(operation, "adding #{node.name} as a learner")
+
+        %{voter: true} ->
+          voter(node)
+
+        %{voter: false} ->
+          catching_up(Enum.find(leader.peers, peer, &(&1.name == node.name)), node)
+      end
+    end
+  end
+
+  defp voter(%{problem: nil} = node), do: {:done, "#{node.name} is a voter and has all data"}
+  defp voter(node), do: {:not_yet, "#{node.name} is not ready: #{node.problem}"}
+
+  defp catching_up(%{snapshot: %{sent_bytes: sent, total_bytes: total}}, node) do
+    {:progress,
+     "sending a snapshot to #{node.name}: #{div(sent, @mebibyte)} of #{div(total, @mebibyte)} MiB",
+     sent}
+  end
+
+  defp catching_up(_peer, %{cluster: nil} = node),
+    do: {:not_yet, "#{node.name} is waiting for a snapshot; see the leader's log"}
+
+  # Opening a large store takes long and shows no progress.
+  defp catching_up(_peer, %{last: 0} = node),
+    do: {:progress, "#{node.name} is opening its snapshot", make_ref()}
+
+  defp catching_up(%{replica: %{lag: lag}}, %{disk: :healthy} = node),
+    do: {:progress, "#{node.name} is catching up: #{lag} frames behind", node.last}
+
+  defp catching_up(_peer, node), do: {:not_yet, "the disk of #{node.name} is #{node.disk}"}
+
+  defp run(operation, text),
+    do: with(:ok <- Peers.call_leader({:run, operation}), do: {:not_yet, text})
+
+  # Runs `step` with the leader's status until it is done, fails, or makes no progress for too long.
+  defp drive(options, step) do
+    options = Keyword.validate!(options, progress: fn _line -> :ok end, timeout: @timeout)
+    state = %{line: nil, line_at: nil, mark: nil, moved_at: now()}
+    with :ok <- clustered(), do: drive(Map.new(options), step, state)
+  end
+
+  defp drive(options, step, state) do
+    case with({:ok, leader} <- Peers.call_leader(:status), do: step.(leader)) do
+      {:value, value} ->
+        {:ok, value}
+
+      {:done, line} ->
+        options.progress.(line)
+        :ok
+
+      {:error, reason} ->
+        {:error, reason}
+
+      {:progress, line, mark} ->
+        moved = if mark == state.mark, do: state, else: %{state | mark: mark, moved_at: now()}
+        wait(options, step, moved, line)
+
+      {:not_yet, line} ->
+        wait(options, step, state, line)
+    end
+  end
+
+  defp wait(options, step, state, line) do
+    cond do
+      now() - state.moved_at >= options.timeout ->
+        {:error, "no progress for #{div(options.timeout, 1000)} s: #{line}"}
+
+      line != state.line and (state.line == nil or now() - state.line_at >= @line_interval) ->
+        options.progress.(line)
+        wait(options, step, %{state | line: line, line_at: now()}, line)
+
+      true ->
+        Process.sleep(@interval)
+        drive(options, step, state)
+    end
+  end
+
+  defp now, do: System.monotonic_time(:millisecond)
+
+  defp clustered,
+    do: if(Cluster.node(), do: :ok, else: {:error, "this server is not part of a cluster"})
+
+  # The part before the @ is enough if it is unique, as for FERRICSTORE_NODE_NAME.
+  defp member_name(_leader, nil), do: {:ok, nil}
+
+  defp member_name(leader, given) do
+    names = Enum.sort([leader.name | Enum.map(leader.peers, & &1.name)])
+    [wanted | _port] = String.split(given, ":")
+
+    case Enum.filter(names, &(&1 == wanted or String.starts_with?(&1, wanted <> "@"))) do
+      [name] -> {:ok, name}
+      [] -> {:error, "#{given} is not a member; the members are #{Enum.join(names, ", ")}"}
+      several -> {:error, "#{given} is ambiguous: #{Enum.join(several, ", ")}"}
+    end
+  end
+
+  defp locate(node) do
+    case Regex.run(~r/\A([^@:\s]+@([^@:\s]+))(?::(\d{1,5}))?\z/, node) do
+      [_all, name, host] -> {:ok, %{name: name, address: listed(name) || "#{host}:#{own_port()}"}}
+      [_all, name, host, port] -> {:ok, %{name: name, address: "#{host}:#{port}"}}
+      nil -> {:error, "#{inspect(node)} is not a node; write it as name@host or name@host:port"}
+    end
+  end
+
+  defp listed(name) do
+    nodes = Application.get_env(:ferricstore, :cluster)[:nodes] || []
+    with {^name, address} <- List.keyfind(nodes, name, 0), do: address
+  end
+
+  defp own_port do
+    address = listed(Cluster.status().name) || ":#{@default_port}"
+    address |> String.split(":") |> List.last()
+  end
+end

@@ -1,0 +1,91 @@
+defmodule FerricStore.Cluster.Recovery do
+  @moduledoc """
+  Forced recovery of a cluster that has lost its majority: `FerricStore.Cluster.recover/1`.
+  """
+
+  alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.Report
+
+  # In milliseconds.
+  @interval 100
+
+  @doc "See `FerricStore.Cluster.recover/1`."
+  @spec recover(keyword()) :: Cluster.outcome()
+  def recover(options) do
+    options = Keyword.validate!(options, progress: fn _line -> :ok end, force: false)
+
+    with %{nodes: nodes} = overview <- Report.overview(),
+         :ok <- check(overview.local, nodes) do
+      overview |> Report.table() |> String.trim_trailing() |> options[:progress].()
+      options[:progress].(risk(overview.local, nodes))
+
+      if options[:force],
+        do: force(overview.local, options[:progress]),
+        else: {:error, "nothing was changed; to go ahead, run `cluster recover --force`"}
+    else
+      nil -> {:error, "this server is not part of a cluster"}
+      {:error, reason} -> {:error, reason}
+    end
+  end
+
+  @doc "Whether the node with the status `own` is the one to recover from, among `Report`'s nodes."
+  @spec check(map(), [map()]) :: Cluster.outcome()
+  def check(own, nodes) do
+    survivors = Enum.filter(nodes, &(&1.status[:cluster] == own.cluster and &1.role != :removed))
+    best = Enum.max_by(survivors, &{&1.status.term, &1.status.last}, fn -> nil end)
+    voters = Enum.count(nodes, & &1.voter)
+
+    cond do
+      own.cluster == nil ->
+        {:error, "this node has no data; run the command on a node that has"}
+
+      leader = Enum.find_value(survivors, & &1.status.leader) ->
+        {:error, "the cluster has a leader, #{leader}; use `cluster replace` or `cluster remove`"}
+
+      best && {best.status.term, best.status.last} > {own.term, own.last} ->
+        {:error, "#{best.name} has a longer log; run the command there"}
+
+      2 * Enum.count(survivors, &(&1.voter and &1.status.can_vote)) > voters ->
+        {:error, "a majority of the voters is running; check their connections and their logs"}
+
+      own.last == 0 ->
+        {:error, "this node's store is empty or not open; restore a backup instead"}
+
+      true ->
+        :ok
+    end
+  end
+
+  defp risk(own, nodes) do
+    others = for %{name: name} <- nodes, name != own.name, do: name
+
+    "#{own.name} has the log up to frame #{own.last}. Recovery loses every write after that, " <>
+      "even if it was acknowledged. #{Enum.join(others, ", ")} will no longer be members: " <>
+      "make sure that they are stopped, or they may go on as a second cluster."
+  end
+
+  defp force(own, progress) do
+    case Native.cluster_run(Cluster.node(), :recover) do
+      :ok ->
+        await_leadership()
+
+        progress.(
+          "#{own.name} is now the only member. Start the other nodes with empty data " <>
+            "directories, and run `cluster add` for each"
+        )
+
+        :ok
+
+      {_refused, reason} ->
+        {:error, reason}
+    end
+  end
+
+  # It takes as long as the store needs to open. The server exits if that fails.
+  defp await_leadership do
+    if Cluster.standing() != :leader do
+      Process.sleep(@interval)
+      await_leadership()
+    end
+  end
+end

@@ -1,0 +1,175 @@
+defmodule FerricStore.Cluster.Report do
+  @moduledoc """
+  Collects the status of all nodes, and formats it for `cluster status` and the dashboard.
+  """
+
+  alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.Peers
+
+  @typedoc """
+  One node. `status` is its own view, or `nil` if it did not answer. `lag` is in frames, and known
+  only while there is a leader.
+  """
+  @type row :: %{
+          name: String.t(),
+          role: :leader | :follower | :learner | :blank | :removed | :unknown,
+          voter: boolean(),
+          lag: non_neg_integer() | nil,
+          problem: String.t() | nil,
+          status: map() | nil
+        }
+
+  @typedoc "This node's status, and all nodes, sorted by name."
+  @type overview :: %{local: map(), nodes: [row()]}
+
+  @header ["NAME", "ROLE", "VERSION", "FRAME", "LAG", "DISK", "SYNC", "STATE"]
+
+  @doc "This node's status, with its release version."
+  @spec local() :: map() | nil
+  def local,
+    do: with(%{} = status <- Cluster.status(), do: Map.put(status, :version, Native.version()))
+
+  @doc "Asks every node for its status, which takes a few seconds if one does not answer."
+  @spec overview() :: overview() | nil
+  def overview,
+    do: with(%{} = own <- local(), do: overview(own, Peers.call_all(own.peers, :status)))
+
+  @doc "Combines this node's status with the answers of its peers."
+  @spec overview(map(), [{:ok, map()} | {:error, String.t()}]) :: overview()
+  def overview(own, answers) do
+    answers = [{%{name: own.name}, {:ok, own}} | Enum.zip(own.peers, answers)]
+
+    statuses =
+      for {_peer, {:ok, status}} <- answers, own.cluster in [nil, status.cluster], do: status
+
+    leader = Enum.find(statuses, &(&1.leader == &1.name))
+    nodes = for {peer, answer} <- answers, do: row(peer, answer, leader || own)
+    %{local: own, nodes: Enum.sort_by(nodes, & &1.name)}
+  end
+
+  # `view` is the leader's status if possible: only the leader exchanges messages with every node.
+  defp row(peer, answer, view) do
+    replica = Enum.find_value(view.peers, &(&1.name == peer.name and &1.replica))
+    voter = view.members == [] or Enum.any?(view.members, &(&1.name == peer.name and &1.voter))
+    row = %{name: peer.name, voter: voter, lag: replica[:lag], status: nil}
+
+    case answer do
+      {:ok, status} ->
+        problem = problem(status, replica, view)
+        Map.merge(row, %{role: role(status), problem: problem, status: status})
+
+      {:error, _reason} when peer.max_cluster_version == 1 ->
+        silent = if replica[:silent], do: "UNREACHABLE; "
+        role = if view.leader == peer.name, do: :leader, else: :unknown
+        Map.merge(row, %{role: role, problem: "#{silent}not upgraded"})
+
+      {:error, reason} ->
+        Map.merge(row, %{role: :unknown, problem: "UNREACHABLE: #{reason}"})
+    end
+  end
+
+  defp role(%{cluster: nil}), do: :blank
+  defp role(%{removed: true}), do: :removed
+  defp role(%{name: name, leader: name}), do: :leader
+
+  defp role(%{id: id, members: members}),
+    do: if(Enum.any?(members, &(&1.id == id and not &1.voter)), do: :learner, else: :follower)
+
+  defp problem(%{cluster: own}, _replica, %{cluster: other})
+       when own != other and nil not in [own, other],
+       do: "belongs to another cluster"
+
+  defp problem(%{problem: nil}, %{silent: true}, _view), do: "the leader does not hear from it"
+  defp problem(status, _replica, _view), do: status.problem
+
+  @doc "The text of `cluster status`."
+  @spec text(overview() | nil) :: String.t()
+  def text(nil), do: describe(nil)
+
+  def text(%{local: own} = overview) do
+    unfinalized =
+      if own.cluster && not own.finalized,
+        do: "not finalized: when all nodes are upgraded, run `cluster finalize`\n"
+
+    changing = if own.changing, do: "a membership change is in progress\n"
+    "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}"
+  end
+
+  @doc "The nodes as a table."
+  @spec table(overview()) :: String.t()
+  def table(%{nodes: nodes}) do
+    rows = [@header | Enum.map(nodes, &cells/1)]
+
+    widths =
+      Enum.zip_with(rows, fn column -> column |> Enum.map(&String.length/1) |> Enum.max() end)
+
+    Enum.map_join(rows, fn cells ->
+      padded = Enum.zip_with(cells, widths, &String.pad_trailing/2)
+      String.trim_trailing(Enum.join(padded, "  ")) <> "\n"
+    end)
+  end
+
+  defp cells(%{status: status} = node) do
+    sync = status[:sync_ms] && "#{:erlang.float_to_binary(status.sync_ms, decimals: 1)} ms"
+    cells = [node.name, node.role, status[:version], status[:last], node.lag, status[:disk], sync]
+    Enum.map(cells, &to_string(&1 || "-")) ++ [node.problem || "ready"]
+  end
+
+  @doc "What `cluster status --json` prints, as a map."
+  @spec summarize(overview() | nil) :: map()
+  def summarize(nil), do: %{clustered: false}
+
+  def summarize(%{local: own, nodes: nodes}) do
+    nodes =
+      for %{status: status} = node <- nodes do
+        %{
+          name: node.name,
+          role: node.role,
+          voter: node.voter,
+          ready: node.problem == nil,
+          problem: node.problem,
+          lag: node.lag,
+          id: status[:id],
+          version: status[:version],
+          term: status[:term],
+          frame: status[:last],
+          committed: status[:agreed],
+          disk: status[:disk],
+          sync_ms: status[:sync_ms]
+        }
+      end
+
+    own
+    |> Map.take([:name, :leader, :cluster, :cluster_version, :finalized, :changing])
+    |> Map.merge(%{clustered: true, nodes: nodes})
+  end
+
+  @doc "Formats one node's status, without asking any other."
+  @spec describe(map() | nil) :: String.t()
+  def describe(nil), do: "this server is not part of a cluster\n"
+
+  def describe(status) do
+    problem = if status.problem, do: "not ready: #{status.problem}\n"
+    disk = if status.disk != :healthy, do: "disk: #{status.disk}\n"
+    peers = for peer <- status.peers, do: "  #{peer.name} at #{peer.address}#{condition(peer)}\n"
+    "#{summary(status)}#{problem}#{disk}other nodes:\n#{peers}"
+  end
+
+  defp summary(status) do
+    "#{status.standing}; leader: #{status.leader || "none"}; term #{status.term}, " <>
+      "frame #{status.last}, agreed #{status.agreed}\n"
+  end
+
+  defp condition(%{heard_ms: nil}), do: ", no contact yet"
+  defp condition(%{replica: nil}), do: ""
+
+  defp condition(%{replica: %{silent: true}} = peer),
+    do: ", UNREACHABLE for #{div(peer.heard_ms, 1000)} s"
+
+  defp condition(%{replica: replica}) do
+    lag = if replica.lag == 0, do: ", up to date", else: ", frames behind: #{replica.lag}"
+    disk = if replica.impaired, do: ", disk full, stalled or failed"
+    vote = if replica.recovering, do: ", no vote until its log is restored"
+    "#{lag}#{disk}#{vote}"
+  end
+end
