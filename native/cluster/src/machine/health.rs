@@ -72,7 +72,8 @@ impl<E: Environment> Machine<E> {
         let mut status = self.board.status.lock();
         (status.id, status.cluster) = (member.node, member.cluster);
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
-        (status.members, status.is_changing) = (members.collect(), self.is_changing());
+        (status.members, status.is_changing) =
+            (members.collect(), !self.is_removed && self.is_changing());
         status.can_vote = self.open.as_ref().is_some_and(|open| !open.set.is_lossy());
         (status.is_removed, status.syncs) = (self.is_removed, self.syncs);
         status.version = match &self.membership {

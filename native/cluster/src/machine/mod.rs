@@ -146,6 +146,10 @@ impl<E: Environment> Machine<E> {
                 }
                 if let Some(open) = &mut self.open {
                     open.closing = true;
+                    if self.is_removed {
+                        // Its last frames will never be committed, so closing must not wait.
+                        open.store.abandon("this node has been removed from the cluster");
+                    }
                 }
             }
             Event::Detach(answer) => {

@@ -40,6 +40,12 @@ impl<E: Environment> Machine<E> {
             self.is_removed = true;
             self.publish_standing();
         }
+        let is_lost = |node: &Entry| node.name == greeting.name && node.id != greeting.node;
+        let is_joining = self.member.member().members.contains(greeting.node);
+        if greeting.cluster == 0 && !is_joining && self.roster().iter().any(is_lost) {
+            let name = &greeting.name;
+            self.board.warnings.warn(&format!("peer {name} has lost its data; replace it"));
+        }
         let before = self.known.get(&greeting.name).filter(|it| it.greeting.node == greeting.node);
         let heard_at = before.map_or(now, |known| known.heard_at);
         self.known.insert(greeting.name.clone(), Known { greeting, met_at: now, heard_at });
