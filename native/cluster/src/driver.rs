@@ -8,12 +8,12 @@ use ferric_consensus::{FrameId, Message};
 use ferric_engine::Engine;
 
 use crate::clock::now_ms;
-use crate::copy;
 use crate::event::Event;
 use crate::follower::Follower;
 use crate::links::Link;
 use crate::machine::{Environment, Machine, Peer};
 use crate::shared::Shared;
+use crate::snapshot;
 use crate::status::Standing;
 
 /// What the node's thread waits for.
@@ -105,16 +105,9 @@ impl Environment for Driver {
     fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId) {
         let (peer, engine) = (peer.clone(), self.shared.engine.read().clone());
         let is_started = engine.is_some_and(|engine| {
-            self.spawn("ferric-copy", move |shared| {
-                let (sent, name) = (copy::send(shared, engine, &peer, version, last), &peer.name);
-                match &sent {
-                    Ok(()) => log::info!("sent a snapshot to {name}"),
-                    Err(error) => {
-                        let text = format!("sending a snapshot to {name} failed: {error}");
-                        shared.warnings.warn(&text);
-                    }
-                }
-                shared.tell(Event::SnapshotSent(id, sent.is_ok()));
+            self.spawn("ferric-snapshot", move |shared| {
+                let is_installed = snapshot::send(shared, engine, &peer, version, last);
+                shared.tell(Event::SnapshotSent(id, is_installed));
             })
         });
         if !is_started {
@@ -125,9 +118,9 @@ impl Environment for Driver {
     fn remove_old_store(&mut self) {
         // Whatever stays is removed before the next snapshot is received.
         self.spawn("ferric-trash", |shared| {
-            let _alone = shared.copying.lock();
-            let old = copy::other(&shared.store.read());
-            let _ = copy::remove(&*shared.io, &shared.dir.join(old));
+            if let Err(error) = shared.snapshots.remove_old_store(&shared.store) {
+                shared.warnings.warn(&format!("cannot remove the replaced store: {error}"));
+            }
         });
     }
 

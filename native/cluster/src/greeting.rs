@@ -1,27 +1,12 @@
-//! What nodes say when they connect: each proves that it knows the secret, and tells who it is.
-//!
-//! Both send a random number, then who connects sends what it has to say, with a keyed digest of both numbers and of that;
-//! and then the other one. So nobody gets an answer who does not know the secret, and what was heard once is of no use later.
-//! What follows is not encrypted.
+//! What nodes tell each other about themselves in the [`crate::handshake`].
 
-use std::io::{Error, ErrorKind, Read, Result, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::io::{Error, ErrorKind, Result};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Value, json};
-use sha2::Sha256;
 
 use crate::configuration::{Configuration, FIRST_VERSION};
-
-const MAGIC: &[u8; 8] = b"FERNODE1";
-const NONCE: usize = 16;
-const DIGEST: usize = 32;
-/// A greeting with a hundred long names fits.
-const MOST: usize = 64 << 10;
-/// How long another node may take for each part.
-const PATIENCE: Duration = Duration::from_secs(2);
+use crate::handshake::Handshake;
 
 /// What a connection is for; packets go from who connects to the other one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,9 +14,9 @@ pub(crate) enum Purpose {
     /// Votes, signs of life, answers: short messages that must not wait behind frames.
     Control,
     Frames,
-    /// A copy of a store; see [`crate::copy`].
+    /// A snapshot in the protocol of the previous release.
     Copy,
-    /// The same with the sender's configuration, for nodes that support the second cluster version.
+    /// See [`crate::snapshot`]. For nodes that support the second cluster version.
     Snapshot,
     /// See [`crate::request`].
     Request,
@@ -82,6 +67,15 @@ pub struct Greeting {
 }
 
 impl Greeting {
+    pub(crate) fn send(&self, handshake: &mut Handshake, purpose: Purpose) -> Result<()> {
+        handshake.send(&self.encode(purpose))
+    }
+
+    pub(crate) fn receive(handshake: &mut Handshake) -> Result<(Greeting, Purpose)> {
+        let greeting = Greeting::decode(&handshake.receive()?);
+        greeting.ok_or_else(|| refused("the peer's handshake is malformed"))
+    }
+
     fn encode(&self, purpose: Purpose) -> Vec<u8> {
         let text = json!({
             "name": self.name,
@@ -128,76 +122,6 @@ impl Greeting {
     }
 }
 
-/// One end of a connection that has just been made.
-pub(crate) struct Handshake<'s> {
-    stream: &'s mut TcpStream,
-    secret: &'s [u8],
-    nonces: [u8; 2 * NONCE],
-}
-
-impl<'s> Handshake<'s> {
-    /// # Errors
-    /// The connection fails, or the other side is no node.
-    pub(crate) fn begin(
-        stream: &'s mut TcpStream,
-        secret: &'s [u8],
-        dials: bool,
-    ) -> Result<Handshake<'s>> {
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
-        let mut own = [0; NONCE];
-        getrandom::fill(&mut own).map_err(Error::other)?;
-        stream.write_all(&[&MAGIC[..], &own].concat())?;
-        let mut other = [0; MAGIC.len() + NONCE];
-        stream.read_exact(&mut other)?;
-        let nonce = other
-            .strip_prefix(MAGIC)
-            .ok_or_else(|| refused("the peer is not a FerricStore node"))?;
-        let nonces = if dials { [&own, nonce] } else { [nonce, &own] };
-        let nonces = nonces
-            .concat()
-            .try_into()
-            .map_err(|_| refused("the peer is not a FerricStore node"))?;
-        Ok(Handshake { stream, secret, nonces })
-    }
-
-    /// The digest of what one end says.
-    fn digest(&self, by_dialer: bool, text: &[u8]) -> Result<Hmac<Sha256>> {
-        let mut digest = Hmac::<Sha256>::new_from_slice(self.secret).map_err(Error::other)?;
-        digest.update(&[u8::from(by_dialer)]);
-        digest.update(&self.nonces);
-        digest.update(text);
-        Ok(digest)
-    }
-
-    pub(crate) fn say(&mut self, greeting: &Greeting, purpose: Purpose, dials: bool) -> Result<()> {
-        let text = greeting.encode(purpose);
-        let digest = self.digest(dials, &text)?.finalize().into_bytes();
-        let len = (text.len() as u32).to_le_bytes();
-        self.stream.write_all(&[&len[..], &text, &digest].concat())
-    }
-
-    /// What the other end says.
-    ///
-    /// # Errors
-    /// It does not know the secret, or the connection fails.
-    pub(crate) fn hear(&mut self, dials: bool) -> Result<(Greeting, Purpose)> {
-        let mut len = [0; 4];
-        self.stream.read_exact(&mut len)?;
-        let len = u32::from_le_bytes(len) as usize;
-        if len > MOST {
-            return Err(refused("the peer's handshake is too long"));
-        }
-        let mut said = vec![0; len + DIGEST];
-        self.stream.read_exact(&mut said)?;
-        let (text, digest) = said.split_at(len);
-        let proven = self.digest(!dials, text)?.verify_slice(digest);
-        proven.map_err(|_| refused("the peer has a different FERRICSTORE_COOKIE"))?;
-        Greeting::decode(text).ok_or_else(|| refused("the peer's handshake is malformed"))
-    }
-}
-
 pub(crate) fn refused(why: &str) -> Error {
     Error::new(ErrorKind::PermissionDenied, why)
 }
@@ -205,7 +129,6 @@ pub(crate) fn refused(why: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::TcpListener;
 
     fn greeting(name: &str) -> Greeting {
         Greeting {
@@ -221,38 +144,9 @@ mod tests {
         }
     }
 
-    /// What both ends hear of each other.
-    fn meet(secrets: [&'static [u8]; 2]) -> [Result<(Greeting, Purpose)>; 2] {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("bound");
-        let other = std::thread::spawn(move || {
-            let mut stream = listener.accept()?.0;
-            let mut handshake = Handshake::begin(&mut stream, secrets[1], false)?;
-            let heard = handshake.hear(false)?;
-            handshake.say(&greeting("b"), heard.1, false)?;
-            Ok(heard)
-        });
-        let dial = || {
-            let mut stream = TcpStream::connect(address)?;
-            let mut handshake = Handshake::begin(&mut stream, secrets[0], true)?;
-            handshake.say(&greeting("a"), Purpose::Frames, true)?;
-            handshake.hear(true)
-        };
-        [dial(), other.join().expect("no panic")]
-    }
-
     #[test]
-    fn nodes_with_one_secret_learn_who_the_other_is() {
-        let [dialer, acceptor] = meet([b"one", b"one"]);
-        assert_eq!(dialer.expect("heard"), (greeting("b"), Purpose::Frames));
-        assert_eq!(acceptor.expect("heard"), (greeting("a"), Purpose::Frames));
-    }
-
-    #[test]
-    fn who_has_another_secret_is_told_nothing() {
-        let [dialer, acceptor] = meet([b"one", b"other"]);
-        assert!(dialer.is_err());
-        let error = acceptor.expect_err("another cookie");
-        assert_eq!(error.to_string(), "the peer has a different FERRICSTORE_COOKIE");
+    fn a_greeting_survives_encoding() {
+        let decoded = Greeting::decode(&greeting("a").encode(Purpose::Frames));
+        assert_eq!(decoded, Some((greeting("a"), Purpose::Frames)));
     }
 }

@@ -13,9 +13,11 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 
 use crate::event::Event;
-use crate::greeting::{Handshake, Purpose, refused};
+use crate::greeting::{Greeting, Purpose, refused};
+use crate::handshake::Handshake;
 use crate::machine::Peer;
 use crate::shared::Shared;
+use crate::stream::Stream;
 
 /// Messages that wait for one connection. Further ones are dropped: they are sent again, if they are still of use.
 const WAITING: usize = 512;
@@ -134,7 +136,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
 /// Sends messages until the connection ends, or the node. Returns one that was not sent.
 fn serve(
     shared: &Weak<Shared>,
-    stream: &mut TcpStream,
+    stream: &mut Stream,
     mut first: VecDeque<Queued>,
     queue: &Receiver<Queued>,
 ) -> Option<Queued> {
@@ -145,7 +147,7 @@ fn serve(
             None => queue.recv_timeout(LOOK),
         };
         // What is written to a connection that the other side has ended is lost without an error. One in steady use is not asked.
-        if sent.elapsed() > QUIET && has_ended(stream) {
+        if sent.elapsed() > QUIET && stream.has_ended() {
             return message.ok();
         }
         match message {
@@ -159,14 +161,7 @@ fn serve(
     }
 }
 
-/// The other side says nothing, but for the end.
-fn has_ended(stream: &TcpStream) -> bool {
-    let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));
-    let is_open = peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-    !is_open || stream.set_nonblocking(false).is_err()
-}
-
-pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<TcpStream> {
+pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Stream> {
     // Each time anew: a node that was moved has another address.
     let addresses = peer.address.to_socket_addrs()?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
@@ -176,12 +171,12 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
             break;
         }
     }
-    let mut stream = outcome?;
-    SockRef::from(&stream).set_tcp_user_timeout(Some(LOST))?;
+    let socket = outcome?;
+    SockRef::from(&socket).set_tcp_user_timeout(Some(LOST))?;
     let own = shared.own.read().clone();
-    let mut handshake = Handshake::begin(&mut stream, &shared.secret, true)?;
-    handshake.say(&own, purpose, true)?;
-    let (greeting, _) = handshake.hear(true).map_err(|error| match error.kind() {
+    let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
+    own.send(&mut handshake, purpose)?;
+    let (greeting, _) = Greeting::receive(&mut handshake).map_err(|error| match error.kind() {
         // A node says nothing to one that does not know its cookie.
         ErrorKind::UnexpectedEof => {
             refused("it rejected the handshake; check that FERRICSTORE_COOKIE is the same on both")
@@ -192,7 +187,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", greeting.name)))
     } else if greeting.cluster == own.cluster || purpose.admits(greeting.cluster) {
-        Ok(stream)
+        Ok(handshake.finish())
     } else if greeting.cluster == 0 || own.cluster == 0 {
         Err(Error::other("it has not joined this cluster"))
     } else {
@@ -208,7 +203,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
 /// `NotFound` if merging has taken a frame away, and nothing was sent; else that of the connection.
 fn send(
     shared: &Weak<Shared>,
-    stream: &mut TcpStream,
+    stream: &mut Stream,
     message: &Message,
     out: &mut Vec<u8>,
 ) -> Result<()> {

@@ -3,17 +3,18 @@
 use std::io::{BufReader, Error, ErrorKind, Read, Result};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ferric_consensus::wire::{self, Awaited, Packet};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
-use crate::event::{Event, Received, Snapshot};
-use crate::greeting::{Handshake, Purpose};
+use crate::event::{Event, Received};
+use crate::greeting::{Greeting, Purpose};
+use crate::handshake::Handshake;
 use crate::shared::Shared;
-use crate::{copy, request};
+use crate::stream::Stream;
+use crate::{request, snapshot};
 
 /// Time between two looks whether the node has ended.
 const LOOK: Duration = Duration::from_millis(200);
@@ -72,14 +73,15 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
     }
 }
 
-fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
-    stream.set_nonblocking(false)?;
-    SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
+fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
+    socket.set_nonblocking(false)?;
+    SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
     let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
     let own = node.own.read().clone();
-    let mut handshake = Handshake::begin(&mut stream, &node.secret, false)?;
-    let (greeting, purpose) = handshake.hear(false)?;
-    handshake.say(&own, Purpose::Control, false)?;
+    let mut handshake = Handshake::begin(socket, &node.secret, false, node.plaintext())?;
+    let (greeting, purpose) = Greeting::receive(&mut handshake)?;
+    own.send(&mut handshake, Purpose::Control)?;
+    let mut stream = handshake.finish();
     let is_member = own.cluster != 0 && greeting.cluster == own.cluster;
     let (name, key) = (greeting.name.clone(), (greeting.node, purpose));
     node.tell(Event::Met(Box::new(greeting)));
@@ -90,10 +92,7 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         return request::serve(&mut stream, &node);
     }
     if matches!(purpose, Purpose::Copy | Purpose::Snapshot) {
-        log::info!("receiving a snapshot from {name}");
-        if let Err(error) = take_copy(&mut stream, &node, purpose) {
-            node.warnings.warn(&format!("receiving a snapshot from {name} failed: {error}"));
-        }
+        snapshot::receive(&node, &mut stream, purpose, &name);
         return Ok(());
     }
     let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
@@ -103,7 +102,7 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let backlog = Arc::clone(&node.backlog);
     drop(node);
     // A connection without a word is looked at now and then.
-    stream.set_read_timeout(Some(LOOK))?;
+    stream.set_timeout(LOOK)?;
     let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
     let mut source =
         Patient { stream: BufReader::with_capacity(size, stream), is_wanted: &is_wanted };
@@ -135,22 +134,6 @@ fn serve(mut stream: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     Ok(())
 }
 
-/// Receives another store, and has the node go on with that.
-fn take_copy(stream: &mut TcpStream, node: &Shared, purpose: Purpose) -> Result<()> {
-    let _alone = node.copying.try_lock().ok_or(ErrorKind::ResourceBusy)?;
-    let store = copy::other(&node.store.read());
-    let dir = node.dir.join(store);
-    let header = if purpose == Purpose::Snapshot { copy::read_header(stream)? } else { Vec::new() };
-    let last = copy::receive(stream, &node.io, &dir).inspect_err(|_| {
-        // Half a copy would keep a disk full that may have no room for it.
-        let _ = copy::remove(&*node.io, &dir);
-    })?;
-    let (sender, taken) = sync_channel(1);
-    node.tell(Event::SnapshotReceived(Snapshot { last, store, header }, sender));
-    // An error means that the node has ended.
-    if taken.recv().map_err(Error::other)? { copy::answer(stream) } else { Ok(()) }
-}
-
 /// The next packet, in a buffer that only grows.
 fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<&'b [u8]> {
     let mut header = [0; wire::HEADER];
@@ -167,7 +150,7 @@ fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<
 
 /// Reads on after a time-out as long as there is a node, and no newer connection has replaced this.
 struct Patient<'s> {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
     is_wanted: &'s dyn Fn() -> bool,
 }
 

@@ -18,7 +18,7 @@ use crate::machine::{Machine, Peer};
 use crate::replicas::{Replica, Watcher};
 use crate::shared::Shared;
 use crate::status::{Standing, Status};
-use crate::{Host, Settings, StartError, listener, request};
+use crate::{Host, Settings, StartError, listener, request, snapshot};
 
 /// How long a caller waits for the node's thread.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +71,9 @@ impl Node {
             let listening = thread.spawn(move || listener::listen(&socket, &shared));
             listening.map_err(io("starting a thread"))?;
         }
+        let (thread, weak) = (std::thread::Builder::new(), Arc::downgrade(&shared));
+        let clean_up = move || snapshot::clean_up_periodically(&weak);
+        thread.name("ferric-cleanup".into()).spawn(clean_up).map_err(io("starting a thread"))?;
         let tick_ms = machine.tick_ms();
         let thread = std::thread::Builder::new().name("ferric-node".into());
         thread.spawn(move || driver::run(machine, &inputs)).map_err(io("starting a thread"))?;

@@ -3,13 +3,13 @@
 //! Each is a length of 4 bytes and a body.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::greeting::Purpose;
 use crate::links::connect;
 use crate::machine::Peer;
 use crate::shared::Shared;
+use crate::stream::Stream;
 
 /// The longest body. The largest ones hold the users of a node.
 const MAX_BODY: usize = 64 << 20;
@@ -21,7 +21,7 @@ pub(crate) fn send(
     timeout: Duration,
 ) -> Result<Vec<u8>> {
     let mut stream = connect(shared, peer, Purpose::Request)?;
-    stream.set_read_timeout(Some(timeout))?;
+    stream.set_timeout(timeout)?;
     write(&mut stream, body)?;
     read(&mut stream).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::UnexpectedEof => Error::other("it did not answer"),
@@ -29,7 +29,7 @@ pub(crate) fn send(
     })
 }
 
-pub(crate) fn serve(stream: &mut TcpStream, shared: &Shared) -> Result<()> {
+pub(crate) fn serve(stream: &mut Stream, shared: &Shared) -> Result<()> {
     match shared.host.answer(read(stream)?) {
         Some(response) => write(stream, &response),
         None => Ok(()),

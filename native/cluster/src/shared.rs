@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use ferric_engine::Engine;
-use ferric_engine::io::Io;
 use ferric_engine::replica::{Agreement, FrameAt};
 use parking_lot::{Mutex, RwLock};
 
@@ -15,7 +14,9 @@ use crate::backlog::Backlog;
 use crate::driver::Input;
 use crate::event::Event;
 use crate::greeting::Purpose;
+use crate::handshake::Plaintext;
 use crate::machine::Board;
+use crate::snapshot::Snapshots;
 use crate::{Host, Settings};
 
 pub(crate) struct Shared {
@@ -25,11 +26,8 @@ pub(crate) struct Shared {
     /// The open store, for the threads that send its frames.
     pub engine: RwLock<Option<Arc<Engine>>>,
     pub secret: Vec<u8>,
-    /// Where the node's files are.
-    pub io: Arc<dyn Io>,
     pub dir: PathBuf,
-    /// Held while another store is written beside the node's own, or removed.
-    pub copying: Mutex<()>,
+    pub snapshots: Snapshots,
     pub backlog: Arc<Backlog>,
     /// The number of the latest incoming connection, by node and purpose. Others are closed.
     pub incoming: Mutex<HashMap<(u64, Purpose), u64>>,
@@ -44,13 +42,17 @@ impl Shared {
             host,
             engine: RwLock::new(None),
             secret: settings.secret.clone(),
-            io: Arc::clone(&settings.io),
             dir: settings.dir.clone(),
-            copying: Mutex::default(),
+            snapshots: Snapshots::new(&settings.io, &settings.dir),
             backlog: Arc::default(),
             incoming: Mutex::default(),
             read_index: settings.read_index,
         }
+    }
+
+    /// Only a node of the previous release needs plaintext, and a finalized cluster has none.
+    pub(crate) fn plaintext(&self) -> Plaintext {
+        if self.is_finalized() { Plaintext::Refused } else { Plaintext::Allowed }
     }
 
     /// Passes an event to the state machine.

@@ -11,7 +11,7 @@ use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::greeting::Greeting;
 use crate::seed::{self, Seed};
-use crate::{Settings, StartError, Syncs, copy, ownership};
+use crate::{Settings, StartError, Syncs, ownership, snapshot};
 
 impl<E: Environment> Machine<E> {
     /// Reads the node's identity, or creates it, and starts to look for its peers.
@@ -38,7 +38,7 @@ impl<E: Environment> Machine<E> {
         let mut member = match found {
             Some(file) => file,
             None => {
-                let (node, store) = (env.random().max(1), copy::FIRST.into());
+                let (node, store) = (env.random().max(1), snapshot::FIRST_STORE.into());
                 MemberFile::create(io, dir, Member { node, store, ..Member::default() })?
             }
         };

@@ -1,5 +1,9 @@
 //! Lost stores, bad disks and misdirected connections.
 
+use std::io::Write;
+use std::net::TcpStream;
+use std::sync::Once;
+
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::Fault;
 
@@ -210,11 +214,44 @@ impl log::Log for Lines {
     fn flush(&self) {}
 }
 
+/// The warnings of all tests since the first call.
+fn warnings() -> Vec<String> {
+    static LINES: Lines = Lines(Mutex::new(Vec::new()));
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        log::set_logger(&LINES).expect("the only logger");
+        log::set_max_level(log::LevelFilter::Warn);
+    });
+    LINES.0.lock().expect("no panic").clone()
+}
+
+#[test]
+fn a_finalized_cluster_refuses_plaintext_in_both_directions() {
+    const OLDER_OPENING: &[u8] = b"FERNODE10123456789abcdef";
+    warnings();
+    let mut cluster = Cluster::new();
+    cluster.kill(2);
+    let [current, older] = [0, 2].map(|n| ("127.0.0.1", cluster.ports[n]));
+    let listener = until("the port is free", || TcpListener::bind(older).ok());
+    for start in ["cannot connect to peer node-2", "closed a peer connection"] {
+        until(start, || {
+            let mut socket = match start.contains("node-2") {
+                true => listener.accept().ok()?.0,
+                false => TcpStream::connect(current).ok()?,
+            };
+            socket.write_all(OLDER_OPENING).ok()?;
+            let received = std::io::copy(&mut socket, &mut std::io::sink()).ok()?;
+            assert!(received <= OLDER_OPENING.len() as u64, "a greeting in plaintext");
+            let is_refusal = |it: &String| it.starts_with(start) && it.contains("does not encrypt");
+            warnings().iter().any(is_refusal).then_some(())
+        });
+    }
+    cluster.stop();
+}
+
 #[test]
 fn a_link_that_reaches_the_wrong_node_is_refused_and_logged() {
-    static LINES: Lines = Lines(Mutex::new(Vec::new()));
-    log::set_logger(&LINES).expect("the only logger");
-    log::set_max_level(log::LevelFilter::Warn);
+    warnings();
     let mut cluster = Cluster::new();
     cluster.kill(0);
     cluster.ports.swap(1, 2);
@@ -223,6 +260,6 @@ fn a_link_that_reaches_the_wrong_node_is_refused_and_logged() {
     let line = format!(
         "cannot connect to peer node-1 at 127.0.0.1:{port}: that address belongs to node-2"
     );
-    until(&line, || LINES.0.lock().expect("no panic").contains(&line).then_some(()));
+    until(&line, || warnings().contains(&line).then_some(()));
     cluster.stop();
 }

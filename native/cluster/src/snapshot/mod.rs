@@ -1,0 +1,257 @@
+//! Snapshots: the leader's whole store, for a node that needs frames which compaction has removed.
+//!
+//! A data directory has places for two stores. A snapshot is received into the one that is not in
+//! use, and replaces the node's store by a single write to MEMBER once it has been verified.
+
+mod error;
+mod legacy;
+mod node;
+mod partial;
+mod protocol;
+mod receive;
+mod send;
+mod source;
+#[cfg(test)]
+mod tests;
+mod throttle;
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::net::{Shutdown, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ferric_consensus::FrameId;
+use ferric_engine::Engine;
+use ferric_engine::io::Io;
+use parking_lot::{Mutex, RwLock};
+
+use crate::clock::now_ms;
+use crate::event::Snapshot;
+use crate::stream::Stream;
+use error::{Error, Result};
+pub(crate) use node::{clean_up_periodically, receive, send};
+use partial::Partial;
+use protocol::{Channel, Kind, decode_frame, encode_frame};
+use source::Source;
+
+const STORES: [&str; 2] = ["store", "store-2"];
+/// Where a node's first store is.
+pub(crate) const FIRST_STORE: &str = STORES[0];
+/// The backup that is being sent. Nearly all of it is hard links.
+const OUTGOING: &str = "copy";
+/// A partial snapshot is removed if no transfer continues it for this long.
+const KEEP_PARTIAL_MS: u64 = 15 * 60_000;
+/// How long a new transfer waits for the one that it has interrupted.
+const TAKEOVER: Duration = Duration::from_secs(10);
+/// The pause after a failure other than a broken connection doubles between these. Every attempt
+/// costs the leader a backup.
+const MIN_BACKOFF_MS: u64 = 1_000;
+const MAX_BACKOFF_MS: u64 = 30_000;
+
+/// Told how many of a snapshot's bytes the receiver has, and how many there are.
+type Progress<'p> = &'p mut dyn FnMut(u64, u64);
+
+/// A snapshot that the receiver has installed.
+#[derive(Clone, Copy, Debug)]
+struct Sent {
+    total: u64,
+    /// Less than `total` if an earlier attempt had delivered the rest.
+    transferred: u64,
+}
+
+struct Backoff {
+    pause_ms: u64,
+    until: u64,
+}
+
+/// A node's snapshot transfers: at most one in each direction.
+pub(crate) struct Snapshots {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+    /// Held while sending. By the receiver's name.
+    outgoing: Mutex<HashMap<String, Backoff>>,
+    /// Held while the unused store directory is changed. When that last ended, by [`now_ms`].
+    incoming: Mutex<u64>,
+    /// The connection of the latest incoming transfer.
+    receiving: Mutex<Weak<TcpStream>>,
+}
+
+impl Snapshots {
+    pub(crate) fn new(io: &Arc<dyn Io>, dir: &Path) -> Snapshots {
+        Snapshots {
+            io: Arc::clone(io),
+            dir: dir.to_owned(),
+            outgoing: Mutex::default(),
+            incoming: Mutex::new(now_ms()),
+            receiving: Mutex::default(),
+        }
+    }
+
+    /// Sends the store as it is now, which has the frame `last`. `header` is called once the backup
+    /// has been taken. Call this within [`Snapshots::sending`].
+    fn send(
+        &self,
+        stream: &mut Stream,
+        engine: Arc<Engine>,
+        last: FrameId,
+        header: impl FnOnce() -> Vec<u8>,
+        progress: Progress<'_>,
+    ) -> Result<Sent> {
+        let mut channel = Channel::new(stream)?;
+        let run = || {
+            channel.expect(Kind::Ready)?;
+            let source = channel.working(0, || self.source(engine))?;
+            channel.send(Kind::Header, &[&encode_frame(last)[..], &header()].concat())?;
+            send::send(&mut channel, &source, progress)
+        };
+        run().inspect_err(|error| channel.report(error))
+    }
+
+    /// As [`Snapshots::send`], to a node of the previous release.
+    fn send_legacy(
+        &self,
+        stream: &mut Stream,
+        engine: Arc<Engine>,
+        last: FrameId,
+        progress: Progress<'_>,
+    ) -> Result<Sent> {
+        legacy::send(stream, &self.source(engine)?, last, progress)
+    }
+
+    fn source(&self, engine: Arc<Engine>) -> Result<Source> {
+        Source::take(engine, &self.io, self.dir.join(OUTGOING))
+    }
+
+    /// Runs `send` as the only outgoing transfer, unless the node `to` has to wait after a failure.
+    fn sending(&self, to: &str, send: impl FnOnce() -> Result<Sent>) -> Result<Sent> {
+        let mut backoffs = self.outgoing.try_lock().ok_or(Error::Busy)?;
+        let now = now_ms();
+        backoffs.retain(|_, backoff| now < backoff.until + MAX_BACKOFF_MS);
+        if backoffs.get(to).is_some_and(|backoff| now < backoff.until) {
+            return Err(Error::BackingOff);
+        }
+        let sent = send();
+        let previous = backoffs.remove(to).map_or(0, |backoff| backoff.pause_ms);
+        if let Err(error) = &sent
+            && !matches!(error, Error::Connection(_))
+        {
+            let pause_ms = (2 * previous).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS);
+            backoffs.insert(to.to_owned(), Backoff { pause_ms, until: now_ms() + pause_ms });
+        }
+        sent
+    }
+
+    /// Receives a snapshot beside the store named `store`. `install` says whether the node has
+    /// switched to it.
+    fn receive(
+        &self,
+        stream: &mut Stream,
+        store: &RwLock<String>,
+        install: impl FnOnce(Snapshot) -> bool,
+    ) -> Result<()> {
+        let socket = stream.socket().try_clone()?;
+        let mut channel = Channel::new(stream)?;
+        let received = self.receiving(socket, store, |partial, store| {
+            channel.send(Kind::Ready, &[])?;
+            let header = channel.expect(Kind::Header)?.split_first_chunk();
+            let (last, header) = header.ok_or(Error::Malformed)?;
+            let snapshot = Snapshot { last: decode_frame(*last), store, header: header.to_vec() };
+            receive::receive(&mut channel, partial)?;
+            channel.working(0, || install(snapshot).then_some(()).ok_or(Error::NotInstalled))
+        });
+        received.inspect_err(|error| channel.report(error))?;
+        channel.send(Kind::Installed, &[])
+    }
+
+    /// As [`Snapshots::receive`], from a node of the previous release.
+    fn receive_legacy(
+        &self,
+        stream: &mut Stream,
+        store: &RwLock<String>,
+        install: impl FnOnce(Snapshot) -> bool,
+    ) -> Result<()> {
+        self.receiving(stream.socket().try_clone()?, store, |partial, store| {
+            // The next attempt begins from scratch.
+            let last = legacy::receive(stream, partial).inspect_err(|_| drop(partial.remove()))?;
+            let snapshot = Snapshot { last, store, header: Vec::new() };
+            install(snapshot).then_some(()).ok_or(Error::NotInstalled)
+        })?;
+        legacy::confirm(stream)
+    }
+
+    fn receiving(
+        &self,
+        socket: TcpStream,
+        store: &RwLock<String>,
+        receive: impl FnOnce(&Partial, &'static str) -> Result<()>,
+    ) -> Result<()> {
+        // The previous sender has given up or no longer leads, and may be unable to say so.
+        let socket = Arc::new(socket);
+        let previous = std::mem::replace(&mut *self.receiving.lock(), Arc::downgrade(&socket));
+        if let Some(previous) = previous.upgrade() {
+            let _ = previous.shutdown(Shutdown::Both);
+        }
+        let mut ended_at = self.incoming.try_lock_for(TAKEOVER).ok_or(Error::Busy)?;
+        let (partial, name) = self.unused(store)?;
+        let received = receive(&partial, name);
+        if received.is_ok() {
+            // `unused` tries again.
+            let _ = partial.unmark();
+        } else if received.as_ref().is_err_and(Error::is_disk_full) {
+            // The node's own store needs the space. `clean_up` tries again.
+            let _ = partial.remove();
+        }
+        *ended_at = now_ms();
+        received
+    }
+
+    /// The store directory that is not in use. Requires the lock `incoming`.
+    fn unused(&self, store: &RwLock<String>) -> Result<(Partial, &'static str)> {
+        let current = store.read().clone();
+        // After a crash during its installation, it must not pass for a partial snapshot later.
+        Partial::at(&self.io, self.dir.join(&current)).unmark()?;
+        let name = STORES[usize::from(current == STORES[0])];
+        Ok((Partial::at(&self.io, self.dir.join(name)), name))
+    }
+
+    /// Removes the store that the one named `store` has replaced, now that this one has opened.
+    pub(crate) fn remove_old_store(&self, store: &RwLock<String>) -> Result<()> {
+        let opened = store.read().clone();
+        // A transfer that holds the lock for longer removes it too.
+        let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
+        let (unused, name) = self.unused(store)?;
+        if name == opened || unused.exists()? { Ok(()) } else { unused.remove() }
+    }
+
+    /// Removes what interrupted transfers have left: the outgoing backup, and a partial snapshot
+    /// that has been abandoned or whose space is needed.
+    fn clean_up(&self, store: &RwLock<String>, is_full: bool, now: u64) -> Result<()> {
+        if let Some(_idle) = self.outgoing.try_lock() {
+            let dir = self.dir.join(OUTGOING);
+            remove_dir(&*self.io, &dir).map_err(Error::disk(&dir))?;
+        }
+        let Some(ended_at) = self.incoming.try_lock() else { return Ok(()) };
+        let (partial, _) = self.unused(store)?;
+        if (is_full || now >= *ended_at + KEEP_PARTIAL_MS) && partial.exists()? {
+            log::info!("removing a partial snapshot");
+            partial.remove()?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes a directory of files, which need not exist.
+fn remove_dir(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
+    let files = match io.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        files => files?,
+    };
+    files.iter().try_for_each(|file| io.remove(file))?;
+    io.remove_dir(dir)
+}
+
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}

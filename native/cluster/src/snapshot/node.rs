@@ -1,0 +1,82 @@
+//! Connects transfers to a running node.
+
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ferric_consensus::{Disk, FrameId};
+use ferric_engine::Engine;
+
+use super::{Error, Sent};
+use crate::clock::now_ms;
+use crate::configuration::VERSION;
+use crate::event::{Event, Snapshot};
+use crate::greeting::Purpose;
+use crate::links::connect;
+use crate::machine::Peer;
+use crate::shared::Shared;
+use crate::stream::Stream;
+
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Sends the store, which has the frame `last`, to a peer that supports the cluster `version`.
+/// Returns whether the peer has installed it.
+pub(crate) fn send(
+    shared: &Shared,
+    engine: Arc<Engine>,
+    peer: &Peer,
+    version: u32,
+    last: FrameId,
+) -> bool {
+    let (snapshots, name) = (&shared.snapshots, &peer.name);
+    let progress = &mut |done, total| shared.snapshot_progress(name, done, total);
+    let sent = snapshots.sending(name, || {
+        if version < VERSION {
+            let stream = &mut connect(shared, peer, Purpose::Copy)?;
+            return snapshots.send_legacy(stream, engine, last, progress);
+        }
+        let stream = &mut connect(shared, peer, Purpose::Snapshot)?;
+        // The configuration must cover every membership change in the backup.
+        snapshots.send(stream, engine, last, || shared.snapshot_header.read().clone(), progress)
+    });
+    match &sent {
+        Ok(Sent { total, transferred }) => {
+            log::info!("sent a snapshot to {name}: {total} bytes, {transferred} of them new to it");
+        }
+        Err(Error::BackingOff) => {}
+        Err(error) => {
+            shared.warnings.warn(&format!("sending a snapshot to {name} failed: {error}"))
+        }
+    }
+    sent.is_ok()
+}
+
+/// Serves a connection on which the peer `name` sends a snapshot.
+pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, name: &str) {
+    log::info!("receiving a snapshot from {name}");
+    let install = |snapshot: Snapshot| {
+        let (sender, answer) = sync_channel(1);
+        shared.tell(Event::SnapshotReceived(snapshot, sender));
+        // There is no answer if the node has stopped.
+        answer.recv().unwrap_or(false)
+    };
+    let received = match purpose {
+        Purpose::Copy => shared.snapshots.receive_legacy(stream, &shared.store, install),
+        _ => shared.snapshots.receive(stream, &shared.store, install),
+    };
+    if let Err(error) = received {
+        shared.warnings.warn(&format!("receiving a snapshot from {name} failed: {error}"));
+    }
+}
+
+/// Removes what interrupted transfers leave behind, until the node has stopped.
+pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
+    loop {
+        std::thread::sleep(CLEANUP_INTERVAL);
+        let Some(shared) = shared.upgrade() else { return };
+        let is_full = shared.status.lock().disk == Disk::Full;
+        if let Err(error) = shared.snapshots.clean_up(&shared.store, is_full, now_ms()) {
+            shared.warnings.warn(&format!("cannot remove the remains of a snapshot: {error}"));
+        }
+    }
+}
