@@ -8,6 +8,8 @@ use crate::value::network;
 
 /// The cookie of a named node that was given none.
 pub const PUBLIC_COOKIE: &str = "ferricstore";
+/// As long as the cookies that Erlang generates.
+const MIN_COOKIE_LEN: usize = 20;
 
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,5 +98,19 @@ impl Cluster {
         }
         let listen = addresses.iter().map(|address| SocketAddr::new(*address, own.port)).collect();
         Ok(Some(Cluster { own, nodes, listen, secret }))
+    }
+
+    /// The cookie is all that authenticates a peer, and guesses can be tested offline against the
+    /// handshake of a node that has connected to the wrong address.
+    pub(crate) fn cookie_warning(&self, env: &Environment) -> Option<String> {
+        let is_exposed = self.listen.iter().any(|address| !address.ip().is_loopback());
+        (is_exposed && self.secret.len() < MIN_COOKIE_LEN).then(|| {
+            format!(
+                "{} is shorter than {MIN_COOKIE_LEN} characters, and anyone who guesses it can \
+                 read and change all data through the peer port; use a random one, for example \
+                 from `openssl rand -hex 24`",
+                env.source("cookie")
+            )
+        })
     }
 }

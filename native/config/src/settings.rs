@@ -133,6 +133,7 @@ impl Settings {
             });
         let unknown = env.unknown_variables();
         let unknown = unknown.map(|name| format!("{name} is set, but there is no such setting"));
-        cookie.into_iter().chain(unknown).collect()
+        let short_cookie = self.cluster.as_ref().and_then(|cluster| cluster.cookie_warning(env));
+        cookie.into_iter().chain(short_cookie).chain(unknown).collect()
     }
 }

@@ -128,6 +128,18 @@ fn the_default_cookie_keeps_the_peer_port_on_loopback() {
 }
 
 #[test]
+fn a_short_cookie_is_warned_about_unless_the_peer_port_is_on_loopback() {
+    let warnings = |cookie, bind| {
+        let nodes = ("CLUSTER_NODES", "a@127.0.0.2,b@127.0.0.3");
+        let given = [("NODE_NAME", "a"), nodes, ("COOKIE", cookie), ("BIND", bind)];
+        Settings::load(&environment(&given)).expect("valid").warnings.join("\n")
+    };
+    assert!(warnings("secret", "0.0.0.0").contains("COOKIE is shorter than 20 characters"));
+    assert_eq!(warnings("secret", "127.0.0.2"), "");
+    assert_eq!(warnings("01234567890123456789", "0.0.0.0"), "");
+}
+
+#[test]
 fn ratios_headers_and_urls() {
     for text in ["0.05", ".05", "5 %", "5e-2"] {
         assert_eq!(Kind::Ratio.parse(text), Ok(Value::Ratio(0.05)), "{text}");
