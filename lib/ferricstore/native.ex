@@ -237,6 +237,14 @@ defmodule FerricStore.Native do
   @spec network_stop(network(), non_neg_integer()) :: :ok
   def network_stop(_network, _patience), do: :erlang.nif_error(:nif_not_loaded)
 
+  @doc "The users and cluster-wide settings that are in effect. See `FerricStore.Cluster.Catalog`."
+  @spec catalog_items(store()) :: [{binary(), binary()}]
+  def catalog_items(_store), do: :erlang.nif_error(:nif_not_loaded)
+
+  @doc "Commits such items as the catalog that takes effect when the cluster is finalized."
+  @spec catalog_adopt(store(), [{binary(), binary()}]) :: {:ok, :ok} | {:error, String.t()}
+  def catalog_adopt(_store, _items), do: :erlang.nif_error(:nif_not_loaded)
+
   @doc "Whether clients have to log in before they can do anything."
   @spec needs_login(store()) :: boolean()
   def needs_login(_store), do: :erlang.nif_error(:nif_not_loaded)

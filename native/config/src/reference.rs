@@ -85,11 +85,16 @@ mod tests {
             Kind::Integer { max, .. } if max >= i32::MAX.into() => None,
             kind => Some(format!(" Must be {}.", kind.expected())),
         };
+        let scope = match (setting.is_cluster_wide(), setting.is_changeable()) {
+            (true, _) => " (cluster-wide)",
+            (false, true) => " (per node)",
+            (false, false) => "",
+        };
         let cells = [
             code(setting.variables().collect()),
             code(flags(setting)),
             optional(Some(setting.default).filter(|default| !default.is_empty())),
-            optional(setting.parameter.filter(|_| setting.is_changeable())),
+            optional(setting.parameter.filter(|_| setting.is_changeable())) + scope,
             format!("{}{}", setting.description, values.unwrap_or_default()),
         ];
         format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))

@@ -40,6 +40,7 @@ pub struct Setting {
     /// The kind under the parameter's name, whose bounds are Redis's.
     pub parameter_kind: Kind,
     has_variable: bool,
+    is_per_node: bool,
 }
 
 impl Setting {
@@ -61,6 +62,7 @@ impl Setting {
             alias: None,
             parameter_kind: kind,
             has_variable: true,
+            is_per_node: false,
         }
     }
 
@@ -80,6 +82,11 @@ impl Setting {
 
     pub(crate) const fn secret(self) -> Setting {
         Setting { is_secret: true, ..self }
+    }
+
+    /// Keeps a mutable parameter from being replicated, because it depends on the machine.
+    pub(crate) const fn per_node(self) -> Setting {
+        Setting { is_per_node: true, ..self }
     }
 
     pub(crate) const fn without_variable(self) -> Setting {
@@ -109,6 +116,11 @@ impl Setting {
     /// Whether CONFIG SET can change it while the server runs.
     pub fn is_changeable(&self) -> bool {
         matches!(self.access, Access::Mutable | Access::Listener)
+    }
+
+    /// Whether a cluster replicates it. Every other setting belongs to one node.
+    pub fn is_cluster_wide(&self) -> bool {
+        self.access == Access::Mutable && !self.is_per_node
     }
 
     /// The message for a wrong value. `source` is the variable, flag or line that supplied it.

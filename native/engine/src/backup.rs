@@ -77,12 +77,16 @@ impl Display for BackupSummary {
 /// A file that is no part of a store and yet goes with it: where it is, and its name in a backup. Need not exist.
 pub type Companion = (PathBuf, &'static str);
 
+/// A file that exists only in a backup: its name there, and its bytes.
+pub type Attachment = (&'static str, Vec<u8>);
+
 /// A backup under way.
 pub(crate) struct Backup {
     core: Arc<Core>,
     files: Arc<Files>,
     path: PathBuf,
     companions: Vec<Companion>,
+    pub(crate) attachments: Vec<Attachment>,
     /// Files made so far.
     names: Vec<PathBuf>,
     /// The directory was made for it.
@@ -109,7 +113,8 @@ impl Backup {
         companions: Vec<Companion>,
     ) -> Backup {
         let summary = BackupSummary { path: path.clone(), ..BackupSummary::default() };
-        Backup { core, files, path, companions, names: Vec::new(), made: false, summary }
+        let (attachments, names) = Default::default();
+        Backup { core, files, path, companions, attachments, names, made: false, summary }
     }
 
     /// Does it.
@@ -163,6 +168,12 @@ impl Backup {
         let copies = self.take_hold().map_err(failed)?;
         for copy in copies {
             self.copy(&copy)?;
+        }
+        for (name, bytes) in &self.attachments {
+            let path = self.path.join(name);
+            let file = self.files.open(&path, OpenMode::Create).map_err(failed)?;
+            self.names.push(path);
+            file.write_all_at(bytes, 0).and_then(|()| file.sync_data()).map_err(failed)?;
         }
         let io = &*self.files.io;
         self.files.sync_dir(&self.path).map_err(failed)?;

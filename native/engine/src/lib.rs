@@ -61,7 +61,7 @@ mod usage;
 
 pub use access::{About, Access, Entry, Hint, Key, Locked, Locking, Op, Order, Source, Victim};
 pub use allocator::trim_memory;
-pub use backup::{BackupDone, BackupSummary, Companion};
+pub use backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use damage::DamagedKey;
 pub use disk::usable_space;

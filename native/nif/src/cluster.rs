@@ -146,6 +146,7 @@ impl ClusterNode {
     /// The store is open.
     pub(crate) fn attach(&self, server: &Arc<Server>) {
         server.set_gate(Arc::new(Leads(Arc::clone(&self.node), self.signer.clone())));
+        server.follow_catalog();
         *self.server.lock() = Arc::downgrade(server);
         self.node.attach(Arc::clone(server.engine()));
     }

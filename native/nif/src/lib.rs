@@ -5,6 +5,7 @@
 //! is told by message from the engine's own threads (see `waiting`).
 
 mod atoms;
+mod catalog;
 mod cluster;
 mod execute;
 mod figures;

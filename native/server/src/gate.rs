@@ -26,6 +26,11 @@ pub trait Gate: Send + Sync {
         None
     }
 
+    /// Whether every node runs a version that replicates users and settings, for good.
+    fn is_finalized(&self) -> bool {
+        false
+    }
+
     /// The followers that are in contact with this node.
     fn replicas(&self) -> Vec<Replica> {
         Vec::new()
@@ -97,6 +102,11 @@ impl Server {
         self.gates().0.get()?.sign(claim)
     }
 
+    /// See [`Gate::is_finalized`].
+    pub(crate) fn is_finalized(&self) -> bool {
+        self.gates().0.get().is_some_and(|gate| gate.is_finalized())
+    }
+
     /// See [`Gate::replicas`].
     pub(crate) fn replicas(&self) -> Vec<Replica> {
         self.gates().0.get().map(|gate| gate.replicas()).unwrap_or_default()
@@ -127,9 +137,10 @@ impl Server {
     /// Loads what belongs to no database anew: another node may have changed it.
     ///
     /// # Errors
-    /// The libraries of functions cannot be loaded.
+    /// The libraries of functions, or the users and settings, cannot be loaded.
     pub fn begin_leading(&self) -> Result<(), String> {
-        self.restore_functions().map_err(|error| error.to_string())
+        let catalog = self.lead_catalog();
+        self.restore_functions().map_err(|error| error.to_string()).and(catalog)
     }
 }
 

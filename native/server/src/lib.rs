@@ -7,6 +7,7 @@ pub mod acl;
 mod administration;
 pub mod audit;
 mod blocked;
+pub mod catalog;
 pub mod clients;
 pub mod clock;
 mod cold;

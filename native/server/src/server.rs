@@ -36,7 +36,7 @@ use crate::statistics::observation::Observation;
 use crate::statistics::slowlog::Slow;
 use crate::tracking::Tracking;
 use crate::transactions::watches::Watches;
-use crate::{refusal, sidecars};
+use crate::{catalog, refusal, sidecars};
 
 /// An open store and what belongs to it. Shared by all sessions.
 pub struct Server {
@@ -52,6 +52,7 @@ pub struct Server {
     pubsub: Arc<PubSub>,
     /// Where CONFIG REWRITE keeps settings.
     settings: File,
+    catalog: catalog::State,
     observation: Arc<Observation>,
     listeners: Listeners,
     pause: Arc<Pause>,
@@ -87,8 +88,9 @@ impl Server {
         let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
         let users = sidecar(&engine, &options, sidecars::USERS);
         let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
-        let settings =
-            File::new(Arc::clone(&engine.io), sidecar(&engine, &options, sidecars::SETTINGS));
+        let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
+        let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
+        let is_single = engine.agreement.is_none();
         let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
         engine.usage = Arc::clone(config.eviction().usage());
         let observer = Arc::new(KeyspaceObserver::new(config));
@@ -100,9 +102,12 @@ impl Server {
             regular.make_room(access);
             regular.tracking.tidy();
         }));
-        let server = Server { disabled, ..Server::new(engine, acl, &observer, settings, version) };
+        let server = Server { disabled, ..Server::new(engine, acl, &observer, files, version) };
         server.config.restore(&server.settings).map_err(OpenError::Config)?;
         server.restore_functions()?;
+        if is_single {
+            server.discard_catalog();
+        }
         Ok(server)
     }
 
@@ -110,7 +115,7 @@ impl Server {
         engine: Arc<Engine>,
         acl: Arc<Acl>,
         observer: &KeyspaceObserver,
-        settings: File,
+        (settings, startup): (File, File),
         version: String,
     ) -> Server {
         let KeyspaceObserver { config, clients, watches, blocked, pubsub, tracking } =
@@ -133,6 +138,7 @@ impl Server {
             pubsub,
             tracking,
             settings,
+            catalog: catalog::State::new(startup),
             observation: Arc::default(),
             listeners: Listeners::default(),
             pause: Arc::default(),
@@ -150,6 +156,14 @@ impl Server {
 
     pub(crate) fn gates(&self) -> &Gates {
         &self.gates
+    }
+
+    pub(crate) fn catalog(&self) -> &catalog::State {
+        &self.catalog
+    }
+
+    pub(crate) fn settings_file(&self) -> &File {
+        &self.settings
     }
 
     /// Loads the libraries of functions that the store has.

@@ -71,6 +71,8 @@ pub struct Session {
     subscriptions: Option<Box<Subscriptions>>,
     /// The libraries of functions that the open transaction leaves behind, if it has changed them.
     libraries: Option<Arc<Libraries>>,
+    /// Set once the open transaction has changed the users or settings of a cluster.
+    pub(crate) catalog_undo: Option<crate::catalog::commands::Undo>,
     /// The client is shown all commands.
     monitoring: Option<Watching>,
     tracking: Option<Enabled>,
@@ -156,6 +158,7 @@ impl Session {
             watch: None,
             subscriptions: None,
             libraries: None,
+            catalog_undo: None,
             monitoring: None,
             tracking: None,
             blocked: None,
@@ -379,6 +382,7 @@ impl Session {
 
     /// The transaction is committed: others see its libraries, and its subscriptions stay.
     pub(crate) fn commit(&mut self, scripts: &Scripts, access: &Access<'_>) {
+        self.catalog_undo = None;
         if let Some(libraries) = self.libraries.take() {
             scripts.install(libraries, access.depends_on());
         }
@@ -390,6 +394,7 @@ impl Session {
     /// The transaction is rolled back, and its libraries and subscriptions with it.
     pub(crate) fn roll_back(&mut self) {
         self.libraries = None;
+        self.catalog_undo = None;
         self.running.shown.clear();
         if let Some(subscriptions) = &mut self.subscriptions {
             subscriptions.roll_back();

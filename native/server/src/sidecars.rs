@@ -1,20 +1,18 @@
 //! The files of a server that are no part of its store, and yet have to be there when the store is opened again.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use ferric_engine::io::PosixIo;
-
-use crate::acl::{self, Acl, File};
+use crate::acl;
 use crate::config::Config;
-use crate::options::ServerOptions;
 
 /// The users, unless another file is named for them.
 pub const USERS: &str = "users.acl";
 /// What CONFIG REWRITE has kept.
 pub const SETTINGS: &str = "settings.conf";
-/// Both.
-pub const NAMES: &[&str] = &[USERS, SETTINGS];
+/// What a cluster node was last started with.
+pub const STARTUP: &str = "STARTUP";
+/// All of them.
+pub const NAMES: &[&str] = &[USERS, SETTINGS, STARTUP];
 
 /// Whether a server starts with this text in the file called `name`.
 ///
@@ -24,10 +22,8 @@ pub fn verify(name: &str, path: &Path, text: &[u8]) -> Result<(), String> {
     if name == USERS {
         return acl::verify(path, text);
     }
-    // It only says what has been changed: a server of its own, which is never started, changes it again.
-    let users = Acl::new(File::new(Arc::new(PosixIo), path.to_owned()));
-    let config = Config::new(ServerOptions::default(), Arc::new(users))?;
-    config.try_changes(text)
+    // A node that cannot read its startup record writes a new one.
+    if name == STARTUP { Ok(()) } else { Config::detached().try_changes(text) }
 }
 
 #[cfg(test)]

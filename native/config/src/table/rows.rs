@@ -110,7 +110,7 @@ const CLIENTS: &[Setting] = &[
     parameter("maxmemory-clients", SizeOrPercent, "0").doc(
         "Limit on the buffers of all clients together. A percentage refers to the memory budget; \
          0 means no limit.",
-    ),
+    ).per_node(),
     parameter("client-query-buffer-limit", Size { min: MB }, "1gb")
         .doc("Limit on the unprocessed input of one client."),
     parameter(

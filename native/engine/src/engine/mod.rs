@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::Lsn;
 use crate::access::Access;
 use crate::agreement::LogEnd;
-use crate::backup::{Backup, BackupDone, Companion};
+use crate::backup::{Attachment, Backup, BackupDone, Companion};
 use crate::core::Core;
 use crate::damage::DamagedKey;
 use crate::disk::Disk;
@@ -298,13 +298,25 @@ impl Engine {
     /// `done` is called once, from that thread
     /// or at once, with what was done or why nothing was; an error leaves nothing behind.
     pub fn backup(&self, path: &Path, companions: Vec<Companion>, done: BackupDone) {
+        self.backup_with(path, companions, Vec::new(), done);
+    }
+
+    /// [`Engine::backup`], with further files that are written before the backup is complete.
+    pub fn backup_with(
+        &self,
+        path: &Path,
+        companions: Vec<Companion>,
+        attachments: Vec<Attachment>,
+        done: BackupDone,
+    ) {
         let lock = self.threads.lock().filter(|_| !self.core.stopped.load(Ordering::Relaxed));
         let Some(lock) = lock else { return done(Err("the store is closed".into())) };
         if self.backing_up.swap(true, Ordering::AcqRel) {
             return done(Err("a backup is already in progress".into()));
         }
         let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
-        let backup = Backup::new(core, files, path.to_owned(), companions);
+        let mut backup = Backup::new(core, files, path.to_owned(), companions);
+        backup.attachments = attachments;
         // Taken by the thread, or below if that cannot be started.
         let done = Arc::new(Mutex::new(Some(done)));
         let (running, last) = (Arc::clone(&self.backing_up), Arc::clone(&done));

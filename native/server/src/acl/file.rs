@@ -25,6 +25,11 @@ impl File {
         File { io, path }
     }
 
+    /// The file system that it is on.
+    pub(crate) fn io(&self) -> &Arc<dyn Io> {
+        &self.io
+    }
+
     /// Its path.
     pub(crate) fn path(&self) -> &Path {
         &self.path

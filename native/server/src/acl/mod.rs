@@ -16,6 +16,7 @@ mod rules;
 mod selector;
 #[cfg(test)]
 mod tests;
+mod text;
 pub(crate) mod tokens;
 mod user;
 
@@ -44,6 +45,7 @@ pub(crate) use file::File;
 pub(crate) use log::{Denial, Log};
 pub(crate) use rules::is_word;
 pub(crate) use selector::Selector;
+pub(crate) use text::password_rule;
 pub(crate) use user::User;
 
 /// The user that clients are who have not said otherwise.
@@ -212,14 +214,23 @@ impl Acl {
     /// # Errors
     /// The error line, without its `-`.
     pub(crate) fn change(&self, name: &[u8], rules: &[&[u8]]) -> Result<Arc<Account>, Vec<u8>> {
+        let _changing = self.changing.lock();
+        let user = self.find(name).map(|account| (*account.user()).clone());
+        Ok(self.store(name, self.apply_rules(user, rules)?))
+    }
+
+    /// What rules make of a user, or of a new one. Changes nothing, and may take as long as
+    /// [`Acl::change`].
+    ///
+    /// # Errors
+    /// The error line, without its `-`.
+    pub(crate) fn apply_rules(&self, user: Option<User>, rules: &[&[u8]]) -> Result<User, Vec<u8>> {
         let rules = join_selectors(rules).map_err(|start| {
             let text = b"ERR Unmatched parenthesis in acl selector starting at '";
             [text, start, b"'."].concat()
         })?;
-        let _changing = self.changing.lock();
-        let (open, account) = (self.open_channels(), self.find(name));
-        let mut user =
-            account.as_ref().map_or_else(|| User::new(open), |account| (*account.user()).clone());
+        let open = self.open_channels();
+        let mut user = user.unwrap_or_else(|| User::new(open));
         for rule in &rules {
             let applied = match rule.as_slice() {
                 [b'>', word @ ..] if self.slow_passwords() => user.add_slowly(word),
@@ -231,16 +242,27 @@ impl Acl {
                     .concat()
             })?;
         }
-        match account {
+        Ok(user)
+    }
+
+    /// Replaces a user's rules, or creates it.
+    pub(crate) fn put(&self, name: &[u8], user: User) -> Arc<Account> {
+        let _changing = self.changing.lock();
+        self.store(name, user)
+    }
+
+    /// The same for a caller that holds `changing`.
+    fn store(&self, name: &[u8], user: User) -> Arc<Account> {
+        match self.find(name) {
             Some(account) => {
                 self.set(&account, user);
-                Ok(account)
+                account
             }
             None => {
                 self.slow_users.fetch_add(user.has_slow_password().into(), Relaxed);
                 let account = Account::new(name, user);
                 self.users.write().insert(name.into(), Arc::clone(&account));
-                Ok(account)
+                account
             }
         }
     }
@@ -256,12 +278,17 @@ impl Acl {
 
     /// Writes all users to their file.
     pub(crate) fn save(&self) -> std::io::Result<()> {
+        self.file.write(&self.to_text())
+    }
+
+    /// All users in the format of their file.
+    pub(crate) fn to_text(&self) -> Vec<u8> {
         let mut text = Vec::new();
         for account in self.users() {
             account.describe(&mut text);
             text.push(b'\n');
         }
-        self.file.write(&text)
+        text
     }
 
     /// Replaces all users but the default one, which gets other rules, by those of the file:
@@ -298,11 +325,27 @@ impl Acl {
         })
     }
 
+    /// The users that ACL LOAD would leave, apart from `requirepass`.
+    ///
+    /// # Errors
+    /// What is wrong with the file, in one line.
+    pub(crate) fn users_in_file(&self) -> Result<BTreeMap<Box<[u8]>, User>, String> {
+        let mut users = self.parse(&self.read_file()?)?;
+        users.entry(DEFAULT.into()).or_insert_with(User::unrestricted);
+        Ok(users)
+    }
+
+    /// The users of a text, and those that are given anyway.
+    fn parse(&self, text: &[u8]) -> Result<BTreeMap<Box<[u8]>, User>, String> {
+        let mut users = file::parse(self.file.path(), text, self.open_channels())?;
+        users.extend(self.given.lock().clone());
+        Ok(users)
+    }
+
     /// Replaces all users by those of a text, and those that are given anyway.
     fn replace(&self, text: &[u8], password: &[u8]) -> Result<(), String> {
         let _changing = self.changing.lock();
-        let mut users = file::parse(self.file.path(), text, self.open_channels())?;
-        users.extend(self.given.lock().clone());
+        let mut users = self.parse(text)?;
         let mut default = users.remove(DEFAULT).unwrap_or_else(User::unrestricted);
         if !password.is_empty() {
             default.require(password);

@@ -101,6 +101,11 @@ impl Password {
         Some(Password::Digest(bytes))
     }
 
+    /// The rule that adds it to a user.
+    pub(crate) fn rule(&self) -> String {
+        format!("{}{self}", if self.is_slow() { "" } else { "#" })
+    }
+
     /// Whether only [`Password::is`] can tell for certain that it is not the one that is given.
     pub(crate) fn is_slow(&self) -> bool {
         matches!(self, Password::Slow(_))

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::Account;
 use super::password::Password;
+use crate::catalog::commands::await_commit;
 use crate::context::{Args, Context, Fault, Functions, Outcome};
 
 /// What runs the commands.
@@ -69,6 +70,7 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         meta: string::meta(expiry_ms),
         value: &value,
     }])?;
+    await_commit(ctx);
     ctx.reply.bulk_str(&token);
     Ok(())
 }
@@ -85,6 +87,8 @@ fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if exists {
         locked.write(&[Op::Delete { key }])?;
     }
+    drop(locked);
+    await_commit(ctx);
     ctx.reply.integer(exists.into());
     Ok(())
 }

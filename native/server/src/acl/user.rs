@@ -171,8 +171,8 @@ impl User {
             text.push(b' ');
         }
         for password in &self.passwords {
-            let sign = if password.is_slow() { "" } else { "#" };
-            text.extend_from_slice(format!("{sign}{password} ").as_bytes());
+            text.extend_from_slice(password.rule().as_bytes());
+            text.push(b' ');
         }
         self.root.describe(text);
         for selector in &self.selectors {

@@ -4,6 +4,7 @@ use ferric_commands::families::help;
 use ferric_commands::stored::MAX_KEYS;
 use ferric_values::pattern::{self, is_option};
 
+use crate::catalog::commands as catalog;
 use crate::clock::steady_ms;
 use crate::context::{Args, Context, Fault, Outcome, counted_by_others};
 
@@ -62,7 +63,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         ctx.caller.job(|_, done| server.listeners().change(asked, done))?;
     }
-    config.set(&pairs).map_err(Fault::Bytes)?;
+    catalog::set_parameters(ctx, &pairs)?;
     ctx.caller.server.limit_tracking();
     if pairs.iter().any(|(name, _)| is_option(name, "maxmemory-clients")) {
         ctx.caller.session.running.control =
@@ -83,6 +84,7 @@ pub(super) fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 pub(super) fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let saved = ctx.caller.server.save_settings();
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
+    catalog::note_saved_settings(ctx.caller.server);
     ctx.reply.ok();
     Ok(())
 }

@@ -49,12 +49,24 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !path.is_absolute() || args[1].contains(&0) {
         return Err(Fault::error("ERR the path of a backup must be absolute"));
     }
-    let files = vec![
-        (ctx.caller.server.acl().file().path().to_owned(), sidecars::USERS),
-        (ctx.caller.server.settings_path().to_owned(), sidecars::SETTINGS),
+    let server = ctx.caller.server;
+    let own_files = vec![
+        (server.acl().file().path().to_owned(), sidecars::USERS),
+        (server.settings_path().to_owned(), sidecars::SETTINGS),
     ];
+    let (files, attachments) = if server.has_catalog() {
+        ctx.bound(usize::MAX, 0)?;
+        (Vec::new(), server.catalog_files())
+    } else {
+        (own_files, Vec::new())
+    };
     ctx.caller.job(|engine, done| {
-        engine.backup(path, files, Box::new(move |outcome| done(outcome.map(drop))));
+        engine.backup_with(
+            path,
+            files,
+            attachments,
+            Box::new(move |outcome| done(outcome.map(drop))),
+        );
     })?;
     match engine_stats(ctx).damaged_keys {
         0 => ctx.reply.ok(),

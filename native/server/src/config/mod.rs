@@ -4,6 +4,7 @@
 //! lives.
 
 mod bindings;
+mod cluster_wide;
 mod saved;
 pub mod startup;
 pub mod tunables;

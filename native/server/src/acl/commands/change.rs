@@ -1,13 +1,16 @@
 //! ACL SETUSER, DELUSER, LOAD and SAVE.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{DEFAULT, is_word};
 use crate::acl::account::Account;
+use crate::catalog::commands as catalog;
 use crate::clients::Client;
 use crate::clients::commands::disconnect;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::pubsub::Topic;
+use crate::server::Server;
 
 /// Bytes of rules that are read on a normal scheduler, and channels that are looked at.
 const MANY: usize = 2 << 10;
@@ -18,6 +21,11 @@ pub(super) fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !is_word(name) {
         return Err(Fault::error("ERR Usernames can't contain spaces or null characters"));
     }
+    if ctx.caller.server.has_catalog() {
+        catalog::set_user(ctx, name, rules)?;
+        ctx.reply.ok();
+        return Ok(());
+    }
     let subscriptions = ctx.caller.server.pubsub().names();
     ctx.bound(rules.iter().map(|rule| rule.len()).sum::<usize>() + subscriptions, MANY)?;
     let has_password = |rule: &&[u8]| matches!(rule, [b'>' | b'<', ..]);
@@ -25,24 +33,37 @@ pub(super) fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::Rerun(Rerun::Long));
     }
     let account = ctx.caller.server.acl().change(name, rules).map_err(Fault::Bytes)?;
-    disconnect_subscribers(ctx, &account);
+    catalog::warn_of_local_change(ctx.caller.server, "ACL SETUSER");
+    let ids = ctx.caller.server.revoked_subscribers(&account);
+    if !ids.is_empty() {
+        disconnect(ctx, |client| ids.contains(&client.id) && is(client, &account));
+    }
     ctx.reply.ok();
     Ok(())
 }
 
-/// Closes the connections of a user's clients that are subscribed to what it may not use any more.
-fn disconnect_subscribers(ctx: &mut Context<'_, '_>, account: &Arc<Account>) {
-    let user = account.user();
-    if user.selectors().any(|selector| selector.allows_all_channels()) {
-        return;
+impl Server {
+    /// The ids of the clients, of any user, with a subscription that this user may not have.
+    fn revoked_subscribers(&self, account: &Account) -> HashSet<u64> {
+        let user = account.user();
+        if user.selectors().any(|selector| selector.allows_all_channels()) {
+            return HashSet::new();
+        }
+        let is_denied = |topic, name: &[u8]| !user.allows_channel(name, topic == Topic::Pattern);
+        self.pubsub().subscribers_of(is_denied)
     }
-    let ids = ctx
-        .caller
-        .server
-        .pubsub()
-        .subscribers_of(|topic, name| !user.allows_channel(name, topic == Topic::Pattern));
-    if !ids.is_empty() {
-        disconnect(ctx, |client| ids.contains(&client.id) && is(client, account));
+
+    /// Tells the clients whose user was removed, or is one of the `changed` and has lost a channel.
+    pub(crate) fn revoked_clients(
+        &self,
+        changed: &[Arc<Account>],
+    ) -> impl Fn(&Client) -> bool + use<> {
+        let of = |account: &Arc<Account>| (Arc::clone(account), self.revoked_subscribers(account));
+        let revoked: Vec<_> = changed.iter().map(of).filter(|(_, ids)| !ids.is_empty()).collect();
+        move |client| {
+            client.account.load().is_closed()
+                || revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id))
+        }
     }
 }
 
@@ -52,6 +73,12 @@ pub(super) fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if names.contains(&DEFAULT) {
         return Err(Fault::error("ERR The 'default' user cannot be removed"));
     }
+    if ctx.caller.server.has_catalog() {
+        let gone = catalog::delete_users(ctx, names)?;
+        ctx.reply.integer(gone as i64);
+        return Ok(());
+    }
+    catalog::warn_of_local_change(ctx.caller.server, "ACL DELUSER");
     let gone = names.iter().filter_map(|name| ctx.caller.server.acl().remove(name)).count();
     ctx.reply.integer(gone as i64);
     disconnect_removed(ctx);
@@ -60,15 +87,21 @@ pub(super) fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `ACL LOAD`
 pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let password = ctx.caller.server.config().password();
-    ctx.caller.server.acl().load(&password).map_err(|errors| {
+    let refusal = |errors: String| {
         format!(
             "ERR {errors}WARNING: ACL errors detected, no change to the previously active ACL \
              rules was performed"
         )
-    })?;
+    };
+    let server = ctx.caller.server;
+    if server.has_catalog() {
+        catalog::load_users(ctx, refusal)?;
+    } else {
+        server.acl().load(&server.config().password()).map_err(refusal)?;
+        catalog::warn_of_local_change(server, "ACL LOAD");
+        disconnect_removed(ctx);
+    }
     ctx.reply.ok();
-    disconnect_removed(ctx);
     Ok(())
 }
 
@@ -82,6 +115,7 @@ pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let acl = ctx.caller.server.acl();
     let path = acl.file().path().display();
     acl.save().map_err(|error| format!("ERR writing the users to {path}: {error}"))?;
+    catalog::note_saved_users(ctx.caller.server);
     ctx.reply.ok();
     Ok(())
 }

@@ -12,6 +12,7 @@ use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, keys_of};
 
 use crate::acl::CallOrigin;
+use crate::catalog;
 use crate::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
@@ -85,6 +86,9 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     }
     let before = ctx.caller.session.checkpoint();
     let outcome = run(ctx, &multi);
+    if outcome.is_err() {
+        catalog::commands::roll_back(ctx);
+    }
     match outcome {
         Ok(()) => {
             ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);

@@ -1,0 +1,22 @@
+//! The users and settings of a cluster; see `FerricStore.Cluster.Catalog`.
+
+use rustler::{Atom, Binary, Env, ResourceArc, Term};
+
+use crate::store::Store;
+use crate::{atoms, terms};
+
+#[rustler::nif(schedule = "DirtyCpu")]
+fn catalog_items<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Vec<(Term<'a>, Term<'a>)> {
+    let items = store.server.catalog_items();
+    let encode = |bytes: Vec<u8>| terms::binary(env, &bytes);
+    items.into_iter().map(|(name, value)| (encode(name), encode(value))).collect()
+}
+
+#[rustler::nif(schedule = "DirtyIo")]
+fn catalog_adopt<'a>(
+    store: ResourceArc<Store>,
+    items: Vec<(Binary<'a>, Binary<'a>)>,
+) -> Result<Atom, String> {
+    let items = items.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
+    store.server.adopt_catalog(&items).map(|()| atoms::ok())
+}

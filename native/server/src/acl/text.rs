@@ -1,0 +1,50 @@
+//! A user as text, for the catalog of a cluster.
+
+use super::password::Password;
+use super::rules::{RuleError, join_selectors};
+use super::user::User;
+
+/// The rule that adds this password by its hash; `None` for an empty one.
+pub(crate) fn password_rule(word: &[u8]) -> Option<Vec<u8>> {
+    (!word.is_empty()).then(|| Password::of(word).rule().into_bytes())
+}
+
+impl User {
+    /// The rules that `ACL LIST` shows.
+    pub(crate) fn rules(&self) -> Vec<u8> {
+        let mut text = Vec::new();
+        self.describe(&mut text);
+        text
+    }
+
+    /// The same in two parts: the rules that are not about passwords, and those that are.
+    pub(crate) fn rules_and_passwords(&self) -> (Vec<u8>, Vec<u8>) {
+        let mut without = self.clone();
+        without.set_open(false);
+        let hashes = self.passwords.iter().map(Password::rule);
+        let passwords: Vec<_> = hashes.chain(self.open.then(|| "nopass".into())).collect();
+        (without.rules(), passwords.join(" ").into_bytes())
+    }
+
+    /// The user that such rules describe. If they are invalid, it has no permissions.
+    pub(crate) fn from_rules(name: &[u8], text: &[u8]) -> User {
+        User::parse_rules(text).unwrap_or_else(|error| {
+            log::error!("user {} is disabled: invalid rules: {error}", name.escape_ascii());
+            User::new(false)
+        })
+    }
+
+    fn parse_rules(text: &[u8]) -> Result<User, RuleError> {
+        let words: Vec<&[u8]> = text.split(|byte| *byte == b' ').collect();
+        let mut user = User::new(false);
+        for rule in join_selectors(&words).map_err(|_| RuleError::Syntax)? {
+            match user.apply(&rule, false) {
+                // A newer node may name a command that this one does not have, and `%RW~* ~a` is
+                // shown as `~* ~a`.
+                Ok(()) | Err(RuleError::UnknownCommand | RuleError::AfterAllKeys) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(user)
+    }
+}

@@ -1,0 +1,191 @@
+//! What the commands that change users and settings do where the catalog is in effect.
+//!
+//! Each derives the next catalog from the current one without holding a lock, because hashing a
+//! password may take long, and is run again if another change came first.
+
+use std::sync::Arc;
+
+use ferric_config::table;
+
+use super::contents::{Catalog, Items};
+use super::items::{self, PASSWORD, REQUIREPASS};
+use super::{Stored, UNREADABLE};
+use crate::clients::commands::disconnect;
+use crate::config::Config;
+use crate::context::{Context, Fault, Outcome};
+use crate::server::Server;
+
+/// What restores the catalog if the transaction that has changed it is rolled back.
+pub(crate) struct Undo {
+    before: Arc<Catalog>,
+    /// The revision that the transaction wrote last.
+    revision: u64,
+}
+
+/// Logs that a change has stayed on this node, if it belongs to a cluster.
+pub(crate) fn warn_of_local_change(server: &Server, command: &str) {
+    if server.is_clustered() {
+        log::warn!(
+            "{command} has changed only this node, and a failover loses the change. Users and \
+             settings are replicated after `bin/ferricstore cluster finalize`"
+        );
+    }
+}
+
+/// `ACL SETUSER`
+pub(crate) fn set_user(ctx: &mut Context<'_, '_>, name: &[u8], rules: &[&[u8]]) -> Outcome {
+    let acl = ctx.caller.server.acl();
+    change(ctx, |catalog| {
+        let user = acl.apply_rules(items::user(catalog.items(), name), rules)?;
+        for (name, value) in items::of_user(name, &user) {
+            catalog.set(&name, Some(value));
+        }
+        Ok(())
+    })
+}
+
+/// `ACL DELUSER`; returns how many of the users existed.
+pub(crate) fn delete_users(ctx: &mut Context<'_, '_>, names: &[&[u8]]) -> Result<usize, Fault> {
+    change(ctx, |catalog| {
+        Ok(names.iter().filter(|name| catalog.set(&items::user_name(name), None)).count())
+    })
+}
+
+/// `ACL LOAD`. `refusal` makes the reply from what is wrong with the file.
+pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> String) -> Outcome {
+    let server = ctx.caller.server;
+    let users = server.acl().users_in_file().map_err(refusal)?;
+    let mut loaded: Items = users.iter().flat_map(|(name, it)| items::of_user(name, it)).collect();
+    let configured = server.read_configuration().map_err(|why| refusal(why + " "))?;
+    let recorded: Vec<_> = server.catalog().startup.lock().record.names().cloned().collect();
+    // It does not refuse an unreadable catalog, so that there is a way to replace one.
+    let stored = server.read_catalog(ctx.access)?;
+    change_stored(ctx, &stored, |catalog| {
+        if let Some(required) = catalog.items().get(REQUIREPASS) {
+            loaded.insert(PASSWORD.to_vec(), required.clone());
+        }
+        let names = catalog.items().keys().chain(loaded.keys()).chain(&recorded);
+        let names: Vec<_> = names.filter(|name| items::is_of_users(name)).cloned().collect();
+        for name in &names {
+            catalog.set(name, loaded.get(name).cloned());
+            // Other nodes that have the same file must not apply it again when they restart.
+            catalog.note_configured(name, configured.get(name));
+        }
+        Ok(())
+    })?;
+    server.record_configuration(&configured, items::is_of_users);
+    Ok(())
+}
+
+/// Follows `ACL SAVE`.
+pub(crate) fn note_saved_users(server: &Server) {
+    note_saved(server, items::is_of_users);
+}
+
+/// Follows `CONFIG REWRITE`.
+pub(crate) fn note_saved_settings(server: &Server) {
+    note_saved(server, items::is_setting);
+}
+
+/// A file that the server wrote itself is no change of the configuration: applying it at the next
+/// start would undo later changes.
+fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
+    if server.has_catalog() {
+        match server.read_configuration() {
+            Ok(configured) => server.record_configuration(&configured, wanted),
+            Err(why) => log::warn!("this node cannot restart with its configuration: {why}"),
+        }
+    }
+}
+
+/// `CONFIG SET` of parameters that have been validated.
+pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
+    let (server, config) = (ctx.caller.server, ctx.caller.server.config());
+    let cluster_wide =
+        |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());
+    let (shared, local): (Vec<_>, Vec<_>) =
+        pairs.iter().partition(|(name, _)| cluster_wide(name).is_some());
+    if shared.is_empty() || !server.has_catalog() {
+        config.set(pairs)?;
+        if !shared.is_empty() {
+            warn_of_local_change(server, "CONFIG SET");
+        }
+        return Ok(());
+    }
+    let password = change(ctx, |catalog| {
+        // A value may be spelled in several ways, or change only a part of the parameter.
+        let draft = Config::detached();
+        items::install_settings(&draft, catalog.items());
+        draft.set(&shared)?;
+        let changed = items::capture(draft.acl(), &draft);
+        let mut password = None;
+        for setting in shared.iter().filter_map(|(name, _)| cluster_wide(name)) {
+            let names = match setting.parameter.unwrap_or_default() {
+                "requirepass" => {
+                    password = Some(draft.password());
+                    vec![PASSWORD.to_vec(), REQUIREPASS.to_vec()]
+                }
+                parameter => vec![items::setting_name(parameter)],
+            };
+            names.iter().for_each(|name| _ = catalog.set(name, changed.get(name).cloned()));
+        }
+        Ok(password)
+    })?;
+    password.into_iter().for_each(|word| config.remember_password(word));
+    Ok(config.set(&local)?)
+}
+
+/// Changes the catalog. The reply waits until that is committed.
+fn change<T>(
+    ctx: &mut Context<'_, '_>,
+    edit: impl FnOnce(&mut Catalog) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    ctx.bound(usize::MAX, 0)?;
+    match ctx.caller.server.read_catalog(ctx.access)? {
+        Stored::Unreadable => Err(UNREADABLE),
+        stored => change_stored(ctx, &stored, edit),
+    }
+}
+
+fn change_stored<T>(
+    ctx: &mut Context<'_, '_>,
+    stored: &Stored,
+    edit: impl FnOnce(&mut Catalog) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    let server = ctx.caller.server;
+    let before = match stored {
+        Stored::Installed(catalog) => Arc::clone(catalog),
+        _ => Arc::new(Catalog::import(&server.catalog_items(), stored.revision())),
+    };
+    let mut catalog = before.next();
+    let (result, revision) = (edit(&mut catalog)?, catalog.header.revision);
+    let changed = server.write_catalog(ctx.access, stored, catalog)?;
+    if ctx.access.is_in_transaction() {
+        // The change is installed already, so that the transaction's next commands see it.
+        let undo = &mut ctx.caller.session.catalog_undo;
+        *undo = Some(Undo { before: undo.take().map_or(before, |it| it.before), revision });
+    }
+    await_commit(ctx);
+    disconnect(ctx, server.revoked_clients(&changed));
+    Ok(result)
+}
+
+/// In a cluster, makes the reply wait for a majority even with `async` durability.
+pub(crate) fn await_commit(ctx: &mut Context<'_, '_>) {
+    let server = ctx.caller.server;
+    if server.is_clustered() && server.config().is_async() {
+        ctx.caller.session.running.sync = true;
+        server.engine().sync_soon();
+    }
+}
+
+/// Restores what a transaction has changed, because it is rolled back.
+pub(crate) fn roll_back(ctx: &mut Context<'_, '_>) {
+    let Some(Undo { before, revision }) = ctx.caller.session.catalog_undo.take() else { return };
+    let server = ctx.caller.server;
+    let mut installed = server.catalog().installed.lock();
+    // A failed commit has released the shard, so another catalog may be installed by now.
+    if installed.as_ref().is_some_and(|catalog| catalog.header.revision == revision) {
+        server.install_over(&mut installed, &before);
+    }
+}

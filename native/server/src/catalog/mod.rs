@@ -1,0 +1,175 @@
+//! The catalog: the users and cluster-wide settings of a cluster.
+//!
+//! It is one value in the reserved key space, so it is replicated, snapshotted and recovered like
+//! data. A node *installs* it by making its `Acl` and `Config` match. That happens only with the
+//! key's shard locked, so installations follow the order of the log.
+//!
+//! A single server has no catalog, and a cluster uses none until it is finalized.
+
+pub(crate) mod commands;
+mod contents;
+mod encoding;
+mod items;
+mod node;
+mod startup;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use ferric_commands::slot;
+use ferric_engine::{Access, Key, Locked, Op, ReadError};
+use ferric_values::string;
+use parking_lot::Mutex;
+
+pub(crate) use contents::Catalog;
+use contents::Header;
+pub use contents::Items;
+use encoding::Reader;
+use node::Startup;
+
+use crate::acl::{Account, File};
+use crate::clients::Transport;
+use crate::context::{Fault, Rerun};
+use crate::server::Server;
+
+const KEY: &[u8] = b"catalog";
+/// The limit on the encoded catalog, all of which every change writes.
+const MAX_BYTES: usize = 64 << 20;
+
+const TOO_LARGE: Fault =
+    Fault::error("ERR the users of a cluster cannot exceed 64 MiB; remove some with ACL DELUSER");
+const UNREADABLE: Fault = Fault::error(
+    "ERR the cluster's users and settings cannot be read on this node; transfer leadership, or \
+     replace them with ACL LOAD",
+);
+
+/// A server's part in replicating the catalog.
+pub(crate) struct State {
+    installed: Mutex<Option<Arc<Catalog>>>,
+    startup: Mutex<Startup>,
+    /// Holds the [`startup::Record`].
+    record_file: File,
+}
+
+impl State {
+    pub(crate) fn new(record_file: File) -> State {
+        State { installed: Mutex::default(), startup: Mutex::default(), record_file }
+    }
+}
+
+/// What the store has.
+enum Stored {
+    Nothing,
+    Unreadable,
+    /// A catalog of this revision for a finalization that has not completed.
+    Adopted(u64),
+    Installed(Arc<Catalog>),
+}
+
+impl Stored {
+    fn revision(&self) -> u64 {
+        match self {
+            Stored::Nothing | Stored::Unreadable => 0,
+            Stored::Adopted(revision) => *revision,
+            Stored::Installed(catalog) => catalog.header.revision,
+        }
+    }
+}
+
+impl Server {
+    /// Whether changes to users and cluster-wide settings go through the catalog.
+    pub(crate) fn has_catalog(&self) -> bool {
+        self.is_finalized() || self.catalog().installed.lock().is_some()
+    }
+
+    fn catalog_key(&self, access: &Access<'_>) -> Key<'static> {
+        access.key(self.engine().reserved_space(), slot::shard_of(KEY, self.shards()), KEY)
+    }
+
+    /// Reads the catalog, and installs it if it is new.
+    fn read_catalog(&self, access: &mut Access<'_>) -> Result<Stored, Fault> {
+        let key = self.catalog_key(access);
+        self.read_locked(&mut access.acquire(&key)?, &key)
+    }
+
+    fn read_locked(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<Stored, Fault> {
+        let bytes = match locked.get(key) {
+            Ok(Some(entry)) => entry.image(),
+            Ok(None) => return Ok(Stored::Nothing),
+            Err(ReadError::Damaged) => return Ok(Stored::Unreadable),
+            Err(error) => return Err(error.into()),
+        };
+        let Some(header) = Header::read(&mut Reader::new(&bytes)) else {
+            return Ok(Stored::Unreadable);
+        };
+        let installed = self.catalog().installed.lock().clone();
+        if let Some(catalog) = installed.filter(|catalog| catalog.header == header) {
+            return Ok(Stored::Installed(catalog));
+        }
+        if !header.is_final && !self.is_finalized() {
+            return Ok(Stored::Adopted(header.revision));
+        }
+        let Some(catalog) = Catalog::decode(&bytes).map(Arc::new) else {
+            return Ok(Stored::Unreadable);
+        };
+        self.disconnect_revoked(&self.install(&catalog));
+        Ok(Stored::Installed(catalog))
+    }
+
+    /// Replaces `before` by `catalog`, and returns the users that were created or changed.
+    fn write_catalog(
+        &self,
+        access: &mut Access<'_>,
+        before: &Stored,
+        mut catalog: Catalog,
+    ) -> Result<Vec<Arc<Account>>, Fault> {
+        catalog.header.is_final = self.has_catalog();
+        catalog.trim_history();
+        let bytes = catalog.encode();
+        if bytes.len() > MAX_BYTES {
+            return Err(TOO_LARGE);
+        }
+        let key = self.catalog_key(access);
+        let mut locked = access.acquire(&key)?;
+        if self.read_locked(&mut locked, &key)?.revision() != before.revision() {
+            return Err(Fault::Rerun(Rerun::Contended));
+        }
+        locked.write(&[Op::Put { key, meta: string::meta(0), value: &bytes }])?;
+        Ok(if catalog.header.is_final { self.install(&Arc::new(catalog)) } else { Vec::new() })
+    }
+
+    fn install(&self, catalog: &Arc<Catalog>) -> Vec<Arc<Account>> {
+        self.install_over(&mut self.catalog().installed.lock(), catalog)
+    }
+
+    fn install_over(
+        &self,
+        installed: &mut Option<Arc<Catalog>>,
+        catalog: &Arc<Catalog>,
+    ) -> Vec<Arc<Account>> {
+        let install = |old: &Items| items::install(self.acl(), self.config(), old, catalog.items());
+        match installed.replace(Arc::clone(catalog)) {
+            Some(old) => install(old.items()),
+            None => install(&items::capture(self.acl(), self.config())),
+        }
+    }
+
+    /// The users and cluster-wide settings that are in effect on this node. Passwords are hashes.
+    pub fn catalog_items(&self) -> Items {
+        match &*self.catalog().installed.lock() {
+            Some(catalog) => catalog.items().clone(),
+            None => items::capture(self.acl(), self.config()),
+        }
+    }
+
+    /// Closes the connections that a change has revoked, when no client asked for the change.
+    fn disconnect_revoked(&self, changed: &[Arc<Account>]) {
+        let is_revoked = self.revoked_clients(changed);
+        for client in self.clients().list() {
+            if client.peer.transport != Transport::Embedded && is_revoked(&client) {
+                client.dismiss();
+            }
+        }
+    }
+}

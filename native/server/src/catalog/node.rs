@@ -1,0 +1,248 @@
+//! What a node does with the catalog by itself: at a start, as a follower, as a new leader, at
+//! finalization and for a backup.
+
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+use ferric_engine::{Access, Attachment};
+
+use super::contents::{Catalog, Items};
+use super::startup::{RESTORED, Record};
+use super::{Stored, UNREADABLE, items};
+use crate::clock::wall_clock_us;
+use crate::config::Config;
+use crate::context::{Fault, Rerun};
+use crate::server::{Server, open_users};
+use crate::sidecars;
+
+/// How often a node checks its store for a new catalog.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// How long finalization waits for the catalog to be committed.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bounds the attempts of an operation that finds the catalog on disk, or changed by another.
+const MAX_ATTEMPTS: u32 = 100;
+
+/// This node's own configuration.
+#[derive(Default)]
+pub(super) struct Startup {
+    configured: Items,
+    pub(super) record: Record,
+    /// The node has applied its pending changes since it became the leader.
+    is_applied: bool,
+}
+
+impl Server {
+    /// Installs the catalog of a cluster node, and keeps it current on a thread that ends with the
+    /// server. Call it after [`Server::set_gate`], before the node takes part in the cluster.
+    pub fn follow_catalog(self: &Arc<Server>) {
+        self.open_catalog();
+        let server = Arc::downgrade(self);
+        let thread = std::thread::Builder::new().name("ferric-catalog".into());
+        if let Err(error) = thread.spawn(move || poll(&server)) {
+            log::error!("cannot start the thread that follows users and settings: {error}");
+        }
+    }
+
+    /// Compares the configuration with that of the last start, and installs the catalog.
+    pub(super) fn open_catalog(&self) {
+        let configured = items::capture(self.acl(), self.config());
+        let stored = self.with_access(|access| self.read_catalog(access));
+        let catalog = match &stored {
+            Ok(Stored::Installed(catalog)) => Some(&**catalog),
+            _ => None,
+        };
+        let file = self.catalog().record_file.read().unwrap_or_default();
+        let record = Record::of_start(&file, &configured, catalog);
+        if let Some(pending) = catalog.map(|it| record.pending(it)).filter(|it| !it.is_empty()) {
+            let names = list(&pending);
+            log::info!("this node's configuration has changed, and applies when it leads: {names}");
+        }
+        // Without the catalog a change cannot be dated, so it is left for the next start.
+        if record.encode() != file && !matches!(stored, Err(_) | Ok(Stored::Unreadable)) {
+            self.write_record(&record);
+        }
+        *self.catalog().startup.lock() = Startup { configured, record, is_applied: false };
+    }
+
+    /// A failure only means that the next start detects the same changes again.
+    fn write_record(&self, record: &Record) {
+        let file = &self.catalog().record_file;
+        if let Err(error) = file.write(&record.encode()) {
+            log::warn!("cannot write {}: {error}", file.path().display());
+        }
+    }
+
+    /// What a start would be configured with now.
+    pub(super) fn read_configuration(&self) -> Result<Items, String> {
+        let (file, options) = (self.acl().file(), self.config().options());
+        let acl = open_users(Arc::clone(file.io()), file.path().to_owned(), options)?;
+        let config = Config::new(options.clone(), Arc::clone(&acl))?;
+        config.restore(self.settings_file())?;
+        Ok(items::capture(&acl, &config))
+    }
+
+    /// Keeps the next start from taking these items of the configuration for a change.
+    pub(super) fn record_configuration(&self, configured: &Items, wanted: fn(&[u8]) -> bool) {
+        let mut startup = self.catalog().startup.lock();
+        startup.record.update(configured, wanted);
+        self.write_record(&startup.record);
+    }
+
+    /// Brings the catalog up to date before a new leader serves clients.
+    pub(crate) fn lead_catalog(&self) -> Result<(), String> {
+        self.catalog().startup.lock().is_applied = false;
+        self.refresh_catalog(true).map_err(explain)
+    }
+
+    /// Installs the stored catalog. A leader also creates it, or applies its pending changes.
+    pub(super) fn refresh_catalog(&self, leads: bool) -> Result<(), Fault> {
+        self.with_access(|access| {
+            let stored = self.read_catalog(access)?;
+            if matches!(stored, Stored::Unreadable) {
+                return Err(UNREADABLE);
+            }
+            if !leads || self.catalog().startup.lock().is_applied || !self.has_catalog() {
+                return Ok(());
+            }
+            if let Some((catalog, what)) = self.with_own_configuration(&stored)? {
+                self.disconnect_revoked(&self.write_catalog(access, &stored, catalog)?);
+                self.engine().sync_soon();
+                log::info!("applying this node's configuration to the cluster: {what}");
+            }
+            self.catalog().startup.lock().is_applied = true;
+            Ok(())
+        })
+    }
+
+    /// The catalog with this node's configuration applied, if that changes it, and what changes.
+    fn with_own_configuration(&self, stored: &Stored) -> Result<Option<(Catalog, String)>, Fault> {
+        let import =
+            |items| Some((Catalog::import(items, stored.revision()), "users and settings".into()));
+        let catalog = match stored {
+            Stored::Installed(catalog) => catalog,
+            // The cluster has been finalized since it was read.
+            Stored::Adopted(_) => return Err(Fault::Rerun(Rerun::Contended)),
+            _ => return Ok(import(&self.catalog_items())),
+        };
+        let startup = self.catalog().startup.lock();
+        if startup.record.replaces(catalog) {
+            return Ok(import(&startup.configured));
+        }
+        let pending = startup.record.pending(catalog);
+        let mut next = catalog.next();
+        for name in &pending {
+            let value = startup.configured.get(name);
+            next.set(name, value.cloned());
+            next.note_configured(name, value);
+        }
+        Ok((!pending.is_empty()).then(|| (next, list(&pending))))
+    }
+
+    /// Commits the catalog that takes effect when the cluster is finalized. It replaces that of an
+    /// earlier attempt, but not one that is in effect. Waits for the disks of a majority.
+    ///
+    /// # Errors
+    /// This node is not the leader, the items are incomplete, or they could not be committed.
+    pub fn adopt_catalog(&self, items: &Items) -> Result<(), String> {
+        if !self.serves() {
+            return Err("this node is not the leader".into());
+        }
+        if items::user(items, crate::acl::DEFAULT).is_none() {
+            return Err("the default user is missing".into());
+        }
+        let written = self.with_access(|access| {
+            let stored = self.read_catalog(access)?;
+            if !matches!(stored, Stored::Installed(_)) {
+                let catalog = Catalog::import(items, stored.revision());
+                self.disconnect_revoked(&self.write_catalog(access, &stored, catalog)?);
+            }
+            Ok(access.depends_on())
+        });
+        let (position, engine) = (written.map_err(explain)?, self.engine());
+        engine.sync_soon();
+        let (sender, receiver) = mpsc::channel();
+        let is_committed =
+            match engine.wait_durable(position, Box::new(move |it| _ = sender.send(it))) {
+                None => matches!(receiver.recv_timeout(COMMIT_TIMEOUT), Ok(Ok(_))),
+                Some(_) => engine.wait_failure().is_none(),
+            };
+        if is_committed { Ok(()) } else { Err("a majority of nodes did not store them".into()) }
+    }
+
+    /// Deletes the catalog from the store of a single server. That server keeps its users in files,
+    /// so the catalog would be out of date if it became a cluster again.
+    pub(crate) fn discard_catalog(&self) {
+        let deleted = self.with_access(|access| {
+            let key = self.catalog_key(access);
+            let mut locked = access.acquire(&key)?;
+            if locked.about(&key)?.is_some() {
+                locked.delete(&key)?;
+            }
+            Ok(())
+        });
+        if let Err(why) = deleted.map_err(explain) {
+            log::warn!("cannot delete the users and settings of this store's cluster: {why}");
+        }
+    }
+
+    /// The files that a backup gets in place of this node's own, which may be out of date.
+    pub(crate) fn catalog_files(&self) -> Vec<Attachment> {
+        vec![
+            (sidecars::USERS, self.acl().to_text()),
+            (sidecars::SETTINGS, self.config().changes().into_bytes()),
+            (sidecars::STARTUP, RESTORED.to_vec()),
+        ]
+    }
+
+    /// Runs an operation on a thread that may wait, until it needs no further attempt.
+    pub(super) fn with_access<T>(
+        &self,
+        mut operation: impl FnMut(&mut Access<'_>) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let mut access = self.engine().enter(wall_clock_us() / 1000);
+        for attempt in 0..MAX_ATTEMPTS {
+            match operation(&mut access) {
+                Err(Fault::Rerun(Rerun::Cold)) => access.wait_for_missing(attempt),
+                Err(Fault::Rerun(Rerun::Contended)) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(Fault::Rerun(Rerun::Busy))
+    }
+}
+
+/// Followers execute no commands, but decide on protected mode and on HTTP requests without a login.
+fn poll(server: &Weak<Server>) {
+    let mut last = Ok(());
+    loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let Some(server) = server.upgrade() else { return };
+        let outcome = match server.refresh_catalog(server.serves()) {
+            Err(Fault::Failed) => return,
+            outcome => outcome.map_err(explain),
+        };
+        if let Err(why) = &outcome
+            && outcome != last
+        {
+            log::error!("cannot update users and settings: {why}");
+        }
+        last = outcome;
+    }
+}
+
+fn explain(fault: Fault) -> String {
+    match fault {
+        Fault::Error(text) => text.trim_start_matches("ERR ").to_owned(),
+        Fault::Full => "the disk is full".into(),
+        Fault::Rerun(_) => "the store is busy".into(),
+        _ => "the store has failed or is closed".into(),
+    }
+}
+
+/// Names of items for the log.
+fn list(names: &[Vec<u8>]) -> String {
+    const MAX_SHOWN: usize = 20;
+    let shown: Vec<_> =
+        names.iter().take(MAX_SHOWN).map(|it| it.escape_ascii().to_string()).collect();
+    shown.join(", ") + if names.len() > MAX_SHOWN { ", …" } else { "" }
+}

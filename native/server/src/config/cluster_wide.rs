@@ -1,0 +1,60 @@
+//! The parameters that a cluster replicates; see `crate::catalog`.
+
+use std::sync::{Arc, LazyLock};
+
+use ferric_config::{Setting, table};
+use ferric_engine::io::PosixIo;
+
+use super::{Acl, Config, File};
+use crate::options::ServerOptions;
+
+/// Each of them but the password, with its name and its default as CONFIG GET shows it.
+static PARAMETERS: LazyLock<Vec<(&Setting, &str, Vec<u8>)>> = LazyLock::new(|| {
+    let defaults = Config::detached();
+    let shared = table::settings().filter(|it| it.is_cluster_wide() && !it.is_secret);
+    shared.filter_map(|it| Some((it, it.parameter?, defaults.value(it)))).collect()
+});
+
+impl Config {
+    /// A default configuration that belongs to no server.
+    pub(crate) fn detached() -> Config {
+        let acl = Acl::new(File::new(Arc::new(PosixIo), Default::default()));
+        Config::new(ServerOptions::default(), Arc::new(acl)).expect("the defaults are valid")
+    }
+
+    pub(crate) fn acl(&self) -> &Acl {
+        &self.acl
+    }
+
+    /// The cluster-wide parameters that differ from their defaults.
+    pub(crate) fn cluster_wide_changes(&self) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
+        PARAMETERS.iter().filter_map(|(setting, name, default)| {
+            Some((*name, self.value(setting))).filter(|(_, value)| value != default)
+        })
+    }
+
+    /// Gives every cluster-wide parameter the value for its name, or else its default.
+    pub(crate) fn set_cluster_wide<'v>(&self, value_of: impl Fn(&str) -> Option<&'v Vec<u8>>) {
+        for (setting, name, default) in PARAMETERS.iter() {
+            let value = value_of(name).unwrap_or(default);
+            if self.value(setting) != *value {
+                match self.change(setting, value) {
+                    Ok(change) => change(self),
+                    Err(why) => log::error!("cannot apply the cluster's value of {name}: {why}"),
+                }
+            }
+        }
+    }
+
+    /// Sets what CONFIG GET shows as `requirepass`. The catalog has only its hash.
+    pub(crate) fn remember_password(&self, word: Vec<u8>) {
+        *self.password.write() = word;
+    }
+
+    /// Keeps CONFIG GET from showing a password that is no longer in effect.
+    pub(crate) fn keep_password_if(&self, is_current: impl Fn(&[u8]) -> bool) {
+        let known = [Some(self.password()), self.fixed.password.clone()];
+        let current = known.into_iter().flatten().find(|word| is_current(word));
+        self.remember_password(current.unwrap_or_default());
+    }
+}
