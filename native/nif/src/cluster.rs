@@ -114,6 +114,10 @@ impl Gate for Leads {
         Some(BASE64_STANDARD.encode(self.1.clone().chain_update(claim).finalize().into_bytes()))
     }
 
+    fn is_finalized(&self) -> bool {
+        self.0.is_finalized()
+    }
+
     fn replicas(&self) -> Vec<gate::Replica> {
         let convert = |ferric_cluster::Replica { address, synced, idle_ms }| gate::Replica {
             address,

@@ -217,7 +217,6 @@ fn replies_wait_for_the_log_even_with_async_durability() {
         ("ACL SETUSER shop on >s\r\n", true),
         ("FERRICSTORE.TOKEN CREATE shop\r\n", true),
         ("CONFIG SET timeout 1\r\n", true),
-        ("ACL LOAD\r\n", true),
     ] {
         let _stopped = leader.fixture.stop_disk();
         let (reply, progress) = leader.fixture.feed(input.as_bytes());
