@@ -78,7 +78,9 @@ defmodule FerricStore.Application do
       systemd(),
       if(tracing, do: {FerricStore.Tracing, Keyword.delete(tracing, :ratio)}),
       if(cluster,
-        do: {FerricStore.Cluster, [on_error: &abort/1] ++ Keyword.delete(cluster, :auto_replace)}
+        do:
+          {FerricStore.Cluster,
+           [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace)}
       ),
       if(cluster, do: {FerricStore.Cluster.Supervisor, Keyword.take(cluster, [:auto_replace])}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
@@ -153,11 +155,9 @@ defmodule FerricStore.Application do
   # One line for the operator instead of the reports of a dozen processes that fail after each other.
   defp abort(message), do: end_with("FerricStore cannot start: #{message}")
 
-  # EACCES and EROFS: then it is mostly the default that nobody has changed.
   defp abort_store(message) do
-    if message =~ ~r/\(os error (13|30)\)/,
-      do: abort(message <> "; set FERRICSTORE_DATA_DIR to a writable directory"),
-      else: abort(message)
+    directory = Application.fetch_env!(:ferricstore, :store)[:data_dir]
+    abort(FerricStore.Store.DataDirectory.with_remedy(message, directory))
   end
 
   defp end_with(message) do

@@ -33,6 +33,37 @@ defmodule FerricStore.Store.DataDirectory do
     end
   end
 
+  @doc "Appends the remedy to an error that says that `directory` is not writable."
+  @spec with_remedy(String.t(), Path.t()) :: String.t()
+  def with_remedy(message, directory) do
+    elsewhere = "set FERRICSTORE_DATA_DIR to a writable directory"
+
+    cond do
+      # Binding a privileged port fails with the same error, and has another remedy.
+      message =~ "(os error 13)" and not String.starts_with?(message, "listening on") ->
+        "#{message}; #{elsewhere}, or run as root: #{chown(directory)} " <>
+          "(for a container, on the host's directory that is mounted there)"
+
+      message =~ "(os error 30)" ->
+        "#{message}; #{elsewhere}"
+
+      true ->
+        message
+    end
+  end
+
+  defp chown(directory) do
+    status = File.read!("/proc/self/status")
+    [user, group] = for [_, id] <- Regex.scan(~r/^[UG]id:\s+(\d+)/m, status), do: id
+    path = shell_word(directory)
+    create = if not File.dir?(directory), do: "mkdir -p #{path} && "
+    "#{create}chown -R #{user}:#{group} #{path}"
+  end
+
+  defp shell_word(text) do
+    if text =~ ~r{\A[\w/.-]+\z}, do: text, else: "'#{String.replace(text, "'", "'\\''")}'"
+  end
+
   defp node?(directory) do
     File.regular?(Path.join(directory, "MEMBER")) and
       Enum.any?(@node_stores, &store?(directory, &1))

@@ -15,6 +15,27 @@ defmodule FerricStore.Store.DataDirectoryTest do
     directory
   end
 
+  test "a permission error gives the chown that helps" do
+    directory = directory(["file"])
+    %{uid: user, gid: group} = File.stat!(Path.join(directory, "file"))
+    denied = "MEMBER: Permission denied (os error 13)"
+
+    assert DataDirectory.with_remedy(denied, directory) =~
+             "as root: chown -R #{user}:#{group} "
+
+    assert DataDirectory.with_remedy(denied, "/no/Ada's") =~
+             "mkdir -p '/no/Ada'\\''s' && chown -R #{user}:#{group} '/no/Ada'\\''s'"
+  end
+
+  test "errors that chown does not cure do not suggest it" do
+    port = "listening on 0.0.0.0:81: Permission denied (os error 13)"
+    assert DataDirectory.with_remedy(port, "/data") == port
+
+    read_only = DataDirectory.with_remedy("Read-only file system (os error 30)", "/data")
+    assert read_only =~ "FERRICSTORE_DATA_DIR"
+    refute read_only =~ "chown"
+  end
+
   test "a new directory, an empty one, a store and what belongs to a server are as they should be" do
     assert DataDirectory.look("/no/such/directory") == :ok
 
