@@ -83,6 +83,19 @@ groups:
             Restart that node or restore its network. Do not stop another node until it is back,
             because the cluster would lose its majority.
 
+      - alert: FerricStoreFollowerBehind
+        expr: >-
+          ferricstore_cluster_peer_lag_frames
+            > ignoring (peer) group_left () increase(ferricstore_cluster_frames_total[2m])
+          unless ferricstore_cluster_peer_silence_seconds > 10
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} responds, but lacks more than two minutes of writes."
+          description: >-
+            Check its disk and its network, and whether it is receiving a snapshot. Do not stop
+            another node until it has caught up, because writes would wait for it.
+
       - alert: FerricStoreClusterDiskUnhealthy
         expr: ferricstore_cluster_disk_healthy == 0
         for: 1m

@@ -42,3 +42,18 @@ tests:
         eval_time: 20m
         exp_samples:
           - { labels: '{alertname="FerricStoreDiskSpaceLow", instance="low"}', value: 1 }
+
+  - name: a follower that falls behind is named, but not a busy or a silent one
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_cluster_frames_total{instance="a"}', values: 0+1000x20 }
+      - { series: 'ferricstore_cluster_peer_lag_frames{instance="a", peer="busy"}', values: 50x20 }
+      - { series: 'ferricstore_cluster_peer_lag_frames{instance="a", peer="slow"}', values: 0+900x20 }
+      - { series: 'ferricstore_cluster_peer_lag_frames{instance="a", peer="gone"}', values: 0+1000x20 }
+      - { series: 'ferricstore_cluster_peer_silence_seconds{instance="a", peer="gone"}', values: 0+60x20 }
+    promql_expr_test:
+      - expr: count by (alertname, peer) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreFollowerBehind", peer="slow"}', value: 1 }
+          - { labels: '{alertname="FerricStoreFollowerSilent", peer="gone"}', value: 1 }
