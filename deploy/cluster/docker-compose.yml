@@ -1,4 +1,5 @@
-# Three nodes behind HAProxy. In this directory:
+# Three nodes behind HAProxy, with secrets that you supply. The file in the repository's root
+# generates them instead. In this directory:
 #   FERRICSTORE_PASSWORD=… FERRICSTORE_COOKIE=… docker compose up -d
 # The nodes share one machine and disk. For separate machines, see docs/operations/cluster.md.
 x-settings: &settings
@@ -34,6 +35,7 @@ services:
       FERRICSTORE_NODE_NAME: store@node1
     volumes:
       - data1:/data
+      - backups:/backups
 
   node2:
     <<: *node
@@ -42,6 +44,7 @@ services:
       FERRICSTORE_NODE_NAME: store@node2
     volumes:
       - data2:/data
+      - backups:/backups
 
   node3:
     <<: *node
@@ -50,6 +53,7 @@ services:
       FERRICSTORE_NODE_NAME: store@node3
     volumes:
       - data3:/data
+      - backups:/backups
 
   haproxy:
     image: docker.io/library/haproxy:lts
@@ -66,3 +70,4 @@ volumes:
   data1:
   data2:
   data3:
+  backups:
