@@ -3,21 +3,21 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: ferricstore
+  name: "ferricstore"
   labels:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
 spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: ferricstore
-      app.kubernetes.io/instance: ferricstore
+      app.kubernetes.io/instance: "ferricstore"
   ingress:
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: ferricstore
-              app.kubernetes.io/instance: ferricstore
+              app.kubernetes.io/instance: "ferricstore"
     - ports:
         - port: 6380
         - port: 6379
@@ -25,30 +25,30 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: ferricstore
+  name: "ferricstore"
   labels:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: ferricstore
-      app.kubernetes.io/instance: ferricstore
+      app.kubernetes.io/instance: "ferricstore"
 ---
 # For clients. A node that follows passes them on to the leader.
 apiVersion: v1
 kind: Service
 metadata:
-  name: ferricstore
+  name: "ferricstore"
   labels:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
 spec:
   type: ClusterIP
   selector:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
   ports:
     - { name: redis, port: 6379 }
 ---
@@ -59,13 +59,13 @@ metadata:
   name: ferricstore-nodes
   labels:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
   ports:
     - { name: health, port: 6380 }
     - { name: cluster, port: 6381 }
@@ -73,10 +73,10 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: ferricstore
+  name: "ferricstore"
   labels:
     app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: ferricstore
+    app.kubernetes.io/instance: "ferricstore"
   annotations:
     ferricstore/nodes: "3"
 spec:
@@ -86,15 +86,17 @@ spec:
   podManagementPolicy: Parallel
   # Time for a node to catch up before an update stops the next one.
   minReadySeconds: 30
+  updateStrategy:
+    type: RollingUpdate
   selector:
     matchLabels:
       app.kubernetes.io/name: ferricstore
-      app.kubernetes.io/instance: ferricstore
+      app.kubernetes.io/instance: "ferricstore"
   template:
     metadata:
       labels:
         app.kubernetes.io/name: ferricstore
-        app.kubernetes.io/instance: ferricstore
+        app.kubernetes.io/instance: "ferricstore"
       annotations:
         prometheus.io/port: "6380"
         prometheus.io/scrape: "true"
@@ -103,29 +105,32 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: 100
       securityContext:
-        runAsNonRoot: true
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
+        runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
+            - topologyKey: "kubernetes.io/hostname"
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: ferricstore
-                  app.kubernetes.io/instance: ferricstore
+                  app.kubernetes.io/instance: "ferricstore"
       containers:
         - name: ferricstore
-          image: ferricstore:latest
+          image: "ferricstore:0.1.0"
           imagePullPolicy: IfNotPresent
-          args: ["start"]
+          args:
+            - start
           envFrom:
-            - secretRef: { name: ferricstore }
+            - secretRef: { name: "ferricstore" }
           env:
+            - { name: FERRICSTORE_CLUSTER_AUTO_REPLACE, value: "on" }
             - { name: FERRICSTORE_CLUSTER_PORT, value: "6381" }
             - { name: FERRICSTORE_DATA_DIR, value: "/data" }
+            - { name: FERRICSTORE_DISTRIBUTION, value: "off" }
             - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
             - { name: FERRICSTORE_PORT, value: "6379" }
             - name: POD_NAME
@@ -164,7 +169,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: /data }
+            - { name: data, mountPath: "/data" }
             - { name: tmp, mountPath: /tmp }
       volumes:
         - { name: tmp, emptyDir: {} }
@@ -175,4 +180,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 20Gi
+            storage: "20Gi"

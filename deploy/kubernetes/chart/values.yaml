@@ -1,20 +1,31 @@
 # 1, 3 or 5. It cannot be changed later: a cluster keeps the nodes that have founded it.
 replicas: 3
 
+# The name of the objects. By default the release's, followed by the chart's name or alias if the
+# chart is a dependency. It cannot be changed later: the volumes and the nodes are named after it.
+fullnameOverride: ""
+
 image:
   repository: ferricstore
-  tag: latest
-  pullPolicy: IfNotPresent
+  # By default the chart's appVersion. Give each build a tag of its own, so that all nodes run the
+  # same one and an upgrade restarts them.
+  tag: ""
+  # By default IfNotPresent, or Always for the tag `latest`.
+  pullPolicy: ""
 imagePullSecrets: []
 
-# A Secret of yours, by default named as the release. It needs FERRICSTORE_PASSWORD, and for several nodes FERRICSTORE_COOKIE;
-# FERRICSTORE_TLS_KEY_FILE_PASS and FERRICSTORE_OTLP_HEADERS belong there, too.
+# A Secret of yours, by default named as the objects. It needs FERRICSTORE_PASSWORD, and for several
+# nodes FERRICSTORE_COOKIE. FERRICSTORE_TLS_KEY_FILE_PASS and FERRICSTORE_OTLP_HEADERS belong
+# there, too.
 secretName: ""
 # A Secret whose keys are files below /etc/ferricstore, for TLS_CERT_FILE, ACL_FILE and the like.
 filesSecretName: ""
+# A PersistentVolumeClaim of yours to mount at /backups. Several nodes need ReadWriteMany.
+backupClaimName: ""
 
 # The variables of docs/reference/configuration.md without FERRICSTORE_; "" leaves one at its default. The chart itself sets
-# FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES.
+# FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES. Here DISTRIBUTION defaults to off, and
+# CLUSTER_AUTO_REPLACE to on.
 settings:
   # BEGIN GENERATED from the table in native/config
   PORT: 6379
@@ -80,6 +91,18 @@ resources:
   limits:
     memory: 2Gi
 
+# No user is fixed: the image's is used unless the platform assigns one. fsGroup makes the volume
+# writable. It is left out on OpenShift, and `fsGroup: null` leaves it out elsewhere.
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+
+# A rolling update can stop a pod while another one is down, which costs the majority. With OnDelete
+# you delete the pods yourself, one at a time.
+updateStrategy:
+  type: RollingUpdate
+
 # RuntimeDefault refuses io_uring. With deploy/seccomp.json as /var/lib/kubelet/seccomp/ferricstore.json on each machine:
 # { type: Localhost, localhostProfile: ferricstore.json }
 seccompProfile:
@@ -92,5 +115,5 @@ tolerations: []
 podAnnotations: {}
 serviceType: ClusterIP
 clusterDomain: cluster.local
-# Only the nodes reach each other's cluster port and Erlang's.
+# Only the nodes reach each other's cluster port.
 networkPolicy: true

@@ -1,6 +1,24 @@
+{{/*
+The name of the objects. As a dependency, the chart appends its own name or alias to the release's,
+which the parent chart uses.
+*/}}
+{{- define "ferricstore.name" -}}
+{{- $name := .Release.Name }}
+{{- if .Values.fullnameOverride }}
+{{- $name = toString .Values.fullnameOverride }}
+{{- else if contains "/charts/" .Template.BasePath }}
+{{- $name = printf "%s-%s" $name (.Chart.Name | lower | replace "_" "-") }}
+{{- end }}
+{{- /* Kubernetes appends 11 characters to it, in a label of at most 63. */}}
+{{- if gt (len $name) 52 }}
+{{- fail (printf "the name %s is longer than 52 characters: set fullnameOverride" $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
 {{- define "ferricstore.labels" -}}
 app.kubernetes.io/name: ferricstore
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- end }}
 
 {{/* The ports for clients that are open, by their names. */}}
@@ -14,7 +32,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{/* What follows a pod's name in its address. Kubernetes fills the namespace in, so the manifest fits any. */}}
 {{- define "ferricstore.domain" -}}
-{{ .Release.Name }}-nodes.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
+{{ include "ferricstore.name" . }}-nodes.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
 {{- end }}
 
 {{/* A setting's value, given the root context and its name. "" stands for the default. */}}
@@ -26,6 +44,60 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- $_ := set $defaults "CLUSTER_PORT" "6381" }}
 {{- $_ := set $defaults "DATA_DIR" "/data" }}
 {{- /* END GENERATED */}}
-{{- $value := get (first .).Values.settings (last .) | toString }}
-{{- $value | default (get $defaults (last .)) }}
+{{- /* The chart's own defaults. */}}
+{{- $_ := set $defaults "DISTRIBUTION" "off" }}
+{{- if gt (int (first .).Values.replicas) 1 }}
+{{- $_ := set $defaults "CLUSTER_AUTO_REPLACE" "on" }}
+{{- end }}
+{{- $value := get (first .).Values.settings (last .) }}
+{{- /* YAML reads 0660 as 432, which is a valid mode too. Those up to 0777 are ambiguous. */}}
+{{- if and (eq (last .) "UNIX_SOCKET_PERM") (kindIs "float64" $value) (le (int $value) 511) }}
+{{- fail "settings.UNIX_SOCKET_PERM must be quoted, as in \"0660\"" }}
+{{- end }}
+{{- include "ferricstore.text" (list (print "settings." (last .)) $value) | default (get $defaults (last .)) }}
+{{- end }}
+
+{{/*
+A scalar as text, given its name and itself. Helm reads every number of a values file as a float,
+and would print 1000000 as 1e+06. Null is empty.
+*/}}
+{{- define "ferricstore.text" -}}
+{{- $value := index . 1 }}
+{{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
+{{- fail (printf "%s must be a string, a number or a boolean" (first .)) }}
+{{- else if kindIs "string" $value }}
+{{- $value }}
+{{- else if not (kindIs "invalid" $value) }}
+{{- toJson $value }}
+{{- end }}
+{{- end }}
+
+{{/* A map as JSON whose values are strings, given its name and itself. Null removes a key. */}}
+{{- define "ferricstore.strings" -}}
+{{- $strings := dict }}
+{{- range $key, $value := index . 1 }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $strings $key (include "ferricstore.text" (list (print (first $) "." $key) $value)) }}
+{{- end }}
+{{- end }}
+{{- toJson $strings }}
+{{- end }}
+
+{{/* Quotes a text for `env` or `args`, where Kubernetes would expand $(NAME) and turn $$ into $. */}}
+{{- define "ferricstore.literal" -}}
+{{- regexMatch "[$][$(]" . | ternary (replace "$" "$$" .) . | toJson }}
+{{- end }}
+
+{{- define "ferricstore.podSecurityContext" -}}
+{{- $context := dict "seccompProfile" .Values.seccompProfile }}
+{{- range $key, $value := .Values.podSecurityContext }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $context $key $value }}
+{{- end }}
+{{- end }}
+{{- /* OpenShift assigns a group from the namespace's range, and rejects the image's. */}}
+{{- if and (.Capabilities.APIVersions.Has "security.openshift.io/v1") (eq (int $context.fsGroup) 10001) }}
+{{- $_ := unset $context "fsGroup" }}
+{{- end }}
+{{- toYaml $context }}
 {{- end }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "ferricstore.name" . | quote }}
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
 spec:
   type: {{ .Values.serviceType }}
@@ -16,7 +16,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "ferricstore.name" . }}-nodes
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
 spec:
   clusterIP: None

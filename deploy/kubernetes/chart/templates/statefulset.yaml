@@ -1,26 +1,41 @@
 {{- $replicas := int .Values.replicas }}
-{{- $secret := .Values.secretName | default .Release.Name }}
+{{- $name := include "ferricstore.name" . }}
+{{- $tag := include "ferricstore.text" (list "image.tag" .Values.image.tag) | default .Chart.AppVersion }}
 {{- if not (has $replicas (list 1 3 5)) }}
 {{- fail "replicas must be 1, 3 or 5" }}
 {{- end }}
-{{- $founded := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "metadata" "annotations" "ferricstore/nodes" $replicas }}
+{{- if and (kindIs "float64" .Values.image.tag) (contains "." $tag) }}
+{{- fail "image.tag must be quoted, because YAML reads 1.10 as 1.1" }}
+{{- end }}
+{{- if not (int (include "ferricstore.setting" (list . "HEALTH_PORT"))) }}
+{{- fail "settings.HEALTH_PORT must be a port, because the probes use it" }}
+{{- end }}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- /* Earlier versions used the release's name as a dependency too. A new name would get empty volumes. */}}
+{{- if and .Release.IsUpgrade (not $current) (not .Values.fullnameOverride) }}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "metadata" "annotations" "ferricstore/nodes" "" }}
+{{- fail (printf "the StatefulSet %s exists: set fullnameOverride to %s to keep its data, or to %s for a new store" .Release.Name .Release.Name $name) }}
+{{- end }}
+{{- end }}
+{{- $founded := $current | dig "metadata" "annotations" "ferricstore/nodes" $replicas }}
 {{- if ne (int $founded) $replicas }}
 {{- fail (printf "replicas must stay %v: nodes cannot be added or removed" $founded) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
   annotations:
     ferricstore/nodes: {{ quote $replicas }}
 spec:
   replicas: {{ $replicas }}
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ $name }}-nodes
   # The first node does not get ready without the others.
   podManagementPolicy: Parallel
   # Time for a node to catch up before an update stops the next one.
   minReadySeconds: 30
+  updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
   selector:
     matchLabels: {{- include "ferricstore.labels" . | nindent 6 }}
   template:
@@ -28,40 +43,43 @@ spec:
       labels: {{- include "ferricstore.labels" . | nindent 8 }}
       annotations:
         {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (include "ferricstore.setting" (list . "HEALTH_PORT")) }}
-        {{- mergeOverwrite $scrape .Values.podAnnotations | toYaml | nindent 8 }}
+        {{- include "ferricstore.strings" (list "podAnnotations" .Values.podAnnotations) | fromJson | mergeOverwrite $scrape | toYaml | nindent 8 }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 100
-      securityContext:
-        runAsNonRoot: true
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {{- toYaml .Values.seccompProfile | nindent 10 }}
+      securityContext: {{- include "ferricstore.podSecurityContext" . | nindent 8 }}
       {{- with .Values.antiAffinityKey }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: {{ . }}
+            - topologyKey: {{ quote . }}
               labelSelector:
                 matchLabels: {{- include "ferricstore.labels" $ | nindent 18 }}
       {{- end }}
-      {{- range $name, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ include "ferricstore.strings" (list "nodeSelector" .) }}
+      {{- end }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "tolerations" }}
       {{- with $value }}
-      {{ $name }}: {{- toYaml . | nindent 8 }}
+      {{ $key }}: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- end }}
       containers:
         - name: ferricstore
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: {{ prepend .Values.args "start" | toStrings | toJson }}
+          image: {{ print .Values.image.repository ":" $tag | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy | default (eq $tag "latest" | ternary "Always" "IfNotPresent") }}
+          args:
+            - start
+            {{- range .Values.args }}
+            - {{ include "ferricstore.text" (list "each of args" .) | include "ferricstore.literal" }}
+            {{- end }}
           envFrom:
-            - secretRef: { name: {{ $secret }} }
+            - secretRef: { name: {{ .Values.secretName | default $name | quote }} }
           env:
-            {{- range $name, $value := .Values.settings }}
-            {{- if ne (toString $value) "" }}
-            - { name: FERRICSTORE_{{ $name }}, value: {{ quote $value }} }
+            {{- range $setting := concat (keys .Values.settings) (list "DISTRIBUTION" "CLUSTER_AUTO_REPLACE") | uniq | sortAlpha }}
+            {{- with include "ferricstore.setting" (list $ $setting) }}
+            - { name: FERRICSTORE_{{ $setting }}, value: {{ include "ferricstore.literal" . }} }
             {{- end }}
             {{- end }}
             {{- if gt $replicas 1 }}
@@ -74,12 +92,12 @@ spec:
             - name: FERRICSTORE_CLUSTER_NODES
               value: >-
                 {{- range until $replicas }}
-                store@{{ $.Release.Name }}-{{ . }}.{{ include "ferricstore.domain" $ }}
+                store@{{ $name }}-{{ . }}.{{ include "ferricstore.domain" $ }}
                 {{- end }}
             {{- end }}
           ports:
-            {{- range $name, $port := include "ferricstore.ports" . | fromYaml }}
-            - { name: {{ $name }}, containerPort: {{ $port }} }
+            {{- range $protocol, $port := include "ferricstore.ports" . | fromYaml }}
+            - { name: {{ $protocol }}, containerPort: {{ $port }} }
             {{- end }}
             - { name: health, containerPort: {{ include "ferricstore.setting" (list $ "HEALTH_PORT") }} }
           # It answers while the store recovers, however long that takes.
@@ -99,15 +117,21 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: {{ include "ferricstore.setting" (list $ "DATA_DIR") }} }
+            - { name: data, mountPath: {{ include "ferricstore.setting" (list $ "DATA_DIR") | toJson }} }
             - { name: tmp, mountPath: /tmp }
+            {{- if .Values.backupClaimName }}
+            - { name: backups, mountPath: /backups }
+            {{- end }}
             {{- if .Values.filesSecretName }}
             - { name: files, mountPath: /etc/ferricstore, readOnly: true }
             {{- end }}
       volumes:
         - { name: tmp, emptyDir: {} }
+        {{- with .Values.backupClaimName }}
+        - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }
+        {{- end }}
         {{- with .Values.filesSecretName }}
-        - { name: files, secret: { secretName: {{ . }} } }
+        - { name: files, secret: { secretName: {{ quote . }} } }
         {{- end }}
   volumeClaimTemplates:
     - metadata:
@@ -115,8 +139,8 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ include "ferricstore.text" (list "storage.size" .Values.storage.size) | quote }}

@@ -1,0 +1,161 @@
+"""Tests what the Helm chart renders. `scripts/check manifests` runs it, with helm in the PATH."""
+
+import re
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml
+
+CHART = Path(__file__).parents[2] / "deploy/kubernetes/chart"
+
+
+def render(values="", *options, chart=CHART, release="shop"):
+    """Returns the objects, or raises ValueError with Helm's message."""
+    command = ["helm", "template", release, chart, "--values", "-", *options]
+    result = subprocess.run(command, input=values, capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise ValueError(result.stderr)
+    return [item for item in yaml.safe_load_all(result.stdout) if item]
+
+
+def render_as_dependencies(aliases, values=""):
+    with tempfile.TemporaryDirectory() as parent:
+        shutil.copytree(CHART, Path(parent, "charts/ferricstore"))
+        needs = [{"name": "ferricstore", "version": "*", "alias": alias} for alias in aliases]
+        manifest = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": needs}
+        Path(parent, "Chart.yaml").write_text(yaml.safe_dump(manifest))
+        return render(values, chart=parent)
+
+
+def stateful_sets(objects):
+    return [item for item in objects if item["kind"] == "StatefulSet"]
+
+
+def pod(objects):
+    return stateful_sets(objects)[0]["spec"]["template"]
+
+
+def container(objects):
+    return pod(objects)["spec"]["containers"][0]
+
+
+def expand(text):
+    """What Kubernetes makes of a variable's value or an argument."""
+    return re.sub(r"\$\$|\$\(\w+\)", lambda found: "$" if found[0] == "$$" else "?", text)
+
+
+def settings(objects):
+    return {
+        variable["name"].removeprefix("FERRICSTORE_"): expand(variable["value"])
+        for variable in container(objects)["env"]
+        if "value" in variable
+    }
+
+
+class Names(unittest.TestCase):
+    def test_dependencies_share_no_name_and_no_pod_with_their_parent_or_each_other(self):
+        objects = render_as_dependencies(["ferricstore", "job_Queue"])
+        names = {item["metadata"]["name"] for item in objects}
+        stores = {"shop-ferricstore", "shop-job-queue"}
+        self.assertEqual(names, stores | {f"{store}-nodes" for store in stores})
+        selectors = {str(item["spec"]["selector"]) for item in stateful_sets(objects)}
+        self.assertEqual(len(selectors), 2)
+        for item in stateful_sets(objects):
+            name = item["metadata"]["name"]
+            self.assertIn(f"store@{name}-2.{name}-nodes.", settings([item])["CLUSTER_NODES"])
+
+    def test_a_dependency_can_keep_the_name_of_its_release(self):
+        objects = render_as_dependencies(["store"], "store: {fullnameOverride: shop}")
+        self.assertEqual(objects, render())
+
+    def test_a_name_that_looks_like_a_boolean_stays_a_string(self):
+        names = {item["metadata"]["name"] for item in render(release="no")}
+        self.assertEqual(names, {"no", "no-nodes"})
+
+
+class Values(unittest.TestCase):
+    def test_values_reach_the_server_unchanged(self):
+        objects = render(r"""
+            settings:
+              MAX_MEMORY: 17179869185
+              TRACE_RATIO: 0.00001
+              PROTECTED_MODE: false
+              SHARD_COUNT: 0
+              MAXCLIENTS: null
+              UNIX_SOCKET_PERM: 770
+              DATA_DIR: "/data, #1"
+              ACL_FILE: "/a$$b$(HOME)$c \"d\" \\ é"
+            args: [--maxmemory, 1073741824, --requirepass, "pa$$word", --save, ""]
+            podAnnotations: {prometheus.io/scrape: false, revision: 20260101}
+            nodeSelector: {nvme: true}
+            image: {tag: 20260101}
+        """)
+        expected = {
+            "MAX_MEMORY": "17179869185",
+            "TRACE_RATIO": "0.00001",
+            "PROTECTED_MODE": "false",
+            "SHARD_COUNT": "0",
+            "MAXCLIENTS": None,
+            "UNIX_SOCKET_PERM": "770",
+            "DATA_DIR": "/data, #1",
+            "ACL_FILE": '/a$$b$(HOME)$c "d" \\ é',
+        }
+        self.assertEqual({name: settings(objects).get(name) for name in expected}, expected)
+        self.assertEqual(
+            [expand(argument) for argument in container(objects)["args"]],
+            ["start", "--maxmemory", "1073741824", "--requirepass", "pa$$word", "--save", ""],
+        )
+        self.assertEqual(container(objects)["volumeMounts"][0]["mountPath"], "/data, #1")
+        self.assertEqual(container(objects)["image"], "ferricstore:20260101")
+        self.assertEqual(pod(objects)["spec"]["nodeSelector"], {"nvme": "true"})
+        annotations = pod(objects)["metadata"]["annotations"]
+        self.assertEqual(annotations["prometheus.io/scrape"], "false")
+        self.assertEqual(annotations["revision"], "20260101")
+
+    def test_values_that_cannot_work_are_refused_by_name(self):
+        for name, values in {
+            "replicas": "replicas: 2",
+            "UNIX_SOCKET_PERM": "settings: {UNIX_SOCKET_PERM: 0660}",
+            "HEALTH_PORT": "settings: {HEALTH_PORT: 0}",
+            "BIND": "settings: {BIND: [a, b]}",
+            "image.tag": "image: {tag: 1.10}",
+            "fullnameOverride": f"fullnameOverride: {'a' * 53}",
+        }.items():
+            with self.subTest(name), self.assertRaisesRegex(ValueError, name):
+                render(values)
+
+    def test_the_charts_own_defaults_can_be_overridden(self):
+        def chosen(values):
+            found = settings(render(values))
+            return found["DISTRIBUTION"], found.get("CLUSTER_AUTO_REPLACE")
+
+        self.assertEqual(chosen(""), ("off", "on"))
+        self.assertEqual(chosen("replicas: 1"), ("off", None))
+        values = "settings: {DISTRIBUTION: 'on', CLUSTER_AUTO_REPLACE: off}"
+        self.assertEqual(chosen(values), ("on", "false"))
+
+    def test_latest_is_pulled_at_every_start(self):
+        self.assertEqual(container(render("image: {tag: latest}"))["imagePullPolicy"], "Always")
+
+
+class Users(unittest.TestCase):
+    def test_no_user_or_group_is_fixed_on_openshift_or_on_request(self):
+        for objects in [
+            render("", "--api-versions", "security.openshift.io/v1"),
+            render("podSecurityContext: {fsGroup: null}"),
+            render_as_dependencies(["store"], "store: {podSecurityContext: {fsGroup: null}}"),
+        ]:
+            self.assertNotRegex(yaml.safe_dump(objects), "fsGroup:|runAsUser|runAsGroup")
+            self.assertIs(pod(objects)["spec"]["securityContext"]["runAsNonRoot"], True)
+
+    def test_a_chosen_group_stays_on_openshift(self):
+        values = "podSecurityContext: {fsGroup: 1000680000}"
+        objects = render(values, "--api-versions", "security.openshift.io/v1")
+        self.assertEqual(pod(objects)["spec"]["securityContext"]["fsGroup"], 1000680000)
+
+
+if __name__ == "__main__":
+    unittest.main()
