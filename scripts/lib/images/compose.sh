@@ -1,0 +1,236 @@
+# shellcheck shell=bash
+# Sourced by scripts/check images: the examples that use Compose. They run on a copy of the Compose
+# files in which only the image's name differs.
+
+PREVIOUS_COMMIT=1eb4713
+PREVIOUS_RELEASE=""
+COMPOSE_DIR="$ROOT/target/compose"
+
+# copy_files <checkout> <image>
+copy_files() {
+  mkdir -p "$SCRATCH/checkout"
+  cp -r "$1/docker-compose.yml" "$1/deploy" "$SCRATCH/checkout"
+  find "$SCRATCH/checkout" -name docker-compose.yml \
+    -exec sed -i "s|image: ferricstore:latest|image: $2|" {} +
+}
+
+# podman_compose <folder> <argument>...
+podman_compose() {
+  (cd "$SCRATCH/checkout/$1" && podman-compose --project-name "$PROJECT" "${@:2}")
+}
+
+# docker_compose <argument>...: Docker's own Compose, on Podman's implementation of Docker's API.
+# That API cannot take a seccomp profile from a file, so podman_compose covers the profile.
+docker_compose() (
+  cd "$SCRATCH/checkout" || exit
+  find . -name docker-compose.yml -exec sed -i '/seccomp=.*json/d' {} +
+  DOCKER_HOST="unix://$SCRATCH/api.sock" "$COMPOSE_DIR/bin/docker-compose" \
+    --project-name "$PROJECT" "$@" </dev/null
+)
+
+start_api_service() {
+  [ -z "$API_SERVICE" ] || return 0
+  [ -d "$COMPOSE_DIR" ] ||
+    micromamba create --quiet --yes --prefix "$COMPOSE_DIR" --channel conda-forge docker-compose=5
+  podman system service --time 0 "unix://$SCRATCH/api.sock" 2>"$SCRATCH/api.log" &
+  API_SERVICE=$!
+  wait_until "Podman's API listens" test -S "$SCRATCH/api.sock"
+}
+
+container_of() { containers | grep -E "[-_]$1[-_]1\$"; }
+
+# await_cluster <service>...
+await_cluster() {
+  local service
+  for service in "$@"; do await_ready "$(container_of "$service")"; done
+  wait_until "the published port answers" serves
+}
+
+# A file that is tuned for throughput, with a host directory that the engine creates as root.
+check_tuned() {
+  mkdir -p "$SCRATCH/checkout"
+  cat >"$SCRATCH/checkout/docker-compose.yml" <<YAML
+services:
+  ferricstore:
+    image: $IMAGE
+    ports: ["$PUBLISH_ON:6379:6379"]
+    environment: { FERRICSTORE_PROTECTED_MODE: "false" }
+    volumes: ["$SCRATCH/nvme/ferricstore:/data"]
+    security_opt: ["seccomp:unconfined"]
+    cpuset: "$(sed -n 's/^Cpus_allowed_list:\s*//p' /proc/self/status)"
+    mem_swappiness: 0
+YAML
+  start_api_service
+  quietly docker_compose up -d
+  await_ready "$(container_of ferricstore)"
+  expect '^OK$' redis SET greeting hello
+  expect 'I/O back end (io_)?uring' podman logs "$(container_of ferricstore)"
+  expect_user 10001 "$(container_of ferricstore)"
+  echo "ok: a tuned Compose file with a host directory, a CPU set and no seccomp filter"
+}
+
+# survives_down <folder> <service>...: a running project keeps a key and a backup.
+survives_down() {
+  expect '"OK"' http "$PUBLISH_ON:6382/set/greeting/hello"
+  expect 'Garbage' curl -s "$PUBLISH_ON:6380/dashboard/app.js"
+  expect '^OK' redis FERRICSTORE.BACKUP /backups/first
+  expect 'I/O back end (io_)?uring' podman logs "$(container_of "$2")"
+  quietly podman_compose "$1" down --timeout 100
+  quietly podman_compose "$1" up -d
+  await_cluster "${@:2}"
+  expect '^hello$' redis GET greeting
+  quietly podman exec "$(container_of "$2")" ferricstore check /backups/first
+}
+
+# with_secrets <folder> <service>...
+with_secrets() {
+  local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
+  copy_files . "$IMAGE"
+  quietly podman_compose "$1" up -d
+  await_cluster "${@:2}"
+  survives_down "$@"
+  echo "ok: $1 has io_uring, and keeps its data and a backup over down and up"
+}
+
+check_single() { with_secrets deploy/single ferricstore; }
+check_supplied() { with_secrets deploy/cluster node1 node2 node3; }
+
+check_fresh() {
+  local -x REDISCLI_AUTH
+  local node
+  copy_files . "$IMAGE"
+  quietly podman_compose . up -d
+  node="$(container_of ferricstore)"
+  await_ready "$node"
+  REDISCLI_AUTH="$(podman exec "$node" cat /secrets/password)"
+  [[ "$REDISCLI_AUTH" =~ ^[0-9a-f]{48}$ ]] || fail "the generated password is '$REDISCLI_AUTH'"
+  await_cluster node2 node3
+  expect 'NOAUTH' env -u REDISCLI_AUTH redis-cli -h "$PUBLISH_ON" PING
+  expect '^PONG$' podman exec "$node" ferricstore cli PING
+  survives_down . ferricstore node2 node3
+  echo "ok: the root file starts three nodes without preparation, and keeps its secrets"
+}
+
+# An operator of the previous release who wants to keep one server.
+check_stay() {
+  local -x REDISCLI_AUTH=secret FERRICSTORE_PASSWORD=secret
+  run_previous_release
+  copy_files . "$IMAGE"
+  quietly docker_compose --file deploy/single/docker-compose.yml up -d --no-build
+  await_cluster ferricstore
+  expect "$IMAGE\$" podman inspect --format '{{.ImageName}}' "$(container_of ferricstore)"
+  expect_every_key
+  echo "ok: deploy/single serves the previous release's volume"
+}
+
+check_takeover() {
+  local -x REDISCLI_AUTH="it's a \$ecret #1"
+  run_previous_release
+  copy_files . "$IMAGE"
+  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly docker_compose up -d --no-build
+  await_cluster ferricstore node2 node3
+  [ "$(containers | wc -l)" -eq 4 ] || fail "the old container is left: $(containers)"
+  expect_every_key
+
+  # The node that brought the data goes first, so the others must have all of it.
+  start_writers
+  lose_node ferricstore
+  lose_node "$(leader)"
+  stop_writers
+
+  # Without the variable, the password stays.
+  quietly docker_compose down
+  quietly docker_compose up -d --no-build
+  await_cluster ferricstore node2 node3
+  expect_every_key
+  echo "ok: the previous release's volume is taken over, and two killed nodes lose none of its" \
+    "keys and none of $(acknowledged) acknowledged writes"
+  restore_backup
+}
+
+# Leaves the previous release's Compose file running, with keys that SCRATCH/keys lists.
+run_previous_release() {
+  local previous="ferricstore:$PROJECT-previous"
+  if [ ! -d "$SCRATCH/previous" ]; then
+    mkdir "$SCRATCH/previous"
+    git archive "$PREVIOUS_COMMIT" | tar -x -C "$SCRATCH/previous"
+    build_image "$previous" "$SCRATCH/previous" "$PREVIOUS_RELEASE"
+  fi
+  start_api_service
+  copy_files "$SCRATCH/previous" "$previous"
+  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly docker_compose up -d --no-build
+  wait_until "the previous release answers" serves
+  seq -f 'old:%g' 5000 >"$SCRATCH/keys"
+  expect 'errors: 0, replies: 5000' redis --pipe < <(sed 's/.*/SET & &\r/' "$SCRATCH/keys")
+  expect '^3$' redis -n 5 RPUSH list a b c
+  : >"$SCRATCH/acknowledged"
+}
+
+# Each key's value is its name.
+expect_every_key() {
+  cat "$SCRATCH/keys" "$SCRATCH/acknowledged" >"$SCRATCH/expected"
+  xargs -a "$SCRATCH/expected" timeout 20 redis-cli -h "$PUBLISH_ON" MGET |
+    cmp - "$SCRATCH/expected" || fail "keys are lost"
+  expect '^a b c$' xargs < <(redis -n 5 LRANGE list 0 -1)
+}
+
+leader() {
+  podman exec "$(container_of node2)" ferricstore cluster status |
+    sed -n '1s/.*leader: store@\([a-z0-9]*\).*/\1/p'
+}
+
+# lose_node <service>
+lose_node() {
+  local container
+  container="$(container_of "$1")"
+  await_writes
+  podman kill "$container" >/dev/null
+  await_writes
+  expect '^5000$' xargs -a "$SCRATCH/keys" timeout 20 redis-cli -h "$PUBLISH_ON" EXISTS
+  podman start "$container" >/dev/null
+  await_ready "$container"
+}
+
+start_writers() {
+  local name
+  WRITERS=()
+  touch "$SCRATCH/writing"
+  for name in a b; do
+    write "$name" >>"$SCRATCH/acknowledged" &
+    WRITERS+=($!)
+  done
+}
+
+stop_writers() {
+  rm "$SCRATCH/writing"
+  wait "${WRITERS[@]}"
+}
+
+# write <name>: prints the keys whose writes were acknowledged.
+write() {
+  local count=0
+  while [ -e "$SCRATCH/writing" ]; do
+    count=$((count + 1))
+    if [ "$(redis SET "$1:$count" "$1:$count" 2>&1)" = OK ]; then echo "$1:$count"; fi
+  done
+}
+
+acknowledged() { wc -l <"$SCRATCH/acknowledged"; }
+await_writes() { wait_until "clients write" has_writes $(($(acknowledged) + 200)); }
+has_writes() { [ "$(acknowledged)" -ge "$1" ]; }
+
+# The steps of docs/operations/deployment.md.
+restore_backup() {
+  expect '^OK' docker_compose exec ferricstore ferricstore cli FERRICSTORE.BACKUP /backups/monday
+  quietly docker_compose cp ferricstore:/backups/monday "$SCRATCH"
+  [ -s "$SCRATCH/monday/STORE" ] || fail "the backup was not copied to the host"
+  expect '^OK$' redis FLUSHALL
+  quietly docker_compose exec ferricstore ferricstore check /backups/monday
+  quietly docker_compose down
+  quietly podman volume rm "$PROJECT"_data{,2,3}
+  quietly docker_compose run --rm --pull never ferricstore sh -c 'cp -R /backups/monday/. /data'
+  quietly docker_compose up -d --no-build
+  await_cluster ferricstore node2 node3
+  expect_every_key
+  echo "ok: the cluster is restored from a backup"
+}
