@@ -7,6 +7,7 @@ x-settings: &settings
   FERRICSTORE_CLUSTER_NODES: store@ferricstore,store@node2,store@node3
   FERRICSTORE_HTTP_PORT: "6382"
   FERRICSTORE_BIND_SCHEDULERS: "off"
+  FERRICSTORE_DISTRIBUTION: "off"
   # By default, each node would use 60 % of the machine's memory.
   FERRICSTORE_MAX_MEMORY: ${FERRICSTORE_MAX_MEMORY:-1gb}
   # The entry point keeps the given secrets in these files, or generates them once.

@@ -8,6 +8,7 @@ x-settings: &settings
   FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
   FERRICSTORE_HTTP_PORT: "6382"
   FERRICSTORE_BIND_SCHEDULERS: "off"
+  FERRICSTORE_DISTRIBUTION: "off"
   # By default, each node would use 60 % of the machine's memory.
   FERRICSTORE_MAX_MEMORY: ${FERRICSTORE_MAX_MEMORY:-1gb}
 

@@ -8,6 +8,7 @@ services:
     environment:
       FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
       FERRICSTORE_HTTP_PORT: "6382"
+      FERRICSTORE_DISTRIBUTION: "off"
     # Loopback only, because published ports bypass the firewall. PUBLISH_ON=0.0.0.0 exposes them.
     ports:
       - ${PUBLISH_ON:-127.0.0.1}:6379:6379 # Redis clients

@@ -68,6 +68,7 @@ clean_up() {
     for container in $(containers); do
       echo "--- $container"
       podman logs --tail 15 "$container"
+      if [[ "$container" != *haproxy* ]]; then podman exec "$container" ferricstore health; fi
     done >&2
   fi
   remove_containers
