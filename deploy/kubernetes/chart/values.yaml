@@ -1,4 +1,4 @@
-# 1, 3 or 5. It cannot be changed later: a cluster keeps the nodes that have founded it.
+# 1, 3 or 5. It cannot be changed later, because the chart does not add or remove members.
 replicas: 3
 
 # The name of the objects. By default the release's, followed by the chart's name or alias if the

@@ -113,7 +113,7 @@ JSON
   echo "ok: io_uring under our seccomp profile and under a permissive one"
 }
 
-# The replicas of a Deployment are unrelated servers, so one with each kind of volume stands for all.
+# A Deployment's replicas are unrelated servers, so one with each kind of volume stands for all.
 check_deployment() {
   local volume container
   for volume in "emptyDir: {}" "hostPath: { path: $(new_directory) }"; do

@@ -19,7 +19,7 @@
 {{- end }}
 {{- $founded := $current | dig "metadata" "annotations" "ferricstore/nodes" $replicas }}
 {{- if ne (int $founded) $replicas }}
-{{- fail (printf "replicas must stay %v: nodes cannot be added or removed" $founded) }}
+{{- fail (printf "replicas must stay %v: the chart cannot add or remove nodes" $founded) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
