@@ -25,7 +25,7 @@ Shows or changes the cluster of the local server. See docs/operations/cluster.md
 /// Longer than draining the connections and the last sync may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a virtual machine may take to open its control socket.
-const BOOT_TIMEOUT: Duration = Duration::from_secs(30);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the command and returns its exit status.

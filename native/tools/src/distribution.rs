@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
-use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ferric_config::{Environment, PUBLIC_COOKIE, table};
 
-use crate::instance::{Identity, Server, process};
+use crate::instance::{Identity, Server, TOKEN, process};
 use crate::{Outcome, start};
 
 /// Erlang reads the cookie from this file in HOME. As an argument, every user could see it.
@@ -19,7 +19,9 @@ const COOKIE_FILE: &str = ".erlang.cookie";
 /// Keeps Mix's script from looking for a cookie of its own.
 const COOKIE_PLACEHOLDER: &str = "in-a-file";
 const EPMD_PORT: u16 = 4369;
-const EPMD_TIMEOUT: Duration = Duration::from_secs(1);
+const EPMD_TIMEOUT: Duration = Duration::from_secs(2);
+const EPMD_NAMES_REQUEST: &[u8] = b"\0\x01n";
+const MAX_EPMD_REPLY_LEN: u64 = 1 << 20;
 
 /// The variables that give a virtual machine this node's name, or let it call that node.
 pub(crate) fn variables(identity: &Identity, env: &Environment) -> BTreeMap<String, String> {
@@ -117,22 +119,33 @@ fn cookie_home(server: &Server) -> Option<&str> {
 /// address, or if a port mapper that was there before listens on loopback only.
 pub(crate) fn is_reachable(server: &Server) -> bool {
     let port = std::env::var("ERL_EPMD_PORT").ok().and_then(|port| port.parse().ok());
-    let mapper = || {
-        let (_, host) = server.variable("RELEASE_NODE")?.split_once('@')?;
+    let is_registered = || {
+        let (name, host) = server.variable("RELEASE_NODE")?.split_once('@')?;
         let mut addresses = (host, port.unwrap_or(EPMD_PORT)).to_socket_addrs().ok()?;
-        TcpStream::connect_timeout(&addresses.find(|it| it.is_ipv4())?, EPMD_TIMEOUT).ok()
+        let names = registered_names(addresses.find(SocketAddr::is_ipv4)?).ok()?;
+        Some(names.contains(&format!("name {name} at port ")))
     };
     !is_off(server)
         && server.variable("ERL_EPMD_PORT").and_then(|port| port.parse().ok()) == port
         && cookie_home(server).is_some()
-        && mapper().is_some()
+        && is_registered() == Some(true)
+}
+
+/// What `epmd -names` prints, after four bytes of port number.
+fn registered_names(mapper: SocketAddr) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&mapper, EPMD_TIMEOUT)?;
+    stream.set_read_timeout(Some(EPMD_TIMEOUT))?;
+    stream.write_all(EPMD_NAMES_REQUEST)?;
+    let mut names = Vec::new();
+    stream.take(MAX_EPMD_REPLY_LEN).read_to_end(&mut names)?;
+    Ok(String::from_utf8_lossy(&names).into_owned())
 }
 
 /// Replaces this process with a virtual machine that runs the request. Returns only on failure.
 pub(crate) fn call(env: &Environment, server: Option<&Server>, request: &[&str]) -> Outcome<u8> {
     let identity = Identity::of(server.and_then(|it| it.env.as_ref()).unwrap_or(env))?;
     let node = &identity.node;
-    if server.is_some_and(is_off) {
+    if server.is_some_and(|it| it.variable(TOKEN).is_some() && !is_reachable(it)) {
         return Err(format!("{node} has not opened its control socket; see its log").into());
     }
     let here = "run this on its machine or in its container, as the server's user or as root";
