@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use ferric_harness::dataset::{KEY_BYTES, Values, key};
@@ -31,6 +32,11 @@ const RECORD_HEADER: u64 = 32;
 const HINT_ENTRY: u64 = 10;
 /// Keys that are read back at the end.
 const SAMPLE: u64 = 1000;
+/// Time between two lines of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+const HEADING: [&str; 7] =
+    ["value", "live data", "keys", "writes/s", "MB/s", "write amplification", "longest pipeline"];
 
 struct Plan {
     product: Product,
@@ -62,6 +68,7 @@ fn run() -> Result<(), Failure> {
     let base = options.text("dir").map_or_else(|| PathBuf::from("target/harness"), PathBuf::from);
     enter(Scratch::below(&base, "mount")?.path())?;
     let mut rows = Vec::new();
+    println!("{}", HEADING.join(" | "));
     for &value in &values {
         for &percent in &percents {
             let scratch = Scratch::below(&base, "disk-space")?;
@@ -87,16 +94,7 @@ fn publish(plan: &Plan, rows: &[Vec<String>], out: Option<&str>) -> Result<(), F
         size(plan.image),
         plan.overwrites,
     ));
-    let heading = [
-        "value",
-        "live data",
-        "keys",
-        "writes/s",
-        "MB/s",
-        "write amplification",
-        "longest pipeline",
-    ];
-    report.table(&heading, rows);
+    report.table(&HEADING, rows);
     Ok(report.publish(out)?)
 }
 
@@ -118,9 +116,11 @@ fn measure(
     let name = KEY_BYTES as u64;
     let each = (RECORD_HEADER + name + values.mean()).next_multiple_of(8) + name + HINT_ENTRY;
     let keys = capacity * percent / 100 / each;
+    eprintln!("{} B at {percent} %: writing {keys} keys", values.mean());
     write(&server, keys, values, |n, _| n)?;
     let before = amplified(&server)?;
     let count = keys * plan.overwrites;
+    eprintln!("{} B at {percent} %: overwriting {count} times", values.mean());
     let written = write(&server, count, values, |_, rng| rng.below(keys))?;
     let after = amplified(&server)?;
     check(&server, keys, values)?;
@@ -182,7 +182,13 @@ fn write(
         }
     };
     std::thread::scope(|scope| {
-        let client = &client;
+        // The channel closes when this closure returns.
+        let ((_running, ended), (client, next)) = (channel::<()>(), (&client, &next));
+        scope.spawn(move || {
+            while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                show_progress(next.load(Ordering::Relaxed), count, began.elapsed());
+            }
+        });
         let threads: Vec<_> = (1..=CLIENTS).map(|seed| scope.spawn(move || client(seed))).collect();
         let mut longest = Duration::ZERO;
         for thread in threads {
@@ -190,6 +196,16 @@ fn write(
         }
         Ok(Written { seconds: began.elapsed().as_secs_f64(), longest })
     })
+}
+
+fn show_progress(done: u64, count: u64, elapsed: Duration) {
+    let (done, seconds) = (done.clamp(1, count), elapsed.as_secs_f64());
+    let rate = done as f64 / seconds;
+    let (percent, left) = (done * 100 / count, (count - done) as f64 / rate);
+    eprintln!(
+        "  {percent} % after {seconds:.0} s, {} writes/s, about {left:.0} s left",
+        short(rate)
+    );
 }
 
 /// Some keys must have one of the values that were written to them.
