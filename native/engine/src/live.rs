@@ -41,6 +41,20 @@ impl Share {
     }
 }
 
+/// Live records that belong to no chain: the sum of their weights, and of their uncompressed lengths.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Plain {
+    pub weight: u64,
+    pub bytes: u64,
+}
+
+impl Plain {
+    /// The sum of both.
+    pub(crate) fn and(self, other: Plain) -> Plain {
+        Plain { weight: self.weight + other.weight, bytes: self.bytes + other.bytes }
+    }
+}
+
 /// Bytes that an entry takes in an index whose tables are three quarters full.
 pub(crate) const ENTRY: u64 = 16 * 4 / 3;
 
@@ -64,10 +78,7 @@ impl DataSize {
 #[derive(Clone, Copy, Default)]
 struct Account {
     share: Share,
-    /// Of the records that belong to no chain: the sum of their weights, and of their uncompressed
-    /// lengths.
-    plain_weight: u64,
-    plain_bytes: u64,
+    plain: Plain,
 }
 
 impl Account {
@@ -77,12 +88,12 @@ impl Account {
     #[inline]
     fn take(&mut self, weight: u64, len: Option<u64>) -> u64 {
         let bytes = match len {
-            _ if weight >= self.plain_weight => self.plain_bytes,
-            Some(len) => len.min(self.plain_bytes),
-            None => (self.plain_bytes as f64 * weight as f64 / self.plain_weight as f64) as u64,
+            _ if weight >= self.plain.weight => self.plain.bytes,
+            Some(len) => len.min(self.plain.bytes),
+            None => (self.plain.bytes as f64 * weight as f64 / self.plain.weight as f64) as u64,
         };
-        self.plain_weight = self.plain_weight.saturating_sub(weight);
-        self.plain_bytes -= bytes;
+        self.plain.weight = self.plain.weight.saturating_sub(weight);
+        self.plain.bytes -= bytes;
         bytes
     }
 }
@@ -128,8 +139,8 @@ impl Live {
     #[inline]
     pub(crate) fn add(&mut self, address: u64, slot: Slot, len: u64) {
         let account = self.count_in(address, slot.weight());
-        account.plain_weight += slot.weight();
-        account.plain_bytes += len;
+        account.plain.weight += slot.weight();
+        account.plain.bytes += len;
         self.resize(0, len + ENTRY);
     }
 
@@ -151,7 +162,7 @@ impl Live {
     #[inline]
     pub(crate) fn lengthen(&mut self, address: u64, more: u64) {
         if more > 0 {
-            self.account(address).plain_bytes += more;
+            self.account(address).plain.bytes += more;
             self.resize(0, more);
         }
     }
@@ -166,7 +177,7 @@ impl Live {
     /// The weights of all records in a region that belong to no chain.
     pub(crate) fn plain_weight(&self, region: Region) -> u64 {
         let accounts = &self.regions[usize::from(region != Region::Log)];
-        accounts.iter().map(|account| account.plain_weight).sum()
+        accounts.iter().map(|account| account.plain.weight).sum()
     }
 
     /// Sets the lengths of these records to their weights times the `ratio` for the number of the
@@ -176,9 +187,9 @@ impl Live {
         let first = if is_merged { MERGED >> self.shift } else { 0 };
         let (mut before, mut after) = (0, 0);
         for (account, number) in self.regions[usize::from(is_merged)].iter_mut().zip(first..) {
-            before += account.plain_bytes;
-            account.plain_bytes = (account.plain_weight as f64 * ratio(number)) as u64;
-            after += account.plain_bytes;
+            before += account.plain.bytes;
+            account.plain.bytes = (account.plain.weight as f64 * ratio(number)) as u64;
+            after += account.plain.bytes;
         }
         self.resize(before, after);
     }
@@ -232,10 +243,18 @@ impl Live {
 
     /// The live part of the segment of `span` segment sizes that begins at `start`.
     pub(crate) fn of(&self, start: u64, span: u32) -> Share {
-        let shares = &self.regions[usize::from(region(start) != Region::Log)];
+        self.accounts(start, span).iter().fold(Share::default(), |sum, it| sum.and(it.share))
+    }
+
+    /// The records of that part that belong to no chain.
+    pub(crate) fn plain_of(&self, start: u64, span: u32) -> Plain {
+        self.accounts(start, span).iter().fold(Plain::default(), |sum, it| sum.and(it.plain))
+    }
+
+    fn accounts(&self, start: u64, span: u32) -> &[Account] {
+        let accounts = &self.regions[usize::from(region(start) != Region::Log)];
         let first = (position(start) >> self.shift) as usize;
-        let range = first.min(shares.len())..(first + span as usize).min(shares.len());
-        shares[range].iter().fold(Share::default(), |sum, account| sum.and(account.share))
+        &accounts[first.min(accounts.len())..(first + span as usize).min(accounts.len())]
     }
 }
 

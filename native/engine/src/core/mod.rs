@@ -20,7 +20,7 @@ use crate::expiry_mark::MarkWriter;
 use crate::fetch::Fetcher;
 use crate::index::{HASH_BITS, Slot};
 use crate::lasting::Lasting;
-use crate::live::{DataSize, Live, Share};
+use crate::live::{DataSize, Live, Plain, Share};
 use crate::log::{Log, SegmentState};
 use crate::meta::End;
 use crate::notices::Notices;
@@ -187,13 +187,28 @@ impl Core {
 
     /// The live share of each segment, over all shards.
     pub(crate) fn shares(&self, segments: &[SegmentState]) -> Vec<Share> {
-        let mut shares = vec![Share::default(); segments.len()];
+        self.sum_by_segment(segments, |sum: Share, live, start, span| sum.and(live.of(start, span)))
+    }
+
+    /// The part of these shares that belongs to no chain.
+    pub(crate) fn plain_records(&self, segments: &[SegmentState]) -> Vec<Plain> {
+        self.sum_by_segment(segments, |sum: Plain, live, start, span| {
+            sum.and(live.plain_of(start, span))
+        })
+    }
+
+    fn sum_by_segment<T: Copy + Default>(
+        &self,
+        segments: &[SegmentState],
+        add: impl Fn(T, &Live, u64, u32) -> T,
+    ) -> Vec<T> {
+        let mut shares = vec![T::default(); segments.len()];
         for shard in &self.shards {
             for (segments, sums) in segments.chunks(BATCH).zip(shares.chunks_mut(BATCH)) {
                 let shard = shard.read();
                 for (segment, sum) in segments.iter().zip(sums) {
                     let start = self.log.segments.start(segment.number);
-                    *sum = sum.and(shard.live.of(start, segment.span));
+                    *sum = add(*sum, &shard.live, start, segment.span);
                 }
             }
         }

@@ -24,6 +24,7 @@ mod repoint;
 mod round;
 mod scatter;
 mod survey;
+mod totals;
 mod verdict;
 
 use std::collections::{HashMap, HashSet};
@@ -34,6 +35,7 @@ use std::time::{Duration, Instant};
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
 pub(crate) use scatter::{Rewrite, Scatter};
+pub(crate) use totals::totals;
 
 use crate::address::is_in_log;
 use crate::checkpoint::Checkpointer;
@@ -379,25 +381,6 @@ impl Merger {
         }
         self.postponed.clear();
     }
-}
-
-/// What the segments hold, in bytes. Garbage is known only of those that have a summary.
-pub(crate) struct Totals {
-    /// Records that are needed, and those that are not, by size classes.
-    pub live: u64,
-    pub dead: u64,
-    /// About the disk space that compacting all of them would free.
-    pub reclaimable: u64,
-}
-
-pub(crate) fn totals(core: &Core) -> Totals {
-    let survey = Survey::take(core, &[]);
-    let (live, all) = survey.live_and_all();
-    let reclaimable = survey.known.iter().map(|known| Estimate::of(&survey, known).gain).sum();
-    let mut open = core.log.segments.states();
-    open.retain(|segment| segment.summary.is_none());
-    let in_open: u64 = core.shares(&open).iter().map(|share| share.bytes).sum();
-    Totals { live: live + in_open, dead: all.saturating_sub(live), reclaimable }
 }
 
 /// How values are compressed that are written to a merged segment now. What can stay in memory is
