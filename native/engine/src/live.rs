@@ -41,7 +41,7 @@ impl Share {
     }
 }
 
-/// Live records that belong to no chain: the sum of their weights, and of their uncompressed lengths.
+/// Live records that belong to no chain: the sums of their weights and uncompressed lengths.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Plain {
     pub weight: u64,

@@ -102,6 +102,8 @@ pub(crate) struct Worker {
     /// Sealed segments without a summary, and those for which making one has failed.
     unsealed: Vec<u64>,
     failed_seals: Vec<u64>,
+    /// Segments whose hints wait for disk space.
+    unhinted: Vec<u64>,
     /// What is left to do before anything is merged.
     settling: Settling,
     attendant: Attendant,
@@ -282,6 +284,7 @@ impl Worker {
             attendant,
             merger,
             failed_seals: Vec::new(),
+            unhinted: Vec::new(),
             reclaim: Reclaim::default(),
             gather: Gather::default(),
             manual: None,
@@ -332,6 +335,10 @@ impl Worker {
         if may_work || !requests.is_empty() || !merges.is_empty() || ending {
             self.unsealed.append(&mut self.failed_seals);
         }
+        let budget = self.disk.budget();
+        if budget.slack() >= budget.unit as i64 {
+            self.unsealed.append(&mut self.unhinted);
+        }
         if may_work || must_work || asked || ending {
             self.seal_all();
         }
@@ -358,9 +365,8 @@ impl Worker {
             // A failure has been noted.
             drop(self.checkpoint());
         }
-        let is_freeing = must_work && self.more_to_merge;
-        if self.background && !ending && !is_freeing {
-            self.disk.hold_reserve();
+        if self.background && !ending {
+            self.disk.hold_reserve(must_work && self.more_to_merge);
         }
     }
 
@@ -399,11 +405,10 @@ impl Worker {
                     continue;
                 }
             }
-            let log = &self.shared.core.log;
-            self.disk.provide(log.segments.size() / 2);
-            let before = log.counters.hints.load(Ordering::Relaxed);
-            match seal(&self.shared.core, self.log_id, number) {
-                Ok(()) => self.disk.note_hint(log.counters.hints.load(Ordering::Relaxed) - before),
+            let provide = |bytes| self.disk.provide_for_hint(bytes);
+            match seal(&self.shared.core, self.log_id, number, provide) {
+                Ok(true) => {}
+                Ok(false) => self.unhinted.push(number),
                 Err(error) => {
                     self.failed_seals.push(number);
                     self.note_failure(error);
@@ -444,6 +449,7 @@ impl Worker {
         if !removed.is_empty() {
             self.merger.forget_retired();
             self.failed_seals.retain(|number| !removed.contains(number));
+            self.unhinted.retain(|number| !removed.contains(number));
             self.shared.retired_bytes.store(0, Ordering::Relaxed);
         }
         if let Some(error) = left_over {

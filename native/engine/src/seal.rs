@@ -13,15 +13,21 @@ use crate::record::summary::Summary;
 use crate::stats::Counters;
 
 /// Notes what is in a sealed segment whose frames are all durable, and appends its hint to its file
-/// unless it has one.
+/// unless it has one. False if `provide` has no space for a hint of that many bytes: the segment
+/// then has only its summary.
 ///
 /// # Errors
 /// Says what went wrong. The segment is as it was then, but for what may have been written behind
 /// its address range.
-pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> {
+pub(crate) fn seal(
+    core: &Core,
+    log_id: u64,
+    number: u64,
+    provide: impl FnOnce(u64) -> bool,
+) -> Result<bool, String> {
     let segments = &core.log.segments;
     let start = segments.start(number);
-    let Some(place) = segments.on_disk(start) else { return Ok(()) };
+    let Some(place) = segments.on_disk(start) else { return Ok(true) };
     let failed = |what: &str| {
         let what = what.to_owned();
         move |error: std::io::Error| format!("sealing segment {number:#x}: {what}: {error}")
@@ -32,7 +38,7 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
         && Some(hint.header.frames.end) == expected
     {
         segments.set_summary(number, hint.header.summary);
-        return Ok(());
+        return Ok(true);
     }
     // What is behind the frames does not matter, whether it can be read or not.
     let end = expected.map_or(place.end, |end| end - start);
@@ -44,6 +50,10 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
         return Err(format!("sealing segment {number:#x}: damaged at address {:#x}", frames.end));
     }
     let (block, summary) = writer.finish(log_id, start, frames);
+    if !provide(block.len() as u64) {
+        segments.set_summary(number, summary);
+        return Ok(false);
+    }
     write_in_pieces(&*place.file, &block, place.end).map_err(|error| {
         if is_full(&error) {
             // Merging makes room, and needs the summary for that.
@@ -53,7 +63,7 @@ pub(crate) fn seal(core: &Core, log_id: u64, number: u64) -> Result<(), String> 
     })?;
     Counters::add(&core.log.counters.hints, block.len() as u64);
     segments.set_summary(number, summary);
-    Ok(())
+    Ok(true)
 }
 
 /// Replaces the corrupt hint of a segment that was sealed with this `summary`.

@@ -12,6 +12,9 @@
 //!
 //! New bases get the size of the largest value, or more if many values have to be rewritten before
 //! a segment is released (`merge/scatter.rs`).
+//!
+//! Checkpoints get no part that grows with the index. It would take a tenth of a disk of small
+//! keys, and segments can be released without one (`Checkpointer::release`).
 
 use crate::log::{TIERS, Tier};
 use crate::record::frame::BLOCK;
@@ -45,6 +48,10 @@ pub(super) struct Measurement {
     /// Size and number of the segment files.
     pub stored: u64,
     pub segments: u64,
+    /// Bytes of frames in them.
+    pub used: u64,
+    /// The space to hold for the log's runway (`log/runway.rs`).
+    pub runway: u64,
     /// Log that has no hint yet, and the size of a hint for one whole segment.
     pub unhinted: u64,
     pub hint: u64,
@@ -191,6 +198,22 @@ impl Budget {
         self.spare_slack() >= self.comfortable + bytes
     }
 
+    /// Whether `bytes` are certainly free, and not held in files.
+    pub(super) fn has_free(&self, bytes: u64) -> bool {
+        self.affords(bytes + self.measured.runway.saturating_sub(self.unit))
+    }
+
+    /// Whether a hint of `bytes` leaves compaction its part. A segment can do without one.
+    pub(super) fn affords_hint(&self, bytes: u64) -> bool {
+        let Measurement { pool, allocated_end, position, .. } = self.measured;
+        pool + allocated_end >= position + bytes + COMPACTION_UNITS * self.unit
+    }
+
+    /// What a round that copies `bytes` may write. Size classes can be a third too low.
+    pub(super) fn round_bound(&self, bytes: u64) -> u64 {
+        bytes + bytes / 3 + self.margin()
+    }
+
     /// The share of a segment that must be garbage for it to be compacted, in thousandths.
     pub(crate) fn min_garbage(&self) -> u64 {
         match self.blocked() {
@@ -231,10 +254,15 @@ impl Budget {
         (is_small || bytes as i64 <= room) && bytes + BLOCK <= self.measured.pool
     }
 
-    /// How many reserve files to hold: no more than the data fill, so that small stores stay small.
-    pub(super) fn reserve_files(&self, used: u64) -> u64 {
-        let size = self.measured.segment_size;
-        ((self.compaction + self.unit).min(used) + size / 2) / size
+    /// How many files to hold. The reserve gets no more than the data fill, so that small stores
+    /// stay small, and the runway no more than writes may still use.
+    pub(super) fn reserve_files(&self) -> u64 {
+        let Measurement { segment_size: size, used, runway, .. } = self.measured;
+        match ((self.compaction + self.unit).min(used) + size / 2) / size {
+            0 => 0,
+            // One for tombstones, and one for the compaction that they allow.
+            files => files.max(2) + runway.min(self.slack().max(0) as u64).div_ceil(size),
+        }
     }
 
     /// The address that no write can pass, for lack of space for another segment.

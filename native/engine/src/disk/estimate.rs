@@ -19,6 +19,13 @@ pub(crate) fn largest_segment(volume: &Volume) -> u64 {
     1 << (volume.total / DISK_PART).max(SMALLEST).ilog2()
 }
 
+/// The usual length of the log's runway: what a default segment on this file system would be, so
+/// that smaller segments do not make writers wait sooner.
+pub(super) fn usual_runway(volume: &Volume, segment_size: u64) -> u64 {
+    let default = 1 << (volume.total / DISK_PART).clamp(1, DEFAULT_SEGMENT_SIZE).ilog2();
+    segment_size.max(default)
+}
+
 /// About how many more bytes a store in `dir` can write before it depends on compaction, and how
 /// many it keeps in reserve. The store may be open in another process, or not exist yet.
 ///

@@ -3,6 +3,7 @@
 //! A log needs space to free space. This module measures the disk ten times a second and after
 //! each step of compaction, divides what is left ([`budget`]), and gives the log its limits
 //! (`log/admission.rs`). It also holds the reserve as files (`log/reserve.rs`) and hands them out.
+//! Further files cover the writes that are admitted between two measurements (`log/runway.rs`).
 //! `maintain/reclaim.rs` acts on the result.
 
 mod budget;
@@ -19,11 +20,13 @@ use crate::core::Core;
 use crate::io::{Volume, is_full};
 use crate::log::{Files, Grant, TIERS, Tier};
 use crate::options::Options;
+use crate::record::frame::BLOCK;
 use crate::stats::Stats;
 use budget::{AMPLE, Measurement};
 pub(crate) use budget::{Budget, USUAL_GARBAGE};
 pub(crate) use estimate::largest_segment;
 pub use estimate::usable_space;
+use estimate::usual_runway;
 
 /// Segments that a probe tries to allocate.
 const PROBED_SEGMENTS: u64 = 16;
@@ -31,6 +34,12 @@ const PROBED_SEGMENTS: u64 = 16;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A quota that no probe has reached for this long is taken to be lifted.
 const QUOTA_MEMORY: Duration = Duration::from_secs(60);
+/// Files that are held for the usual runway at most. A cluster's segments need this many.
+const RUNWAY_FILES: u64 = 4;
+/// How long the runway stays extended after the last write that was longer than the usual one.
+const LONG_RUNWAY: Duration = Duration::from_secs(1);
+/// How long a measurement waits for a segment's allocation. After that it may find too little.
+const ALLOCATION_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The space found by allocating files, where the file system has refused what it called free.
 #[derive(Clone, Copy)]
@@ -64,11 +73,21 @@ struct State {
     /// What the round under way will write, and [`Files::merged_bytes`] when it began.
     round: Option<(u64, u64)>,
     paced: bool,
+    /// The runway that a recent long write has needed, and when it last did.
+    long_runway: Option<(u64, Instant)>,
     /// See [`Disk::set_peak`] and [`Disk::hold_writes`].
     peak: Option<(u64, u64)>,
     holds_writes: bool,
     /// See [`Budget::last_resort`].
     floors: [u64; TIERS],
+}
+
+impl State {
+    /// What the round under way has yet to write.
+    fn unwritten(&self, files: &Files) -> u64 {
+        let end = self.round.map_or(0, |(planned, from)| from + planned);
+        end.saturating_sub(files.merged_bytes.load(Ordering::Relaxed))
+    }
 }
 
 /// The disk budget of one store.
@@ -93,6 +112,7 @@ impl Disk {
             hint,
             round: None,
             paced: false,
+            long_runway: None,
             peak: None,
             holds_writes: false,
             floors: [0; TIERS],
@@ -112,6 +132,7 @@ impl Disk {
     pub(crate) fn refresh(&self) -> Budget {
         let log = &self.core.log;
         let mut state = self.state.lock();
+        self.fit_runway(&mut state);
         let mut budget = self.measure(&mut state);
         let now_ms = self.core.time.steady_ms();
         log.admission.grant(&Grant {
@@ -123,11 +144,33 @@ impl Disk {
             obtainable: budget.measured.stored + budget.measured.pool,
             now_ms,
         });
+        let runway = match self.files_to_hold(&budget) {
+            0 => u64::MAX,
+            _ => usual_runway(&state.volume, log.segments.size()).max(budget.measured.runway),
+        };
+        log.runway.grant(budget.measured.allocated_end, runway);
         budget.measured.blocked = log.admission.blocked();
         *self.last.lock() = (budget, state.volume);
         drop(state);
         log.release_stalled(now_ms);
         budget
+    }
+
+    /// Extends the runway for a write that is longer than it. The files for that are made before
+    /// the measurement that admits the write.
+    fn fit_runway(&self, state: &mut State) {
+        let log = &self.core.log;
+        let longest = log.runway.take_longest();
+        let is_unused = || self.layout().allocated_end >= log.position();
+        state.long_runway.take_if(|(_, at)| at.elapsed() > LONG_RUNWAY && is_unused());
+        let before = state.long_runway.map_or(0, |(len, _)| len);
+        if longest > usual_runway(&state.volume, log.segments.size()) && longest >= before {
+            state.long_runway = Some((longest, Instant::now()));
+            if longest > before {
+                let budget = self.measure(state);
+                self.grow_reserve(&budget, budget.round_bound(state.unwritten(&self.files)));
+            }
+        }
     }
 
     /// The result of the last measurement.
@@ -169,14 +212,19 @@ impl Disk {
     fn measure(&self, state: &mut State) -> Budget {
         let (log, files) = (&self.core.log, &self.files);
         let (layout, durable) = (self.layout(), log.durable());
+        let allocation = files.allocated_end.try_lock_for(ALLOCATION_TIMEOUT);
+        // A segment has its space some syncs before it is listed with its file.
+        let unlisted =
+            allocation.as_ref().map_or(0, |end| end.saturating_sub(layout.allocated_end));
         let held = self.held();
         let merged_bytes = files.merged_bytes.load(Ordering::Relaxed);
         // An error here says nothing about space; writes report what is wrong with the disk.
         state.volume = files.io.volume(&files.dir).unwrap_or(state.volume);
-        let preallocates = state.volume.preallocates;
+        drop(allocation);
+        let (size, preallocates) = (log.segments.size(), state.volume.preallocates);
         let known = match state.probe {
             _ if files.was_refused.load(Ordering::Acquire) => held,
-            Some(probe) => (probe.pool + probe.consumed).saturating_sub(layout.consumed),
+            Some(probe) => (probe.pool + probe.consumed).saturating_sub(layout.consumed + unlisted),
             None => AMPLE,
         };
         let changed = self.core.image_space(self.core.objects.heap.changed());
@@ -184,13 +232,18 @@ impl Disk {
         let peak =
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {
-            segment_size: log.segments.size(),
+            segment_size: size,
             pool: (state.volume.free.min(AMPLE) + held).min(known),
             position: log.position(),
-            allocated_end: if preallocates { layout.allocated_end } else { durable },
+            allocated_end: if preallocates { layout.allocated_end + unlisted } else { durable },
             preallocates,
-            stored: log.segments.disk_bytes(),
+            stored: log.segments.disk_bytes() + unlisted,
             segments: layout.segments,
+            used: layout.used,
+            runway: match state.long_runway {
+                Some((len, _)) => len,
+                None => usual_runway(&state.volume, size).min(RUNWAY_FILES * size),
+            },
             unhinted: layout.unhinted,
             hint: state.hint,
             image: self.core.largest_image().filter(|_| !log.follows()),
@@ -218,12 +271,6 @@ impl Disk {
         !volume.copy_on_write && !budget.measured.probed && budget.affords(2 * size)
     }
 
-    /// A segment of the log has been given a hint of this size.
-    pub(crate) fn note_hint(&self, bytes: u64) {
-        let mut state = self.state.lock();
-        state.hint = bytes.max(state.hint / 2).min(self.core.log.segments.size());
-    }
-
     /// Says whether compaction is working for space, so that writers are slowed to its pace.
     pub(crate) fn set_paced(&self, paced: bool) {
         self.state.lock().paced = paced;
@@ -244,9 +291,8 @@ impl Disk {
     pub(crate) fn begin_round(&self, bytes: u64) {
         self.state.lock().round = Some((bytes, self.files.merged_bytes.load(Ordering::Relaxed)));
         let budget = self.refresh();
-        // The estimate comes from size classes, which can be a third too low.
-        let bytes = bytes + bytes / 3 + budget.margin();
-        self.files.spares_free_space.store(!budget.affords(bytes), Ordering::Release);
+        let bytes = budget.round_bound(bytes);
+        self.files.spares_free_space.store(!budget.has_free(bytes), Ordering::Release);
         self.provide(bytes);
     }
 
@@ -257,7 +303,7 @@ impl Disk {
 
     /// Gives up held files until `bytes` are free, or none is left.
     pub(crate) fn provide(&self, bytes: u64) {
-        if self.budget().affords(bytes) {
+        if self.budget().has_free(bytes) {
             return;
         }
         let mut state = self.state.lock();
@@ -270,20 +316,42 @@ impl Disk {
         drop(self.files.shrink_reserve(lacking));
     }
 
-    /// Makes the reserve files as many as they should be, as far as there is space.
-    pub(crate) fn hold_reserve(&self) {
+    /// Provides the space for a segment's hint; false if compaction needs that space.
+    pub(crate) fn provide_for_hint(&self, bytes: u64) -> bool {
+        let mut state = self.state.lock();
+        state.hint = bytes.max(state.hint / 2).min(self.core.log.segments.size());
+        let is_affordable = !self.holds_reserve
+            || self.budget().has_free(bytes)
+            || self.measure(&mut state).affords_hint(bytes);
+        drop(state);
+        if is_affordable {
+            self.provide(bytes + BLOCK);
+        }
+        is_affordable
+    }
+
+    /// Makes the reserve files as many as they should be, as far as there is space. If another
+    /// round `follows` at once, the space for it stays free.
+    pub(crate) fn hold_reserve(&self, follows: bool) {
         let mut state = self.state.lock();
         let budget = self.measure(&mut state);
-        let (size, held) = (budget.measured.segment_size, self.files.reserve_files());
-        let wanted = match self.holds_reserve && state.volume.preallocates {
-            true => budget.reserve_files(self.layout().used),
-            false => 0,
-        };
-        let free = budget.measured.pool.saturating_sub(self.held() + budget.margin());
-        let mut missing = 0..wanted.saturating_sub(held).min(free / size);
+        let round = if follows { budget.with_hints(budget.unit) } else { 0 };
+        self.grow_reserve(&budget, budget.round_bound(round));
+        let excess = self.files.reserve_files().saturating_sub(self.files_to_hold(&budget));
+        drop(self.files.shrink_reserve(excess));
+    }
+
+    fn files_to_hold(&self, budget: &Budget) -> u64 {
+        if self.holds_reserve && budget.measured.preallocates { budget.reserve_files() } else { 0 }
+    }
+
+    /// Adds the reserve files that are missing, as far as `kept` bytes stay free.
+    fn grow_reserve(&self, budget: &Budget, kept: u64) {
+        let missing = self.files_to_hold(budget).saturating_sub(self.files.reserve_files());
+        let free = budget.measured.pool.saturating_sub(self.held() + kept);
+        let mut files = 0..missing.min(free / budget.measured.segment_size);
         // The next call tries again, and until then the reserve is judged by free space.
-        drop(missing.try_for_each(|_| self.files.grow_reserve()));
-        drop(self.files.shrink_reserve(held.saturating_sub(wanted)));
+        drop(files.try_for_each(|_| self.files.grow_reserve()));
     }
 
     /// Probes if a file was refused although there seemed to be space, and from then on while that

@@ -201,7 +201,7 @@ impl Admission {
         Err(WriteError::Busy)
     }
 
-    fn wake(&self) {
+    pub(super) fn wake(&self) {
         if let Some(wake) = self.wake_compaction.get() {
             wake();
         }

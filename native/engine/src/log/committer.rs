@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::files::Source;
 use super::handover::Rest;
 use super::tail::Sealed;
 use super::{Files, Log, Mark, Memory};
@@ -323,10 +324,15 @@ impl Committer {
         {
             return Ok(Arc::clone(file));
         }
-        let file = self.files.create_segment(sealed.segment, sealed.span, sealed.previous_end)?;
+        let (file, source) =
+            self.files.create_segment(sealed.segment, sealed.span, sealed.previous_end)?;
         self.log.segments.set_file(sealed.segment, Arc::clone(&file));
         if self.files.was_refused.load(Ordering::Acquire) {
             self.log.admission.revoke();
+        } else if source == Source::FreeSpace {
+            // Otherwise writers wait for the measurement that follows the sealing of a segment.
+            let end = self.log.segments.start(sealed.segment + u64::from(sealed.span));
+            self.log.advance_runway(end);
         }
         if let Some((full, old)) = self.current.replace((sealed.segment, Arc::clone(&file))) {
             self.log.segments.set_file(full, self.files.sealed(full, Some(&*old)));

@@ -73,6 +73,13 @@ pub(crate) struct Listing {
     pub list: bool,
 }
 
+/// Where the space of a new segment has come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    FreeSpace,
+    Reserve,
+}
+
 /// Makes and finds segment files.
 pub(crate) struct Files {
     pub io: Arc<dyn Io>,
@@ -83,6 +90,9 @@ pub(crate) struct Files {
     open: Arc<OpenFiles>,
     spare: AtomicU8,
     unfinished: Mutex<Option<Unfinished>>,
+    /// The address up to which new segments of the log have taken their space. Locked while one
+    /// does, so that a measurement sees either both the file and this, or neither.
+    pub allocated_end: Mutex<u64>,
     /// Numbers of the reserve files.
     pub(super) reserve: Mutex<Vec<u64>>,
     /// A file was refused although there seemed to be space: a quota, or a limit on lengths. Set
@@ -115,6 +125,7 @@ impl Files {
             open,
             spare,
             unfinished,
+            allocated_end: Mutex::default(),
             reserve: Mutex::default(),
             was_refused: AtomicBool::new(false),
             spares_free_space: AtomicBool::new(false),
@@ -265,28 +276,30 @@ impl Files {
 
     /// The file for a segment of the log, made of the reserve if there is no other space: the
     /// frames that need it have been admitted.
-    fn allocate_segment(&self, path: &Path, span: u32) -> Result<Arc<dyn File>> {
+    fn allocate_segment(&self, path: &Path, span: u32) -> Result<(Arc<dyn File>, Source)> {
         let len = u64::from(span) << self.shift;
+        let of_reserve = |file| (file, Source::Reserve);
         if self.spares_free_space.load(Ordering::Acquire) {
             if span > 1 {
                 self.shrink_reserve(span.into())?;
+                return self.allocate(path, len).map(of_reserve);
             } else if self.take_reserve(|from| self.io.rename(from, path))? {
-                return self.open(path, OpenMode::Write);
+                return self.open(path, OpenMode::Write).map(of_reserve);
             }
         }
         let error = match self.allocate(path, len) {
             Err(error) if is_full(&error) => error,
-            made => return made,
+            made => return made.map(|file| (file, Source::FreeSpace)),
         };
         if span > 1 && self.reserve_files() > 0 {
             self.shrink_reserve(span.into())?;
-            return self.allocate(path, len);
+            return self.allocate(path, len).map(of_reserve);
         }
         // Renamed, so that no other program can take the space in between.
         if !self.take_reserve(|from| self.io.rename(from, path))? {
             return Err(error);
         }
-        self.open(path, OpenMode::Write)
+        self.open(path, OpenMode::Write).map(of_reserve)
     }
 
     /// Removes a file; fine if it is not there.
@@ -308,18 +321,22 @@ impl Files {
         id: u64,
         span: u32,
         previous_end: u64,
-    ) -> Result<Arc<dyn File>> {
+    ) -> Result<(Arc<dyn File>, Source)> {
+        let mut allocated_end = self.allocated_end.lock();
         let spare = span == 1 && self.take_spare();
         let from = self.dir.join(if spare { SPARE } else { NEW_SEGMENT });
-        let file = if spare {
+        let (file, source) = if spare {
             let opened = self.open(&from, OpenMode::Write);
-            opened.inspect_err(|_| self.spare.store(READY, Ordering::Release))?
+            (opened.inspect_err(|_| self.spare.store(READY, Ordering::Release))?, Source::FreeSpace)
         } else {
             self.allocate_segment(&from, span)?
         };
+        *allocated_end = (id + u64::from(span)) << self.shift;
+        drop(allocated_end);
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Log);
         let header = SegmentHeader { log_id, id, span, shift, previous_end, region };
         file.write_durable(&header.encode(), 0).inspect_err(|_| {
+            *self.allocated_end.lock() = id << self.shift;
             if spare {
                 self.spare.store(READY, Ordering::Release);
             }
@@ -329,7 +346,7 @@ impl Files {
             self.spare.store(NONE, Ordering::Release);
         }
         self.sync_dir(&self.dir)?;
-        Ok(file)
+        Ok((file, source))
     }
 
     /// Makes the file of a merged segment, with its header. It has no meaning, and no lasting name,

@@ -16,6 +16,7 @@ mod handover;
 mod publish;
 mod reservation;
 pub(crate) mod reserve;
+mod runway;
 mod segments;
 mod space;
 mod tail;
@@ -45,6 +46,7 @@ use handover::Handover;
 pub(crate) use publish::Unagreed;
 use publish::{Advanced, Pending};
 use reservation::{Claim, Reservation};
+use runway::Runway;
 pub(crate) use segments::{Memory, Place, SegmentState, Segments};
 use space::Standstill;
 use tail::Sealed;
@@ -128,6 +130,7 @@ pub(crate) struct Log {
     pub trash: Trash,
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
+    pub runway: Runway,
     durability: Durability,
     max_undurable: u64,
     /// Where writers take room. What they cannot do there is done under the tail's lock.
@@ -206,6 +209,7 @@ impl Log {
             failure: OnceLock::new(),
             failed: AtomicBool::new(false),
             admission: Admission::new(options.maintenance, options.space_timeout),
+            runway: Runway::new(),
             standstill: Standstill::default(),
             durability_waiters: Waiters::default(),
             room_waiters: Waiters::default(),
@@ -427,18 +431,26 @@ impl Log {
         Ok(Some(claim))
     }
 
+    /// The id and the span of the segment that `len` bytes of records would begin.
+    fn next_segment(&self, tail: &Tail, len: u64) -> (u64, u64) {
+        let size = self.segments.size();
+        // A segment that never gets a frame never gets a file, and would be missing when the store
+        // is opened again: its id is used instead of the next one.
+        let is_unused =
+            tail.is_unused(size.trailing_zeros()) && self.segments.file(tail.segment).is_none();
+        let id = if is_unused { tail.segment } else { tail.segment + u64::from(tail.span) };
+        (id, (BLOCK + FRAME_HEADER + len).div_ceil(size))
+    }
+
     /// Begins a new segment that has room for `len` bytes of records.
     fn roll(&self, tail: &mut Tail, len: u64) -> Result<(), WriteError> {
         let shift = self.segments.size().trailing_zeros();
-        let span = (BLOCK + FRAME_HEADER + len).div_ceil(self.segments.size());
-        // A segment that never gets a frame never gets a file, and would be missing when the store
-        // is opened again: its id is used instead of the next one.
-        let unused = tail.is_unused(shift) && self.segments.file(tail.segment).is_none();
+        let (id, span) = self.next_segment(tail, len);
+        let unused = id == tail.segment;
         if unused && tail.making_file {
             // The file says how long the segment is.
             return Err(WriteError::Busy);
         }
-        let id = if unused { tail.segment } else { tail.segment + u64::from(tail.span) };
         if span << shift > MAX_COVERED {
             return Err(WriteError::TooLarge);
         }
@@ -527,7 +539,8 @@ impl Log {
 
     /// Whether who was refused as too early may try again.
     fn takes_more(&self) -> bool {
-        let is_granted = !self.admission.is_stalled() || self.is_stopping();
+        let is_waiting = self.admission.is_stalled() || self.runway.is_reached();
+        let is_granted = !is_waiting || self.is_stopping();
         is_granted && !self.tail.lock().making_file && self.undurable() <= self.max_undurable / 2
     }
 

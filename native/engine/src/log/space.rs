@@ -43,9 +43,7 @@ impl Log {
 
     /// Where the log would end after `len` more bytes of records.
     pub(super) fn end_of(&self, tail: &Tail, len: u64) -> u64 {
-        let shift = self.segments.size().trailing_zeros();
-        let is_widened = || tail.is_unused(shift) && self.segments.file(tail.segment).is_none();
-        if tail.fits(len) || is_widened() {
+        if tail.fits(len) || self.next_segment(tail, len).0 == tail.segment {
             return tail.address + len;
         }
         tail.segment_end + BLOCK + FRAME_HEADER + len
@@ -55,10 +53,32 @@ impl Log {
     pub(super) fn admit(&self, tail: &Tail, tier: Tier, len: u64) -> Result<(), WriteError> {
         let span = (tail.address, self.end_of(tail, len));
         self.admission.admit(tier, len, span, || self.client_writes())?;
-        match self.is_behind(tail, len) {
+        match self.is_behind(tail, len) || !self.has_runway(tail, len) {
             true if self.overdue().is_some() => Err(WriteError::Full),
             true => Err(WriteError::Busy),
             false => Ok(()),
+        }
+    }
+
+    fn has_runway(&self, tail: &Tail, len: u64) -> bool {
+        if tail.fits(len) {
+            return true;
+        }
+        let (id, span) = self.next_segment(tail, len);
+        let is_admitted = self.runway.admits(self.segments.start(id), span * self.segments.size());
+        if !is_admitted && span > 1 {
+            // The runway may be too short for it, and only a measurement extends it.
+            self.admission.wake();
+        }
+        is_admitted
+    }
+
+    /// The log has taken its space up to `end` without touching the reserve.
+    pub(super) fn advance_runway(&self, end: u64) {
+        self.runway.advance(end);
+        if !self.room_waiters.is_empty() {
+            self.release_room_waiters();
+            self.tell_called();
         }
     }
 

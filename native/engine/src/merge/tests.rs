@@ -225,7 +225,7 @@ impl Store {
                 continue;
             }
             if self.hinted {
-                crate::seal::seal(&self.core, self.log_id, state.number).expect("sealed");
+                crate::seal::seal(&self.core, self.log_id, state.number, |_| true).expect("sealed");
                 continue;
             }
             let mut summary = Summary::default();

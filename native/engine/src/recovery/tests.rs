@@ -146,7 +146,7 @@ fn register(engine: &Engine, io: &SimIo, id: u64) -> u64 {
     let mapping = file.map(file.len().expect("length").min(1 << SHIFT)).expect("map");
     let core = engine.core();
     core.log.segments.add(number, 1, Some(Memory::Mapped(mapping)), Some(file));
-    crate::seal::seal(core, log_id(io), number).expect("sealed");
+    crate::seal::seal(core, log_id(io), number, |_| true).expect("sealed");
     number
 }
 

@@ -15,11 +15,12 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Clock, Engine, Key, ManualClock, Meta, Op, Options, WriteError};
 
 use crate::common::chains::{self, Change, Lists, Step};
+use crate::common::gate::Gate;
 use crate::common::model::value;
 use crate::common::rng::Rng;
 use crate::common::watch::with_lists;
 use crate::common::{
-    NOW, eventually, first_seed, key, options, quiet, rounds, run, scan, wait, wait_room,
+    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, wait, wait_room,
 };
 
 const SEGMENT: u64 = 128 << 10;
@@ -51,6 +52,8 @@ struct Store {
     lists: Lists,
     list_count: u64,
     turn: u64,
+    /// Whether a write that is told to wait does so.
+    waits: bool,
 }
 
 fn name(number: u64) -> Vec<u8> {
@@ -107,6 +110,7 @@ impl Store {
             lists,
             list_count: 0,
             turn: 0,
+            waits: true,
         }
     }
 
@@ -120,7 +124,9 @@ impl Store {
         while outcome == Err(WriteError::Busy) {
             assert!(Instant::now() < end, "a write waits for ever: {:?}", self.engine.stats());
             outcome = run(&self.engine, self.clock.now_ms(), &mut command).map(drop);
-            if outcome == Err(WriteError::Busy) {
+            if !self.waits {
+                break;
+            } else if outcome == Err(WriteError::Busy) {
                 wait_room(&self.engine);
             }
         }
@@ -211,16 +217,25 @@ impl Store {
 
     /// Adds a batch of new keys.
     fn add(&mut self, expiry_ms: u64) -> Result<(), WriteError> {
-        let first = self.model.keys().next_back().map_or(0, |last| last + 1);
+        let first = self.next_number();
         let numbers = first..first + self.batch_len();
         let changes: Vec<_> =
             numbers.map(|number| (number, Some(self.new_value(expiry_ms)))).collect();
         self.write(&changes)
     }
 
+    fn add_one(&mut self) -> Result<(), WriteError> {
+        let (number, new) = (self.next_number(), self.new_value(0));
+        self.write(&[(number, Some(new))])
+    }
+
+    fn next_number(&self) -> u64 {
+        self.model.keys().next_back().map_or(0, |last| last + 1)
+    }
+
     /// A batch of different keys that exist.
     fn some_keys(&mut self) -> Vec<u64> {
-        let end = self.model.keys().next_back().map_or(0, |last| last + 1);
+        let end = self.next_number();
         let picks = (0..self.batch_len()).map(|_| self.rng.below(end)).collect::<Vec<_>>();
         let mut keys: Vec<u64> =
             picks.iter().filter_map(|&from| Some(*self.model.range(from..).next()?.0)).collect();
@@ -252,6 +267,29 @@ impl Store {
             }
         }
         self.sync();
+    }
+
+    /// Adds keys until they take `bytes`.
+    fn grow_to(&mut self, bytes: u64) {
+        while self.live < bytes {
+            self.add(0).expect("there is space");
+        }
+        self.sync();
+    }
+
+    /// Waits for the four files of the reserve, and the one for writes that are on their way.
+    fn await_reserve(&self) {
+        let is_reserve = |path: &&std::path::PathBuf| path.to_string_lossy().contains("reserve-");
+        eventually("the reserve is held", || {
+            self.io.file_names().iter().filter(is_reserve).count() >= 5
+        });
+        self.engine.sweep_now();
+    }
+
+    /// Another program takes all that is free, without a call that a [`Gate`] would stop.
+    fn take_free_space(&mut self) {
+        self.capacity = self.io.used();
+        self.io.disk_full_after(self.capacity);
     }
 
     /// Another program takes all that is free.
@@ -406,23 +444,122 @@ fn deleting_works_after_another_program_has_filled_the_disk_and_after_a_restart(
     for seed in first_seed()..first_seed() + rounds(3) {
         println!("seed {seed}");
         let mut store = Store::new(seed, SMALL, LENS[seed as usize % LENS.len()]);
-        while store.live < SMALL / 2 {
-            store.add(0).expect("there is space");
-        }
-        store.sync();
-        let is_reserve = |path: &&std::path::PathBuf| path.to_string_lossy().contains("reserve-");
-        eventually("the reserve is held", || {
-            store.io.file_names().iter().filter(is_reserve).count() >= 3
-        });
+        store.grow_to(SMALL / 2);
+        store.await_reserve();
         store.fill_from_outside();
-        // Writes that are admitted before the next measurement can use up the reserve. That is a
-        // known limit (docs/reference/limits.md), and not covered here.
-        eventually("the full disk is measured", || {
-            store.engine.stats().disk_free_bytes <= SMALL.saturating_sub(store.io.used())
-        });
         store.fill(0);
         store.crash();
         store.delete_down_to(20);
+        store.close();
+    }
+}
+
+#[test]
+fn writes_that_are_admitted_before_the_disk_fills_leave_the_reserve() {
+    // Many short writes, and one that is longer than the whole reserve.
+    for len in [4_000, 6 * SEGMENT] {
+        let mut store = Store::new(1, CAPACITY, LENS[1]);
+        store.grow_to(SMALL / 2);
+        store.await_reserve();
+        let (gate, written) = (Gate::before(&store.io), store.engine.written());
+        (store.lens, store.waits) = ((len, len), false);
+        while store.engine.written() == written {
+            gate.open();
+            store.engine.sweep_now();
+            gate.close();
+            while store.add_one().is_ok() {}
+        }
+        store.take_free_space();
+        gate.open();
+        (store.lens, store.waits) = (LENS[1], true);
+        store.fill(0);
+        store.crash();
+        store.delete_down_to(20);
+        store.close();
+    }
+}
+
+#[test]
+fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
+    let mut store = Store::new(1, CAPACITY, (20, 40));
+    store.grow_to(SMALL / 4);
+    store.await_reserve();
+    // The thread that writes hints stays in this callback while the log grows.
+    let ((arrive, arrived), (resume, resumed)) = (channel(), channel::<()>());
+    store.engine.checkpoint(Box::new(move |_| _ = (arrive.send(()), resumed.recv())));
+    arrived.recv().expect("the callback is called");
+    store.grow_to(SMALL);
+    store.take_free_space();
+    drop(resume);
+    store.fill(0);
+    store.delete_down_to(40);
+    store.crash();
+    store.close();
+}
+
+#[test]
+fn a_measurement_counts_a_segment_that_is_being_made_once() {
+    let io = SimIo::new();
+    io.disk_full_after(CAPACITY);
+    let options = Options { segment_size: SEGMENT, ..quiet(Arc::new(io.clone())) };
+    let engine = Engine::open(options).expect("open");
+    let before = engine.stats().disk_usable_bytes;
+    let (measured, (sender, usable)) = (Arc::clone(&engine), channel());
+    io.on_call(Box::new(move |_, _| {
+        measured.sweep_now();
+        sender.send(measured.stats().disk_usable_bytes).expect("the test waits");
+    }));
+    assert!(wait(&engine, put(&engine, b"first", b"value").expect("put")));
+    io.on_call(Box::new(|_, _| {}));
+    let usable: Vec<u64> = usable.try_iter().collect();
+    assert!(usable.len() > 3, "the first segment has been made");
+    assert!(usable.iter().all(|it| it.abs_diff(before) < SEGMENT / 4), "{before}, then {usable:?}");
+    engine.close().expect("close");
+}
+
+#[test]
+fn live_bytes_do_not_depend_on_size_classes() {
+    // Records at both ends of the class from 1 to 2 KiB.
+    for len in [1_000, 1_980] {
+        let mut store = Store::new(1, 1 << 40, (len, len));
+        let check = |store: &Store| {
+            let records = store.model.keys().map(|&it| 32 + name(it).len() as u64 + len);
+            let (records, stats) = (records.sum::<u64>(), store.engine.stats());
+            assert!(stats.live_bytes.abs_diff(records) < records / 20, "{records}: {stats:?}");
+        };
+        store.grow_to(SMALL / 2);
+        check(&store);
+        (0..100).for_each(|_| store.delete_some());
+        check(&store);
+        let (sender, receiver) = channel();
+        store.engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+        assert_eq!(receiver.recv(), Ok(Ok(())));
+        check(&store);
+        store.close();
+    }
+}
+
+#[test]
+fn deleting_leads_out_of_a_full_disk_whose_checkpoint_exceeds_the_reserve() {
+    for is_filled_by_others in [false, true] {
+        let mut store = Store::new(1, 2 * SMALL, (0, 8));
+        store.grow_to(SMALL);
+        let checkpoint = |store: &Store| {
+            let (sender, receiver) = channel();
+            store.engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
+            receiver.recv().expect("the callback is called")
+        };
+        assert_eq!(checkpoint(&store), Ok(()));
+        if is_filled_by_others {
+            store.await_reserve();
+            store.take_free_space();
+        }
+        store.fill(0);
+        let stats = store.engine.stats();
+        assert!(stats.keys * 16 > stats.disk_reserve_bytes, "{stats:?}");
+        assert!(checkpoint(&store).is_err_and(|error| error.contains("not enough disk space")));
+        store.crash();
+        store.delete_down_to(60);
         store.close();
     }
 }
@@ -573,9 +710,7 @@ fn manual_compaction_ends_under_writes_and_releases_space_as_it_goes() {
     store.engine.close().expect("close");
     let quiet = Options { merge_rate: 0, ..quiet(Arc::new(store.io.clone())) };
     store.engine = Engine::open(quiet).expect("open without background compaction");
-    while store.live < CAPACITY / 2 {
-        store.add(0).expect("there is space");
-    }
+    store.grow_to(CAPACITY / 2);
     (0..100).for_each(|_| store.delete_some());
     store.sync();
     let before = store.io.used();
