@@ -61,7 +61,14 @@ groups:
           description: >-
             The log names them. In a cluster, check that a node without corruption is running. On
             a single server, overwrite the keys that FERRICSTORE.DAMAGED lists and run
-            FERRICSTORE.MERGE, or restore a backup. Check the disk for errors.
+            FERRICSTORE.MERGE NOW, or restore a backup. Check the disk for errors.
+
+      - alert: FerricStoreRepaired
+        expr: increase(ferricstore_cluster_repairs_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: This node's store was corrupt, and has been replaced from another node.
+          description: No data was lost. Check the disk for errors, and replace it if this recurs.
 
       - alert: FerricStoreNoLeader
         expr: ferricstore_cluster_has_leader == 0

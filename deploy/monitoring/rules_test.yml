@@ -22,10 +22,12 @@ tests:
     input_series:
       - { series: 'ferricstore_corrupt_files{instance="repaired"}', values: 0 1 1 1 0x16 }
       - { series: 'ferricstore_corrupt_files{instance="corrupt"}', values: 0 1x19 }
+      - { series: 'ferricstore_cluster_repairs_total{instance="repaired"}', values: 0x3 1x16 }
     promql_expr_test:
       - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
         exp_samples:
+          - { labels: '{alertname="FerricStoreRepaired", instance="repaired"}', value: 1 }
           - { labels: '{alertname="FerricStoreCorruptFiles", instance="corrupt"}', value: 1 }
 
   - name: a disk with little usable space is named, however much of it is garbage

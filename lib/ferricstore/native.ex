@@ -76,7 +76,8 @@ defmodule FerricStore.Native do
   @typedoc "The threads that serve the clients of a process that listens for them. They end with that process."
   @opaque network :: reference()
 
-  @type open_error :: {:locked | :corrupt | :io | :config | :cancelled, message :: String.t()}
+  @type open_error ::
+          {:locked | :corrupt | :io | :config | :cancelled | :again, message :: String.t()}
 
   @typedoc "An opening, for whoever may want to end it before it is done."
   @opaque opening :: reference()

@@ -378,12 +378,7 @@ defmodule FerricStore.Store do
   defp open_engine(options, name) do
     {opening, owner} = {Native.opening(), self()}
 
-    open = fn ->
-      if options.cluster == nil or Cluster.await(options.cluster) == :ok,
-        do: options |> open_natively(opening) |> hand_over(owner)
-    end
-
-    {opener, monitor} = spawn_monitor(open)
+    {opener, monitor} = spawn_monitor(fn -> open_for(owner, options, opening) end)
     :persistent_term.put({__MODULE__, name, :opening}, {opening, opener})
 
     receive do
@@ -401,6 +396,16 @@ defmodule FerricStore.Store do
         receive do
           {:DOWN, ^monitor, :process, ^opener, _reason} -> {:exit, reason}
         end
+    end
+  end
+
+  defp open_for(owner, options, opening) do
+    if options.cluster == nil or Cluster.await(options.cluster) == :ok do
+      case open_natively(options, opening) do
+        # The node sets its corrupt store aside once a leader can restore it.
+        {:error, {:again, _message}} -> open_for(owner, options, opening)
+        result -> hand_over(result, owner)
+      end
     end
   end
 

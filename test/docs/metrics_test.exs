@@ -17,6 +17,7 @@ defmodule FerricStore.Docs.MetricsTest do
     problem: nil,
     cluster_version: 2,
     members: [%{voter: true}],
+    repairs: 0,
     sync_count: 1,
     sync_total_ms: 1,
     peers: [%{name: "b", heard_ms: 1, replica: %{lag: 0}}]

@@ -39,7 +39,7 @@ defmodule FerricStore.Cluster.Commands do
   defp run(["status"], options, print) when options == %{json: true},
     do: output(print, [json(Report.summarize(Report.overview())), "\n"])
 
-  defp run(["scrub"], options, print) when options == %{}, do: Repair.scrub(print)
+  defp run(["scrub"], options, print) when options == %{}, do: Repair.scrub(&print.([&1, "\n"]))
 
   defp run(words, options, print) do
     with {allowed, change} <- change(words),

@@ -112,8 +112,13 @@ defmodule FerricStore.Cluster.Report do
   defp cells(%{status: status} = node) do
     sync = status[:sync_ms] && "#{:erlang.float_to_binary(status.sync_ms, decimals: 1)} ms"
     cells = [node.name, node.role, status[:version], status[:last], node.lag, status[:disk], sync]
-    Enum.map(cells, &to_string(&1 || "-")) ++ [node.problem || "ready"]
+    Enum.map(cells, &to_string(&1 || "-")) ++ [state(node)]
   end
+
+  defp state(%{problem: nil, status: %{corruption: place}}) when place != nil,
+    do: "ready; CORRUPT, awaiting repair"
+
+  defp state(node), do: node.problem || "ready"
 
   @doc "What `cluster status --json` prints, as a map."
   @spec summarize(overview() | nil) :: map()
@@ -135,6 +140,7 @@ defmodule FerricStore.Cluster.Report do
           frame: status[:last],
           committed: status[:agreed],
           disk: status[:disk],
+          corruption: status[:corruption],
           sync_ms: status[:sync_ms]
         }
       end
@@ -151,8 +157,9 @@ defmodule FerricStore.Cluster.Report do
   def describe(status) do
     problem = if status.problem, do: "not ready: #{status.problem}\n"
     disk = if status.disk != :healthy, do: "disk: #{status.disk}\n"
+    corruption = if status[:corruption], do: "store: #{status.corruption}\n"
     peers = for peer <- status.peers, do: "  #{peer.name} at #{peer.address}#{condition(peer)}\n"
-    "#{summary(status)}#{problem}#{disk}other nodes:\n#{peers}"
+    "#{summary(status)}#{problem}#{disk}#{corruption}other nodes:\n#{peers}"
   end
 
   defp summary(status) do

@@ -159,6 +159,9 @@ defmodule FerricStore.HTTP.Metrics do
           {"", "", if(status.problem, do: 0, else: 1)}
         ]
       ),
+      metric("cluster_repairs_total", :counter, "Corrupt stores that this node has replaced.", [
+        {"", "", status.repairs}
+      ]),
       metric("cluster_version", :gauge, "The cluster version: 1 until an upgrade is finalized.", [
         {"", "", status.cluster_version}
       ]),

@@ -124,6 +124,14 @@ impl Environment for Driver {
         });
     }
 
+    fn remove_quarantined_stores(&mut self) {
+        self.spawn("ferric-trash", |shared| {
+            if let Err(error) = crate::quarantine::remove_stores(&*shared.io, &shared.dir) {
+                log::warn!("cannot delete a corrupt store that has been replaced: {error}");
+            }
+        });
+    }
+
     fn reopen(&mut self) {
         self.shared.host.reopen();
     }

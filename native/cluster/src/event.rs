@@ -24,6 +24,9 @@ pub enum Event {
     Prepared(u32),
     /// The store cannot apply the leader's frames, for this reason.
     Lost(String),
+    /// The store does not open because it is corrupt at this place. The answer says whether the
+    /// host is to wait until [`crate::machine::Opening::is_withheld`] is false, and try again.
+    Unopenable(String, SyncSender<bool>),
     /// A snapshot is complete on this node's disk. The answer says whether it is installed.
     SnapshotReceived(Snapshot, SyncSender<bool>),
     /// The transfer of a snapshot to this member has ended, successfully or not.

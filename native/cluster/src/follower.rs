@@ -79,6 +79,10 @@ impl Store for Follower {
         self.engine.failure()
     }
 
+    fn corruption(&self) -> Option<String> {
+        self.engine.corruption().first().map(ToString::to_string)
+    }
+
     fn is_full(&self) -> bool {
         self.engine.paused().is_some()
     }

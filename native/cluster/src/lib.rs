@@ -23,6 +23,7 @@ mod listener;
 pub mod machine;
 mod node;
 mod ownership;
+mod quarantine;
 mod replicas;
 mod request;
 mod seed;

@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, channel, sync_channel};
 use std::time::Duration;
 
-use ferric_engine::Engine;
+use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Agreement, Identity};
+use ferric_engine::{Engine, OpenError};
 
 use crate::clock::now_ms;
 use crate::driver::{self, Driver, Input};
@@ -83,11 +84,14 @@ impl Node {
     /// How to open this node's store. Waits up to `timeout` for the node to join a cluster.
     ///
     /// # Errors
-    /// Says what it is still waiting for.
+    /// Says what it is still waiting for, or nothing if it has logged that itself.
     pub fn wait_for_cluster(&self, timeout: Duration) -> Result<Place, String> {
         let mut opening = self.shared.opening.lock();
-        if opening.identity.is_none() {
+        if opening.identity.is_none() || opening.is_withheld {
             self.shared.joined.wait_for(&mut opening, timeout);
+        }
+        if opening.is_withheld {
+            return Err(String::new());
         }
         let identity = opening.identity.ok_or_else(|| opening.lacking.clone())?;
         let dir = self.shared.dir.join(&*self.shared.store.read());
@@ -103,6 +107,16 @@ impl Node {
     /// The store is open: the node takes part from now on.
     pub fn attach(&self, engine: Arc<Engine>) {
         self.shared.send(Input::Attached(engine));
+    }
+
+    /// The store did not open. Returns true if it is corrupt and other nodes may replace it: the
+    /// host then goes back to [`Node::wait_for_cluster`].
+    pub fn open_failed(&self, error: &OpenError) -> bool {
+        let is_corrupt = match error {
+            OpenError::Io { action, source, .. } => *action == "read" && is_unreadable(source),
+            error => matches!(error, OpenError::Corrupt { .. }),
+        };
+        is_corrupt && self.ask(|answer| Event::Unopenable(error.to_string(), answer)) == Some(true)
     }
 
     /// To be called before the store is closed. The node still takes part, so that the last

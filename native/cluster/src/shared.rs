@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use ferric_engine::Engine;
+use ferric_engine::io::Io;
 use ferric_engine::replica::{Agreement, FrameAt};
 use parking_lot::{Mutex, RwLock};
 
@@ -27,6 +28,7 @@ pub(crate) struct Shared {
     pub engine: RwLock<Option<Arc<Engine>>>,
     pub secret: Vec<u8>,
     pub dir: PathBuf,
+    pub io: Arc<dyn Io>,
     pub snapshots: Snapshots,
     pub backlog: Arc<Backlog>,
     /// The number of the latest incoming connection, by node and purpose. Others are closed.
@@ -43,6 +45,7 @@ impl Shared {
             engine: RwLock::new(None),
             secret: settings.secret.clone(),
             dir: settings.dir.clone(),
+            io: Arc::clone(&settings.io),
             snapshots: Snapshots::new(&settings.io, &settings.dir),
             backlog: Arc::default(),
             incoming: Mutex::default(),

@@ -49,6 +49,10 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// A membership change is in progress.
     pub is_changing: bool,
+    /// A corrupt place in its store. That alone is no `problem`: all other data is served.
+    pub corruption: Option<String>,
+    /// Corrupt stores that it has replaced since it started.
+    pub repairs: u64,
     /// The other nodes.
     pub peers: Vec<PeerStatus>,
 }

@@ -18,6 +18,8 @@ pub struct Message {
     pub(crate) lossy: bool,
     /// The sender's disk is full, stalled or failed.
     pub(crate) impaired: bool,
+    /// The sender's store has corrupt files.
+    pub(crate) corrupt: bool,
 }
 
 impl Message {
@@ -31,6 +33,18 @@ impl Message {
     #[must_use]
     pub fn from(&self) -> u64 {
         self.raft.from
+    }
+
+    /// The number of the last frame in the sender's log.
+    #[must_use]
+    pub fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Whether the sender's store has corrupt files. Older versions never say so.
+    #[must_use]
+    pub fn is_corrupt(&self) -> bool {
+        self.corrupt
     }
 
     /// Whether it appends to the log. Appends must stay in order, even those without frames.

@@ -231,7 +231,7 @@ impl ReplicaSet {
         self.now = now;
         self.check(&message)?;
         let promise_ms = message.promise_ms();
-        let Message { raft: mut message, sent, heard, end, lossy, impaired } = message;
+        let Message { raft: mut message, sent, heard, end, lossy, impaired, corrupt } = message;
         if self.ignores(&message) {
             return Ok(self.drive());
         }
@@ -241,7 +241,7 @@ impl ReplicaSet {
         } else {
             self.lossy.remove(&from);
         }
-        self.note_peer_disk(from, impaired);
+        self.note_peer_disk(from, impaired, corrupt);
         if kind == MessageType::MsgHeartbeat {
             message.commit = self.trusted_commit(&message);
         }
@@ -496,6 +496,7 @@ impl ReplicaSet {
             end: self.last().number,
             lossy: self.lacking.is_some(),
             impaired: self.disk() != Disk::Healthy,
+            corrupt: self.is_corrupt(),
         }
         .with_promise(self.settings.election_ms())
     }

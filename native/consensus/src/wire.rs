@@ -33,6 +33,7 @@ const KIND_PIECE: u8 = 0xff;
 const REJECT: u8 = 1;
 const LOSSY: u8 = 2;
 const IMPAIRED: u8 = 4;
+const CORRUPT: u8 = 8;
 
 /// Messages that members send each other, by the number they have here. All others are a node's own affair.
 const KINDS: [MessageType; 9] = [
@@ -141,8 +142,10 @@ pub fn push(out: &mut Vec<u8>, message: &Message) {
     let kind = KINDS.iter().position(|kind| *kind == raft.msg_type);
     debug_assert!(kind.is_some(), "{:?} is not for others", raft.msg_type);
     let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
-    let flags =
-        flag(raft.reject, REJECT) | flag(message.lossy, LOSSY) | flag(message.impaired, IMPAIRED);
+    let flags = flag(raft.reject, REJECT)
+        | flag(message.lossy, LOSSY)
+        | flag(message.impaired, IMPAIRED)
+        | flag(message.corrupt, CORRUPT);
     start(out, kind.unwrap_or(KINDS.len()) as u8, flags);
     let numbers = [
         raft.to,
@@ -306,6 +309,7 @@ fn read_message(
         end,
         lossy: flags & LOSSY != 0,
         impaired: flags & IMPAIRED != 0,
+        corrupt: flags & CORRUPT != 0,
     })
 }
 

@@ -147,6 +147,11 @@ impl ClusterNode {
         Ok(())
     }
 
+    /// See [`Node::open_failed`].
+    pub(crate) fn open_failed(&self, error: &ferric_engine::OpenError) -> bool {
+        self.node.open_failed(error)
+    }
+
     /// The store is open.
     pub(crate) fn attach(&self, server: &Arc<Server>) {
         server.set_gate(Arc::new(Leads(Arc::clone(&self.node), self.signer.clone())));

@@ -111,6 +111,9 @@ impl From<PeerTerm> for Peer {
     }
 }
 
+const NO_OTHER_VOTER: &str = "No other node can restore this store, and nothing was changed. \
+    Salvage it or restore a backup; see docs/operations/cluster-repair.md";
+
 /// A kind of open error, for Elixir to act on, and its text.
 type Refusal = (Atom, String);
 
@@ -149,7 +152,14 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     if let Some(warning) = budget::warning(engine_options.max_memory) {
         log::warn!("{warning}");
     }
-    let server = Arc::new(Server::open(engine_options, server_options).map_err(refusal)?);
+    let opened = Server::open(engine_options, server_options).map_err(|error| match &cluster {
+        Some(cluster) if cluster.open_failed(&error) => (atoms::again(), error.to_string()),
+        Some(_) if matches!(error, OpenError::Corrupt { .. }) => {
+            (atoms::corrupt(), format!("{error}. {NO_OTHER_VOTER}"))
+        }
+        _ => refusal(error),
+    });
+    let server = Arc::new(opened?);
     if let Some(cluster) = &cluster {
         cluster.attach(&server);
     }

@@ -19,6 +19,8 @@ pub struct Opening {
     pub last_frame: Option<u64>,
     /// What a node without a cluster is waiting for.
     pub lacking: String,
+    /// The store is corrupt, and is not to be opened until it has been set aside.
+    pub is_withheld: bool,
 }
 
 /// The published state of one node.
@@ -33,7 +35,7 @@ pub struct Board {
     pub store: RwLock<String>,
     /// How the store is to be opened.
     pub opening: Mutex<Opening>,
-    /// Notified when the node has joined a cluster.
+    /// Notified when the node has joined a cluster, and when its store is no longer withheld.
     pub(crate) joined: Condvar,
     /// The committed configuration. Empty until the cluster is finalized.
     pub snapshot_header: RwLock<Vec<u8>>,

@@ -194,7 +194,7 @@ impl<E: Environment> Machine<E> {
     }
 
     /// Whether a member also has what was committed an election timeout ago.
-    fn is_caught_up(&self, id: u64) -> bool {
+    pub(super) fn is_caught_up(&self, id: u64) -> bool {
         self.is_active(id)
             && self.leading().is_some_and(|open| {
                 let target = open.commits.front().copied().unwrap_or(u64::MAX);

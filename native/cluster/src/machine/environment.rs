@@ -43,6 +43,9 @@ pub trait Environment {
     /// Removes the store that a snapshot has replaced.
     fn remove_old_store(&mut self);
 
+    /// Removes the stores that were set aside because they did not open.
+    fn remove_quarantined_stores(&mut self);
+
     /// Has the host close the store and open it again, as [`super::Board::opening`] says.
     fn reopen(&mut self);
 
@@ -73,6 +76,9 @@ pub trait Store {
 
     /// Why the log takes no more frames, if it has failed or was abandoned.
     fn failure(&self) -> Option<String>;
+
+    /// A corrupt place in its files, if one is known. It is still known after reopening.
+    fn corruption(&self) -> Option<String>;
 
     /// Whether it refuses writes for lack of disk space.
     fn is_full(&self) -> bool;

@@ -122,6 +122,11 @@ impl<E: Environment> Machine<E> {
         if self.suspension.as_ref().is_none_or(|before| before.reason != reason) {
             log::error!("this node is out of the cluster until its disk works again: {reason}");
         }
+        self.pause(reason);
+    }
+
+    /// The same without logging.
+    pub(super) fn pause(&mut self, reason: String) {
         if let Some(open) = &mut self.open {
             open.store.abandon(&reason);
         }

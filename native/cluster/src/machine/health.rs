@@ -89,6 +89,8 @@ impl<E: Environment> Machine<E> {
             None if member.cluster == 0 => status.standing = Standing::Blank,
             None => status.standing = Standing::Seeking,
         }
+        status.corruption.clone_from(&self.repair.corruption);
+        status.repairs = self.repair.completed;
         self.board.status_at.store(now, Ordering::Relaxed);
     }
 
@@ -104,7 +106,7 @@ impl<E: Environment> Machine<E> {
             (None, None) if member.cluster == 0 => {
                 return Some(self.board.opening.lock().lacking.clone());
             }
-            (None, None) => "the store is not open",
+            (None, None) => self.repair.problem().unwrap_or("the store is not open"),
         };
         Some(problem.to_owned())
     }

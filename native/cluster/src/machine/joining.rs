@@ -75,6 +75,7 @@ impl<E: Environment> Machine<E> {
             is_removed: false,
             open: None,
             sending: None,
+            repair: super::repair::Repair::default(),
             suspension: None,
             shortage: None,
             logged: health::Logged::default(),

@@ -11,6 +11,7 @@ mod leadership;
 mod membership;
 mod peers;
 mod reads;
+mod repair;
 mod replication;
 mod snapshots;
 
@@ -54,6 +55,7 @@ pub struct Machine<E: Environment> {
     open: Option<Open<E::Store>>,
     sending: Option<snapshots::Sending>,
     suspension: Option<hard_state::Suspension>,
+    repair: repair::Repair,
     shortage: Option<health::Shortage>,
     logged: health::Logged,
     syncs: Syncs,
@@ -105,6 +107,7 @@ impl<E: Environment> Machine<E> {
     pub fn tick(&mut self) {
         let now = self.env.now_ms();
         self.report_disk(now);
+        self.watch_store();
         if !self.is_removed {
             self.step(|set| Some(set.tick(now)));
         }
@@ -113,6 +116,7 @@ impl<E: Environment> Machine<E> {
         self.continue_hand_over(now);
         self.continue_change(now);
         self.send_snapshots_to_new_members(now);
+        self.continue_repair(now);
         self.release_log(now);
         self.update_peers(now);
         self.publish_status(now);
@@ -136,6 +140,9 @@ impl<E: Environment> Machine<E> {
                 self.publish_standing();
             }
             Event::Lost(reason) => self.lost(reason),
+            Event::Unopenable(place, answer) => {
+                let _ = answer.send(self.unopenable(place));
+            }
             Event::SnapshotReceived(snapshot, answer) => {
                 let _ = answer.send(self.install_snapshot(snapshot));
             }

@@ -34,7 +34,7 @@ impl<E: Environment> Machine<E> {
             Err(error) => return self.suspend(&error),
         };
         self.board.opening.lock().last_frame = None;
-        self.env.remove_old_store();
+        self.release_old_store(set.is_lossy());
         let written = set.last();
         self.open = Some(Open {
             store,
@@ -58,6 +58,7 @@ impl<E: Environment> Machine<E> {
             log::info!("this node takes part in the cluster again");
         }
         let now = self.env.now_ms();
+        self.watch_store();
         self.release_log(now);
         self.publish_status(now);
     }
@@ -66,8 +67,11 @@ impl<E: Environment> Machine<E> {
         let Received { cluster, message, frames: mut bytes, charge } = received;
         // A connection can outlast a forced recovery, which makes a new cluster.
         let is_current = cluster == self.member.member().cluster;
-        let Some(open) = self.open.as_mut().filter(|_| is_current) else { return };
         let now = self.env.now_ms();
+        if is_current {
+            self.note_message(&message, now);
+        }
+        let Some(open) = self.open.as_mut().filter(|_| is_current) else { return };
         if let Some(sender) = self.known.values_mut().find(|it| it.greeting.node == message.from())
             && !message.is_vote_request()
         {
@@ -127,7 +131,12 @@ impl<E: Environment> Machine<E> {
     pub(super) fn lost(&mut self, reason: String) {
         // A store that is being closed refuses frames as a matter of course.
         if let Some(open) = self.open.as_ref().filter(|open| !open.closing) {
-            log::error!("reopening the store: {}", open.store.failure().unwrap_or(reason));
+            let reason = open.store.failure().unwrap_or(reason);
+            log::error!("reopening the store: {reason}");
+            // A host that has to reopen the store without pause gives up.
+            if self.repair.is_repeated_loss(self.env.now_ms()) {
+                return self.pause(reason);
+            }
             self.reopen(None);
         }
     }

@@ -25,7 +25,10 @@ pub(super) struct Sending {
 impl Sending {
     /// The frame from which the receiver still needs the log.
     pub(super) fn held(&self, set: &ReplicaSet, now: u64) -> Option<Frame> {
-        let is_awaited = set.matched(self.to) < self.from.id.number;
+        // A node that is being repaired has those frames only in the store that it will give up.
+        let is_awaited = set.matched(self.to) < self.from.id.number
+            || set.is_peer_corrupt(self.to)
+            || set.is_peer_lossy(self.to);
         (is_awaited && self.until.is_none_or(|until| now < until)).then_some(self.from)
     }
 }
@@ -34,20 +37,39 @@ impl<E: Environment> Machine<E> {
     /// Sends a member a snapshot, unless one is on its way to any.
     pub(super) fn send_snapshot(&mut self, to: u64) {
         let now = self.env.now_ms();
+        if self.is_sending_snapshot(now) {
+            return;
+        }
         let (Some(open), Some(known)) = (&self.open, self.known_by_id(to)) else { return };
-        if let Some(sending) = &self.sending {
-            // One that has been replaced meanwhile will never catch up.
-            let is_there = self.known_by_id(sending.to).is_some()
-                && self.member.member().members.contains(sending.to);
-            if sending.until.is_none() || is_there && sending.held(&open.set, now).is_some() {
-                return;
-            }
+        if self.repair.corruption.is_some() {
+            let name = &known.greeting.name;
+            let text = format!("{name} needs a snapshot, but this node's store is corrupt");
+            return self.board.warnings.warn(&text);
         }
         let version = known.greeting.version;
         let peer = self.peers.iter().find(|peer| peer.name == known.greeting.name);
         if let Some((peer, from)) = peer.zip(open.set.wanted_from(0)) {
             self.env.send_snapshot(to, peer, version, from.id);
             self.sending = Some(Sending { to, from, until: None });
+        }
+    }
+
+    /// Whether a snapshot is on its way, or its receiver has yet to go on from it.
+    pub(super) fn is_sending_snapshot(&self, now: u64) -> bool {
+        let (Some(open), Some(sending)) = (&self.open, &self.sending) else { return false };
+        // One that has been replaced meanwhile will never catch up.
+        let is_there = self.known_by_id(sending.to).is_some()
+            && self.member.member().members.contains(sending.to);
+        sending.until.is_none() || is_there && sending.held(&open.set, now).is_some()
+    }
+
+    /// Ends the wait for a receiver that has gone on from its snapshot, so that the wait does not
+    /// begin again if that store turns out to be corrupt.
+    pub(super) fn conclude_snapshot(&mut self, now: u64) {
+        if !self.is_sending_snapshot(now)
+            && let Some(Sending { until: Some(until), .. }) = &mut self.sending
+        {
+            *until = now.min(*until);
         }
     }
 
@@ -92,6 +114,7 @@ impl<E: Environment> Machine<E> {
             return false;
         }
         log::info!("installing a snapshot that reaches frame {}", last.number);
+        self.repair.note_replaced();
         if is_blank {
             self.bootstrap();
         } else {
@@ -129,12 +152,16 @@ impl<E: Environment> Machine<E> {
         let mut member = self.member.member().clone();
         let is_foreign = sent.as_ref().is_some_and(|sent| sent.cluster != member.cluster);
         let is_newer = last.is_after(open.set.last());
-        if is_foreign || !is_newer || open.closing || open.standing == Standing::Leader {
+        // A corrupt store has gone on replicating while the current leader's snapshot was sent.
+        let repairs = self.repair.corruption.is_some() && last.term == open.set.term();
+        if is_foreign || !(is_newer || repairs) || open.closing || open.standing == Standing::Leader
+        {
             return None;
         }
         // A node that has lost frames may have acknowledged more than the snapshot has.
         if !open.set.is_lossy() {
-            member.end = Some(last);
+            // If the snapshot ends before its own log, it has no vote until it has caught up.
+            member.end = Some(if is_newer { last } else { open.set.last() });
         }
         // Changes that are not applied belong to the log that is being replaced.
         let own = self.membership.as_ref().map(|own| Configuration::of(&member, own));

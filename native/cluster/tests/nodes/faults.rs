@@ -9,15 +9,15 @@ use ferric_engine::io::sim::Fault;
 
 use super::*;
 
-struct Cluster {
+pub(super) struct Cluster {
     ports: Vec<u16>,
-    disks: Vec<SimIo>,
-    members: Vec<Option<Member>>,
+    pub disks: Vec<SimIo>,
+    pub members: Vec<Option<Member>>,
 }
 
 impl Cluster {
     /// Three ready nodes that all have a write.
-    fn new() -> Cluster {
+    pub(super) fn new() -> Cluster {
         let disks = (0..3).map(|_| SimIo::new()).collect();
         let mut cluster = Cluster { ports: ports(3), disks, members: vec![None, None, None] };
         (0..3).for_each(|n| cluster.start(n));
@@ -26,32 +26,32 @@ impl Cluster {
         cluster
     }
 
-    fn start(&mut self, n: usize) {
+    pub(super) fn start(&mut self, n: usize) {
         self.members[n] = Some(Member::start(n, &self.ports, &self.disks[n]));
     }
 
-    fn kill(&mut self, n: usize) {
+    pub(super) fn kill(&mut self, n: usize) {
         if let Some(member) = self.members[n].take() {
             self.disks[n] = member.kill(&self.disks[n]);
         }
     }
 
-    fn member(&self, n: usize) -> &Member {
+    pub(super) fn member(&self, n: usize) -> &Member {
         self.members[n].as_ref().expect("it runs")
     }
 
     /// The leader, then the others.
-    fn roles(&self) -> [usize; 3] {
+    pub(super) fn roles(&self) -> [usize; 3] {
         let leads = |member: &Option<Member>| member.as_ref().is_some_and(|it| it.node.serves());
         let leader = until("somebody leads", || self.members.iter().position(leads));
         [leader, (leader + 1) % 3, (leader + 2) % 3]
     }
 
-    fn await_problem(&self, n: usize, part: &str) {
+    pub(super) fn await_problem(&self, n: usize, part: &str) {
         until(part, || self.member(n).node.status().problem.filter(|text| text.contains(part)));
     }
 
-    fn await_ready_with(&self, n: usize, key: &[u8]) {
+    pub(super) fn await_ready_with(&self, n: usize, key: &[u8]) {
         until("the node is ready and has the key", || {
             let status = self.member(n).node.status();
             let is_ready = status.leader.is_some() && status.problem.is_none();
@@ -59,7 +59,7 @@ impl Cluster {
         });
     }
 
-    fn stop(mut self) {
+    pub(super) fn stop(mut self) {
         (0..3).for_each(|n| self.kill(n));
     }
 }

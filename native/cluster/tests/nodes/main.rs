@@ -2,6 +2,7 @@
 
 mod faults;
 mod membership;
+mod repair;
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -115,7 +116,10 @@ fn serve(node: &Node, store: &Mutex<Option<Arc<Engine>>>, io: &SimIo, reopen: &R
         let mut options = Options::new(place.dir, Arc::new(io.clone()));
         options.agreement = Some(node.agreement());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
-        let engine = Engine::open(options).expect("the store opens");
+        let engine = match Engine::open(options) {
+            Err(error) if node.open_failed(&error) => continue,
+            opened => opened.expect("the store opens"),
+        };
         node.attach(Arc::clone(&engine));
         *store.lock().expect("no panic") = Some(Arc::clone(&engine));
         let again = reopen.recv().unwrap_or(false);

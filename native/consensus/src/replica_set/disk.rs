@@ -37,6 +37,9 @@ pub(super) struct Health {
     resigned: Option<u64>,
     /// Other members whose disks are not healthy.
     peers: BTreeSet<u64>,
+    is_corrupt: bool,
+    /// Other members whose stores have corrupt files.
+    corrupt_peers: BTreeSet<u64>,
 }
 
 impl ReplicaSet {
@@ -61,11 +64,31 @@ impl ReplicaSet {
         self.health.peers.contains(&member)
     }
 
-    pub(super) fn note_peer_disk(&mut self, member: u64, is_impaired: bool) {
-        if is_impaired && self.raft.raft.prs().get(member).is_some() {
-            self.health.peers.insert(member);
-        } else {
-            self.health.peers.remove(&member);
+    /// Reports whether the store has corrupt files. The member then tells the others, and lets
+    /// them campaign first. It still writes and votes, so its disk does not count as impaired.
+    pub fn report_corruption(&mut self, is_corrupt: bool) {
+        self.health.is_corrupt = is_corrupt;
+    }
+
+    pub(super) fn is_corrupt(&self) -> bool {
+        self.health.is_corrupt
+    }
+
+    /// Whether another member has reported that its store has corrupt files.
+    #[must_use]
+    pub fn is_peer_corrupt(&self, member: u64) -> bool {
+        self.health.corrupt_peers.contains(&member)
+    }
+
+    pub(super) fn note_peer_disk(&mut self, member: u64, is_impaired: bool, is_corrupt: bool) {
+        let is_member = self.raft.raft.prs().get(member).is_some();
+        let Health { peers, corrupt_peers, .. } = &mut self.health;
+        for (set, applies) in [(peers, is_impaired), (corrupt_peers, is_corrupt)] {
+            if applies && is_member {
+                set.insert(member);
+            } else {
+                set.remove(&member);
+            }
         }
     }
 

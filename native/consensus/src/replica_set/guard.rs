@@ -20,7 +20,8 @@ impl ReplicaSet {
     /// Whether it must wait before it campaigns on its own. A leader can still transfer to it.
     pub(super) fn delays_campaign(&self) -> bool {
         // Healthy members go first. If all are full, one must still lead so that clients can delete.
-        let yields = self.disk() == Disk::Full && self.silence < 2 * self.settings.election_ticks;
+        let is_second_choice = self.disk() == Disk::Full || self.is_corrupt() && !self.is_alone();
+        let yields = is_second_choice && self.silence < 2 * self.settings.election_ticks;
         !self.leads() && (self.promised_ticks > 0 || yields)
     }
 

@@ -74,7 +74,7 @@ impl ReplicaSet {
     }
 
     /// Who is best to lead in the place of this node: of the members that have answered lately and may be elected, the one that has
-    /// most, preferably with a healthy disk.
+    /// most, preferably with a healthy disk and an intact store.
     #[must_use]
     pub fn heir(&self) -> Option<u64> {
         let progress = self.raft.raft.prs();
@@ -84,7 +84,9 @@ impl ReplicaSet {
             **id != self.settings.node && member.recent_active && may_lead
         });
         others
-            .max_by_key(|(id, member)| (!self.is_peer_impaired(**id), member.matched))
+            .max_by_key(|(id, member)| {
+                (!self.is_peer_impaired(**id), !self.is_peer_corrupt(**id), member.matched)
+            })
             .map(|(id, _)| *id)
     }
 

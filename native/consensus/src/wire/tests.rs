@@ -22,7 +22,7 @@ prop_compose! {
         numbers in any::<[u64; 10]>(),
         index in 0..u64::MAX / 2,
         reject in any::<bool>(),
-        (lossy, impaired) in any::<(bool, bool)>(),
+        (lossy, impaired, corrupt) in any::<(bool, bool, bool)>(),
         context in prop::collection::vec(any::<u8>(), 0..=MAX_CONTEXT),
         mut entries in entries(),
     ) -> Message {
@@ -37,7 +37,7 @@ prop_compose! {
             msg_type, to, from, term, log_term, index, entries, commit, commit_term, reject,
             reject_hint, context, ..RaftMessage::default()
         };
-        Message { raft, sent, heard, end, lossy, impaired }
+        Message { raft, sent, heard, end, lossy, impaired, corrupt }
     }
 }
 

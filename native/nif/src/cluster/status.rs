@@ -31,6 +31,8 @@ struct NodeStatus {
     sync_total_ms: u64,
     members: Vec<Member>,
     changing: bool,
+    corruption: Option<String>,
+    repairs: u64,
     peers: Vec<Peer>,
 }
 
@@ -140,6 +142,8 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         sync_total_ms: status.syncs.total_ms,
         members: status.members.into_iter().map(Member::from).collect(),
         changing: status.is_changing,
+        corruption: status.corruption,
+        repairs: status.repairs,
         peers: status.peers.into_iter().map(Peer::from).collect(),
     }
 }

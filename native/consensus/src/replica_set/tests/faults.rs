@@ -215,3 +215,20 @@ fn a_follower_is_caught_up_only_while_it_keeps_up() {
     group.restart(settings(follower), FrameId::default());
     assert!(!group.set(follower).is_caught_up(), "not before it has heard from the leader");
 }
+
+#[test]
+fn a_corrupt_member_votes_but_leads_only_if_no_other_can() {
+    for all_corrupt in [false, true] {
+        let (mut group, leader, [corrupt, other]) = running();
+        group.set(corrupt).report_corruption(true);
+        group.set(other).report_corruption(all_corrupt);
+        group.tick(&ALL, 4);
+        let set = group.set(leader);
+        assert!(set.is_peer_corrupt(corrupt) && !set.is_peer_impaired(corrupt));
+        assert_eq!(set.is_peer_corrupt(other), all_corrupt);
+        assert!(all_corrupt || set.heir() == Some(other));
+        group.away = vec![leader];
+        let next = group.elect();
+        assert!(next != leader && (all_corrupt || next == other));
+    }
+}

@@ -1,0 +1,137 @@
+//! Stores that do not open because of corruption wait in `corrupt-1`, `corrupt-2`, … beside the
+//! node's store, until it has everything from a leader again.
+
+use std::io::{Error, ErrorKind, Result};
+use std::path::{Path, PathBuf};
+
+use ferric_engine::io::Io;
+
+use crate::ownership::MANIFEST;
+
+/// More than this many corrupt stores in a row are a case for the operator.
+const MAX_STORES: usize = 8;
+/// Every attempt to open a store creates this file.
+const LOCK: &str = "LOCK";
+
+fn places(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    (1..=MAX_STORES).map(|number| dir.join(format!("corrupt-{number}")))
+}
+
+fn files(io: &dyn Io, dir: &Path) -> Result<Vec<PathBuf>> {
+    match io.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        files => files,
+    }
+}
+
+/// Moves the files of the store named `store` away, and returns where to. No file is overwritten,
+/// and it can be called again after an interruption.
+pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf> {
+    let store = dir.join(store);
+    let mut moving = files(io, &store)?;
+    moving.retain(|path| !path.ends_with(LOCK));
+    // Without its manifest, what a crash leaves behind does not open.
+    moving.sort_by_key(|path| !path.ends_with(MANIFEST));
+    for place in places(dir) {
+        let target = |path: &PathBuf| place.join(path.file_name().unwrap_or_default());
+        let present = files(io, &place)?;
+        if moving.iter().any(|path| present.contains(&target(path))) {
+            continue;
+        }
+        io.create_dir(&place)?;
+        // With hard links, the store is complete there before it loses any file here.
+        let link = |path: &&PathBuf| io.hard_link(path, &target(path)).is_ok();
+        let linked: Vec<&PathBuf> = moving.iter().filter(link).collect();
+        io.sync_dir(&place)?;
+        for group in <[_; 2]>::from(moving.split_at(moving.len().min(1))) {
+            for path in group {
+                if linked.contains(&path) {
+                    io.remove(path)?;
+                } else {
+                    io.rename(path, &target(path))?;
+                }
+            }
+            io.sync_dir(&place)?;
+            io.sync_dir(&store)?;
+        }
+        return Ok(place);
+    }
+    let dir = dir.display();
+    Err(Error::other(format!("{dir} holds {MAX_STORES} corrupt stores; move them elsewhere")))
+}
+
+/// Deletes all of them.
+pub(crate) fn remove_stores(io: &dyn Io, dir: &Path) -> Result<()> {
+    for place in places(dir) {
+        let files = files(io, &place)?;
+        if !files.is_empty() {
+            files.iter().try_for_each(|file| io.remove(file))?;
+            io.remove_dir(&place)?;
+            log::info!("deleted {}, which has been replaced", place.display());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ferric_engine::io::sim::{Fault, SimIo};
+    use ferric_engine::{Engine, Meta, OpenError, Options};
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
+    const DIR: &str = "/node";
+
+    fn open(io: &SimIo) -> std::result::Result<Arc<Engine>, OpenError> {
+        let options = Options::new("/node/store", Arc::new(io.clone()));
+        Engine::open(Options { segment_size: 1 << 16, maintenance: false, ..options })
+    }
+
+    fn fill(io: &SimIo) {
+        let engine = open(io).expect("a store");
+        let mut access = engine.enter(1);
+        let key = access.key(0, 0, b"key");
+        access.lock(&key).put(&key, Meta::default(), b"value").expect("put");
+        drop(access);
+        engine.close().expect("closed");
+    }
+
+    fn count(io: &SimIo, name: &str) -> usize {
+        files(io, &Path::new(DIR).join(name)).expect("listed").len()
+    }
+
+    #[test]
+    fn an_interrupted_move_leaves_no_part_that_opens_and_is_completed() {
+        let whole = SimIo::new();
+        fill(&whole);
+        let total = count(&whole, "store") - 1;
+        for call in 1.. {
+            let io = whole.snapshot();
+            io.fail_at(io.calls() + call, Fault::Eio);
+            if move_store(&io, Path::new(DIR), "store").is_ok() && io.faults_fired() == 0 {
+                break;
+            }
+            let has_segment = |path: &PathBuf| path.starts_with("/node/store/segment-000000000000");
+            if count(&io, "store") <= total && io.file_names().iter().any(has_segment) {
+                assert!(matches!(open(&io.snapshot()), Err(OpenError::Corrupt { .. })), "{call}");
+            }
+            move_store(&io, Path::new(DIR), "store").expect("moved");
+            let kept = places(Path::new(DIR)).flat_map(|it| files(&io, &it).expect("listed"));
+            let names: BTreeSet<_> =
+                kept.filter_map(|it| Some(it.file_name()?.to_owned())).collect();
+            assert_eq!((count(&io, "store"), names.len()), (1, total), "call {call}");
+        }
+    }
+
+    #[test]
+    fn a_second_store_does_not_overwrite_the_first() {
+        let io = SimIo::new();
+        for place in ["/node/corrupt-1", "/node/corrupt-2"] {
+            fill(&io);
+            assert_eq!(move_store(&io, Path::new(DIR), "store").expect("moved"), Path::new(place));
+        }
+        remove_stores(&io, Path::new(DIR)).expect("removed");
+        assert_eq!(io.file_names(), [Path::new("/node/store/LOCK")]);
+    }
+}
