@@ -77,7 +77,7 @@ pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> Strin
     Ok(())
 }
 
-/// Follows `ACL SAVE`.
+/// Follows `ACL SAVE`, and an `ACL LOAD` that stayed on this node.
 pub(crate) fn note_saved_users(server: &Server) {
     note_saved(server, items::is_of_users);
 }
@@ -88,9 +88,9 @@ pub(crate) fn note_saved_settings(server: &Server) {
 }
 
 /// A file that the server wrote itself is no change of the configuration: applying it at the next
-/// start would undo later changes.
+/// start would undo later changes, or the choice made when the cluster was finalized.
 fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
-    if server.has_catalog() {
+    if server.is_clustered() {
         match server.read_configuration() {
             Ok(configured) => server.record_configuration(&configured, wanted),
             Err(why) => log::warn!("this node cannot restart with its configuration: {why}"),

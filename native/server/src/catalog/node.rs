@@ -211,7 +211,7 @@ impl Server {
     }
 }
 
-/// Followers execute no commands, but decide on protected mode and on HTTP requests without a login.
+/// Followers execute no commands, but apply protected mode and refuse HTTP requests without login.
 fn poll(server: &Weak<Server>) {
     let mut last = Ok(());
     loop {

@@ -1,4 +1,4 @@
-//! Nodes are servers over simulated disks, and a test copies the stored catalog from one to the next
+//! Nodes are servers over simulated disks. A test copies the stored catalog from one to the next
 //! as replication does. `scripts/check cluster-users` runs real nodes.
 
 use std::path::Path;
@@ -341,7 +341,7 @@ fn changes_stay_local_until_the_cluster_is_finalized() {
     let log = CapturedLog::start();
     let [mut a, b] = ["user a on >1\n", "user b on >2\n"]
         .map(|users| Node::with_version(ServerOptions::default(), users, false).lead());
-    a.ok(&["ACL DELUSER nobody"]);
+    a.ok(&["ACL DELUSER nobody", "ACL SETUSER saved on >s", "ACL SAVE"]);
     assert_eq!(a.stored(), None);
     assert!(!log.lines_with("ACL DELUSER has changed only this node").is_empty());
     let server = &a.fixture.server;
@@ -358,6 +358,7 @@ fn changes_stay_local_until_the_cluster_is_finalized() {
     assert!(!a.admits("a", "1") && a.admits("b", "2"));
     a.ok(&["ACL SETUSER c on >3"]);
     assert!(b.follow(&a).lead().admits("c", "3"), "before it knows of the finalization");
+    assert!(!a.restart(ServerOptions::default()).lead().admits("saved", "s"));
 }
 
 #[test]

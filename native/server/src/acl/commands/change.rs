@@ -99,6 +99,7 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     } else {
         server.acl().load(&server.config().password()).map_err(refusal)?;
         catalog::warn_of_local_change(server, "ACL LOAD");
+        catalog::note_saved_users(server);
         disconnect_removed(ctx);
     }
     ctx.reply.ok();
