@@ -4,7 +4,7 @@ use ferric_consensus::member::Member;
 use ferric_consensus::{Change, Members};
 
 use super::peers::Known;
-use super::{Environment, Machine};
+use super::{ELECTION_TICKS, Environment, Machine};
 use crate::bootstrap;
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::event::{Command, Refusal};
@@ -157,7 +157,10 @@ impl<E: Environment> Machine<E> {
                 // It has lost its disk, and can only be replaced after this.
                 Some(known) if known.is_blank(now) => 0,
                 Some(known) if self.is_active(known.greeting.node) => known.greeting.node,
-                _ => return invalid(format!("{name} is not reachable, so its version is unknown")),
+                _ => {
+                    let reason = format!("{name} is not reachable, so its version is unknown");
+                    return self.refuse_for_silence(reason);
+                }
             };
             added.push(Entry { id, name: name.clone(), address: address.clone() });
         }
@@ -180,10 +183,18 @@ impl<E: Environment> Machine<E> {
         if 2 * healthy > voters.len() {
             return Ok(());
         }
-        invalid(format!(
+        self.refuse_for_silence(format!(
             "the cluster would lose its majority: {healthy} of {} voters would be reachable",
             voters.len()
         ))
+    }
+
+    /// Members need time to answer a new leader, so its first election timeout proves nothing.
+    fn refuse_for_silence<T>(&self, reason: String) -> Outcome<T> {
+        match self.leading() {
+            Some(open) if open.commits.len() < ELECTION_TICKS as usize => not_yet(reason),
+            _ => invalid(reason),
+        }
     }
 
     /// Whether a member answers this leader and can vote.
