@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ferric_harness::cluster::Failure;
 use ferric_harness::cluster::faults::Kind;
 use ferric_harness::cluster::network::{self, Network};
 use ferric_harness::cluster::test::{self, Plan};
-use ferric_harness::cluster::{cases, outage};
+use ferric_harness::cluster::{Failure, cases, outage, release_of, replacement};
 use ferric_harness::disk::NOT_ALLOWED_STATUS;
 use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
@@ -31,9 +30,12 @@ are told the truth and nothing that was acknowledged is lost.
 
   --case NAME       single situations instead: crash-writers, eviction, empty-disk, huge-frame, or all
 
-  --outage NAME     measures how long nobody is served when this happens to the leader: kill, freeze, stop, alone
+  --outage NAME     measures how long nobody is served when this happens to the leader:
+                    kill freeze stop alone full-disk failed-disk hung-disk
   --follower        the same when it happens to a follower
   --times N         how often (10)
+
+  --replace MB      measures the replacement of a node with this much data, under write load
 
 Status 77: this machine does not allow it, and nothing was tested.";
 
@@ -54,7 +56,7 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let options = Options::from_process(
-        &["seconds", "seed", "fault", "clients", "server", "case", "outage", "times"],
+        &["seconds", "seed", "fault", "clients", "server", "case", "outage", "times", "replace"],
         &["loopback", "expect-loss", "follower", "clocks", "keep"],
     )?;
     let plan = plan(&options)?;
@@ -67,6 +69,10 @@ fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
         let outcome = cases::run(names, &plan.release, scratch.path(), &mut Rng::new(seed));
         outcome
             .inspect_err(|why| println!("seed {seed}: {why}"))
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    } else if let Some(megabytes) = options.number("replace")? {
+        replacement::run(&plan.release, scratch.path(), megabytes.max(1))
+            .inspect_err(|why| eprintln!("cluster: {why}"))
             .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
     } else if options.has("loopback") {
         work(&options, &plan, Network::loopback()?, scratch.path())?
@@ -90,11 +96,7 @@ fn plan(options: &Options) -> Result<Plan, String> {
     let Product::Release(script) = options.product("server") else {
         return Err("--server must be the start script of a release".into());
     };
-    let script = std::path::absolute(&script).map_err(|error| error.to_string())?;
-    let release = script.parent().and_then(Path::parent).map(PathBuf::from).unwrap_or_default();
-    if !script.is_file() {
-        return Err(format!("there is no {}", script.display()));
-    }
+    let release = release_of(&script)?;
     let durability = if options.has("expect-loss") { "async" } else { "quorum" };
     Ok(Plan {
         release,
@@ -114,9 +116,13 @@ fn faketime() -> Result<PathBuf, String> {
 fn kinds(options: &Options) -> Result<Vec<Kind>, String> {
     let is_possible = |kind: &Kind| !options.has("loopback") || !kind.needs_namespaces();
     let Some(names) = options.text("outage").or(options.text("fault")) else {
-        return Ok(Kind::ALL.iter().map(|(_, kind)| *kind).filter(is_possible).collect());
+        let kinds = Kind::ALL.iter().map(|(_, kind)| *kind).filter(is_possible);
+        return Ok(kinds.filter(|kind| !kind.needs_faulty_disk()).collect());
     };
     let kind = |name: &str| match Kind::ALL.iter().find(|(known, _)| *known == name) {
+        Some((_, kind)) if kind.needs_faulty_disk() && !options.has("outage") => {
+            Err(format!("{name} is only available with --outage"))
+        }
         Some((_, kind)) if is_possible(kind) => Ok(*kind),
         Some(_) => Err(format!("{name} does not go with --loopback")),
         None => Err(format!("there is no fault '{name}', see --help")),

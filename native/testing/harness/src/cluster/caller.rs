@@ -66,6 +66,12 @@ impl Caller {
         Caller { reply_ms: (100, 200), pause_ms: (1, 3), ..Caller::new(nodes, rng) }
     }
 
+    /// Uses these nodes from now on.
+    pub(super) fn use_nodes(&mut self, nodes: &[SocketAddr]) {
+        (self.nodes, self.client) = (nodes.to_vec(), None);
+        self.at = self.rng.below(nodes.len() as u64) as usize;
+    }
+
     /// Sends commands at once, and waits for the replies to all of them. Nothing is sent twice.
     pub(super) fn ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
         if self.rng.below(MOVE) == 0 {

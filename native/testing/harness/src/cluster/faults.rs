@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::Failure;
+use super::disks::Syncs;
 use super::network::{NODES, ways};
 use super::node::State;
 use super::nodes::Nodes;
@@ -33,11 +34,15 @@ pub enum Kind {
     Alone,
     /// There is no room on one node's disk.
     FullDisk,
+    /// A node's syncs fail, until it is restarted.
+    FailedDisk,
+    /// A node's syncs do not return.
+    HungDisk,
 }
 
 impl Kind {
     /// All of them, with their names.
-    pub const ALL: [(&str, Kind); 9] = [
+    pub const ALL: [(&str, Kind); 11] = [
         ("kill", Kind::Kill),
         ("kill-two", Kind::KillTwo),
         ("kill-all", Kind::KillAll),
@@ -47,7 +52,15 @@ impl Kind {
         ("link", Kind::Link),
         ("alone", Kind::Alone),
         ("full-disk", Kind::FullDisk),
+        ("failed-disk", Kind::FailedDisk),
+        ("hung-disk", Kind::HungDisk),
     ];
+
+    /// Whether it intercepts a node's syncs. Such a node may exit or be unable to stop, so these
+    /// faults cannot be mixed with others at random.
+    pub fn needs_faulty_disk(self) -> bool {
+        matches!(self, Kind::FailedDisk | Kind::HungDisk)
+    }
 
     /// Whether it takes a network, or a disk, of the test's own.
     pub fn needs_namespaces(self) -> bool {
@@ -61,7 +74,7 @@ impl Kind {
             Kind::Stop => (0, 1000),
             Kind::Freeze => (1000, 10_000),
             Kind::OneWay | Kind::Link | Kind::Alone => (500, 10_000),
-            Kind::FullDisk => (1000, 6000),
+            Kind::FullDisk | Kind::FailedDisk | Kind::HungDisk => (1000, 6000),
         }
     }
 }
@@ -85,6 +98,8 @@ pub(super) enum Effect {
     Frozen(usize),
     Cut(Vec<(usize, usize)>),
     Full(PathBuf),
+    Failed(usize),
+    Hung(usize),
 }
 
 impl fmt::Display for Effect {
@@ -101,6 +116,8 @@ impl fmt::Display for Effect {
                 write!(f, "cut {}", ways.iter().map(way).collect::<Vec<_>>().join(" "))
             }
             Effect::Full(_) => write!(f, "filled the disk of {NODES}"),
+            Effect::Failed(node) => write!(f, "failed the disk of {}", node + 1),
+            Effect::Hung(node) => write!(f, "hung the disk of {}", node + 1),
         }
     }
 }
@@ -242,6 +259,14 @@ impl Effect {
                 fill(&ballast)?;
                 Effect::Full(ballast)
             }
+            Kind::FailedDisk => {
+                nodes.each[node].set_syncs(Syncs::Fail)?;
+                Effect::Failed(node)
+            }
+            Kind::HungDisk => {
+                nodes.each[node].set_syncs(Syncs::Hang)?;
+                Effect::Hung(node)
+            }
         }))
     }
 
@@ -260,6 +285,12 @@ impl Effect {
                 ways.into_iter().try_for_each(|(from, to)| nodes.network.heal(from, to))
             }
             Effect::Full(ballast) => fs::remove_dir_all(ballast).map_err(Failure::io("ballast")),
+            Effect::Failed(node) => {
+                nodes.each[node].kill();
+                nodes.each[node].set_syncs(Syncs::Work)?;
+                nodes.each[node].start()
+            }
+            Effect::Hung(node) => nodes.each[node].set_syncs(Syncs::Work),
         }
     }
 }

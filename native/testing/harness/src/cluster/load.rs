@@ -1,9 +1,11 @@
 //! Clients that write and read through all nodes until they are told to stop.
 
+use std::mem::{replace, take};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use super::caller::Caller;
 use super::keys::Keys;
@@ -51,6 +53,8 @@ pub(super) struct Client {
     pub(super) caller: Caller,
     pub(super) keys: Keys,
     pub(super) large: Large,
+    /// Between two operations.
+    pub(super) pause: Duration,
     rng: Rng,
     pub(super) lists: lists::History,
     pub(super) registers: registers::History,
@@ -63,6 +67,7 @@ impl Client {
             caller: Caller::new(nodes, rng.fork()),
             keys: Keys::new(number),
             large: Large::new(number),
+            pause: Duration::ZERO,
             rng: rng.fork(),
             lists: Vec::new(),
             registers: Vec::new(),
@@ -73,10 +78,15 @@ impl Client {
     fn work(&mut self, shared: &Shared) -> Result<(), String> {
         let Client { caller, rng, .. } = self;
         while !shared.stopped.load(Relaxed) {
-            shared.answered.fetch_add(std::mem::take(&mut caller.answered), Relaxed);
+            shared.answered.fetch_add(take(&mut caller.answered), Relaxed);
+            thread::sleep(self.pause);
             if rng.below(MAINTAINED) == 0 {
                 // How it is answered does not matter: it must change nothing.
-                caller.ask(&[rng.pick(&MAINTENANCE).split(' ').collect()]);
+                let (command, others) = (rng.pick(&MAINTENANCE), take(&mut caller.refusals));
+                caller.ask(&[command.split(' ').collect()]);
+                for (text, count) in replace(&mut caller.refusals, others) {
+                    *caller.refusals.entry(format!("{command}: {text}")).or_default() += count;
+                }
             }
             match rng.below(100) {
                 0..5 => self.large.operate(caller, rng)?,

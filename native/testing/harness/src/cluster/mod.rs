@@ -8,12 +8,17 @@
 //!
 //! Nodes have addresses of their own in network namespaces ([`network`]), or are on ports of this machine: then links
 //! cannot be cut.
+//!
+//! [`lifecycle`] applies the same clients and checks to an operator's work. [`outage`] and
+//! [`replacement`] are benchmarks.
 
 mod caller;
 pub mod cases;
+mod disks;
 pub mod faults;
 mod keys;
 mod large;
+pub mod lifecycle;
 mod linear;
 mod lists;
 mod load;
@@ -23,9 +28,11 @@ mod node;
 mod nodes;
 pub mod outage;
 mod registers;
+pub mod replacement;
 pub mod test;
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Why a run has ended early.
@@ -48,6 +55,16 @@ impl Failure {
         let what = what.to_owned();
         move |error| Failure::Io(what, error)
     }
+}
+
+/// The directory of the release that has this start script.
+///
+/// # Errors
+/// There is no such script.
+pub fn release_of(script: &Path) -> Result<PathBuf, String> {
+    let script = std::path::absolute(script).map_err(|error| error.to_string())?;
+    let release = script.parent().and_then(Path::parent).filter(|_| script.is_file());
+    release.map(PathBuf::from).ok_or_else(|| format!("there is no {}", script.display()))
 }
 
 /// The one clock of all clients: their replies are compared by time.

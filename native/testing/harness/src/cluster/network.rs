@@ -70,6 +70,13 @@ pub struct Place {
 }
 
 impl Place {
+    /// Free ports of this machine.
+    pub(super) fn loopback() -> Result<Place, Failure> {
+        let port = || free_port().map_err(Failure::io("free port"));
+        let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        Ok(Place { ip, port: port()?, health: port()?, cluster: port()?, namespace: None })
+    }
+
     /// The address for clients.
     pub fn clients(&self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
@@ -108,13 +115,7 @@ impl Network {
     /// # Errors
     /// There are no free ports.
     pub fn loopback() -> Result<Network, Failure> {
-        let port = || free_port().map_err(Failure::io("free port"));
-        let place = |_| {
-            let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-            let (port, health, cluster) = (port()?, port()?, port()?);
-            Ok(Place { ip, port, health, cluster, namespace: None })
-        };
-        let places = (0..NODES).map(place).collect::<Result<_, Failure>>()?;
+        let places = (0..NODES).map(|_| Place::loopback()).collect::<Result<_, Failure>>()?;
         Ok(Network { places, cuts: Default::default(), has_links: false })
     }
 

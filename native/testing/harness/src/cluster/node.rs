@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::Failure;
+use super::disks::{FaultyDisk, Syncs};
 use super::network::Place;
 use crate::server::process::Process;
 
@@ -15,6 +16,9 @@ use crate::server::process::Process;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a node may take to stop when it was asked to.
 const STOP_PATIENCE: Duration = Duration::from_secs(100);
+
+/// How long a `cluster` command may take. Most give up by themselves after 60 s without progress.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// How a shell ends that is told to.
 const TERMINATED: i32 = 128 + libc::SIGTERM;
@@ -46,7 +50,9 @@ pub(super) struct Node {
     pub(super) state: State,
     /// The library that gives it a clock of its own.
     pub(super) faketime: Option<PathBuf>,
-    release: PathBuf,
+    /// The directory of the release that its next start runs.
+    pub(super) release: PathBuf,
+    faulty_disk: Option<FaultyDisk>,
     /// Its log file; with other endings also its other files.
     log: PathBuf,
     settings: Vec<(String, String)>,
@@ -67,6 +73,7 @@ impl Node {
             state: State::Down,
             faketime: None,
             release,
+            faulty_disk: None,
             log,
             settings: Vec::new(),
             process: None,
@@ -113,9 +120,79 @@ impl Node {
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
                 .env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
         }
+        if let Some(disk) = &self.faulty_disk {
+            disk.attach(&mut command);
+        }
         self.process = Some(Process::spawn(command).map_err(Failure::io("a node"))?);
         self.state = State::Running;
         Ok(())
+    }
+
+    /// The ID of its process, if it has one.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
+    }
+
+    /// Shuts it down gracefully.
+    pub(super) fn stop(&mut self) -> Result<(), Failure> {
+        self.terminate();
+        self.wait()
+    }
+
+    /// Kills it and deletes its data.
+    pub(super) fn lose_disk(&mut self) -> Result<(), Failure> {
+        self.kill();
+        fs::remove_dir_all(&self.data).map_err(Failure::io("data directory"))
+    }
+
+    /// Allows [`Node::set_syncs`] from its next start on.
+    pub(super) fn use_faulty_disk(&mut self) -> Result<(), Failure> {
+        self.faulty_disk = Some(FaultyDisk::new(&self.log)?);
+        Ok(())
+    }
+
+    pub(super) fn set_syncs(&self, syncs: Syncs) -> Result<(), Failure> {
+        let missing = || Failure::Program(format!("{} has no faulty disk", self.name));
+        self.faulty_disk.as_ref().ok_or_else(missing)?.set(syncs)
+    }
+
+    /// Runs `bin/ferricstore cluster …` for this node. Returns whether it succeeded, and its output.
+    pub(super) fn try_command(&self, arguments: &[&str]) -> Result<(bool, String), Failure> {
+        let failed = || Failure::io("ferricstore cluster");
+        let path = self.log.with_extension("command");
+        let output = File::create(&path).map_err(failed())?;
+        let errors = output.try_clone().map_err(failed())?;
+        let mut command = self.place.command(&self.script("ferricstore"));
+        command.arg("cluster").args(arguments).stdin(Stdio::null()).stdout(output).stderr(errors);
+        command.env("FERRICSTORE_NODE_NAME", &self.name);
+        command.env("FERRICSTORE_PORT", self.place.port.to_string());
+        let status = Process::spawn(command).and_then(|mut it| it.wait(COMMAND_TIMEOUT));
+        let output = fs::read_to_string(path).map_err(failed())?.trim_end().to_owned();
+        match status.map_err(failed())? {
+            Some(status) => Ok((status.success(), output)),
+            None => Err(self.broken(&format!("did not finish {arguments:?}: {output}"))),
+        }
+    }
+
+    /// Runs a `cluster` command that must succeed, and returns its output.
+    pub(super) fn command(&self, arguments: &[&str]) -> Result<String, Failure> {
+        match self.try_command(arguments)? {
+            (true, output) => Ok(output),
+            (false, output) => {
+                Err(self.broken(&format!("failed `cluster {}`: {output}", arguments.join(" "))))
+            }
+        }
+    }
+
+    /// What `cluster status --json` prints.
+    pub(super) fn status(&self) -> Result<serde_json::Value, Failure> {
+        let text = self.command(&["status", "--json"])?;
+        serde_json::from_str(&text).map_err(|_| self.broken(&format!("has the status {text}")))
+    }
+
+    /// As `FERRICSTORE_CLUSTER_NODES` and `cluster add` name it.
+    pub(super) fn listing(&self) -> String {
+        format!("{}:{}", self.name, self.place.cluster)
     }
 
     pub(super) fn kill(&mut self) {
@@ -200,9 +277,13 @@ impl Node {
 
     /// Whether it leads and serves.
     pub(super) fn leads(&self) -> bool {
+        self.passes("/health/leader")
+    }
+
+    /// Whether it runs, and this health check succeeds.
+    pub(super) fn passes(&self, path: &str) -> bool {
         self.state == State::Running
-            && get(self.health(), "/health/leader")
-                .is_ok_and(|reply| reply.starts_with("HTTP/1.1 200 "))
+            && get(self.health(), path).is_ok_and(|reply| reply.starts_with("HTTP/1.1 200 "))
     }
 
     /// The digest of all data, of a node that leads.

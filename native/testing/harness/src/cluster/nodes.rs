@@ -1,4 +1,4 @@
-//! The three nodes together.
+//! The nodes of a cluster together.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_resp::Value;
 
 use super::Failure;
-use super::network::{NODES, Network};
+use super::network::{NODES, Network, Place};
 use super::node::{Log, Node, State};
 use crate::client::{Client, encode};
 
@@ -18,18 +18,38 @@ const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
 const REQUEST: Duration = Duration::from_secs(5);
-/// Tries to have a certain node lead.
-const TRIES: usize = 8;
 
 /// A cluster.
 pub(super) struct Nodes {
     pub(super) network: Network,
     pub(super) each: Vec<Node>,
+    /// What further nodes are created with, and how many have been.
+    release: PathBuf,
+    dir: PathBuf,
+    settings: Vec<(String, String)>,
+    created: usize,
 }
 
 impl Nodes {
-    /// Starts three nodes without data, and waits until they serve. `data` has their data, `dir` all other files, and
-    /// `settings` are variables without `FERRICSTORE_`. With `faketime`, the path of libfaketime, their clocks can be set.
+    /// Three nodes that are not started yet. `data` has their data, `dir` all other files, and
+    /// `settings` are variables without `FERRICSTORE_`.
+    pub(super) fn new(
+        network: Network,
+        release: &Path,
+        dir: &Path,
+        data: [PathBuf; NODES],
+        settings: &[(&str, &str)],
+    ) -> Nodes {
+        let places = network.places().to_vec();
+        let settings = settings.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        let (release, dir, settings) = (release.to_owned(), dir.to_owned(), settings.collect());
+        let mut nodes = Nodes { network, each: Vec::new(), release, dir, settings, created: 0 };
+        places.into_iter().zip(data).for_each(|(place, data)| nodes.create(place, data));
+        nodes
+    }
+
+    /// Starts three nodes as [`Nodes::new`] describes, and waits until they serve. With `faketime`,
+    /// the path of libfaketime, their clocks can be set.
     pub(super) fn found(
         network: Network,
         release: &Path,
@@ -38,28 +58,89 @@ impl Nodes {
         settings: &[(&str, &str)],
         faketime: Option<&Path>,
     ) -> Result<Nodes, Failure> {
-        let own = std::process::id();
-        let places = network.places().iter().zip(data).enumerate();
-        let node = |(number, (place, data)): (usize, (_, _))| {
-            let place: &super::network::Place = place;
-            // A name for this run alone: a machine's own may have servers of the same kind.
-            let name = format!("faults{own}-{}@{}", number + 1, place.ip);
-            Node::new(&name, *place, release, dir, data)
-        };
-        let mut each: Vec<Node> = places.map(node).collect();
-        let names = each.iter().map(|node| format!("{}:{}", node.name, node.place.cluster));
-        let names = names.collect::<Vec<_>>().join(",");
-        for node in &mut each {
-            let name = node.name.clone();
-            node.set(&[("NODE_NAME", &name), ("CLUSTER_NODES", &names), ("COOKIE", "faults")]);
-            node.set(settings);
+        let mut nodes = Nodes::new(network, release, dir, data, settings);
+        for node in &mut nodes.each {
             node.faketime = faketime.map(Path::to_owned);
             node.set_clock(0)?;
-            node.start()?;
         }
-        let mut nodes = Nodes { network, each };
-        nodes.wait_until_serving()?;
+        nodes.start()?;
         Ok(nodes)
+    }
+
+    /// The usual data directories of the first three nodes.
+    pub(super) fn data_in(dir: &Path) -> [PathBuf; NODES] {
+        [1, 2, 3].map(|number| dir.join(format!("data{number}")))
+    }
+
+    /// Starts all nodes, and waits until they serve.
+    pub(super) fn start(&mut self) -> Result<(), Failure> {
+        self.each.iter_mut().try_for_each(Node::start)?;
+        self.wait_until_serving().map(drop)
+    }
+
+    /// Appends a node on ports of this machine, which is neither started nor a member.
+    pub(super) fn append(&mut self) -> Result<(), Failure> {
+        self.create(Place::loopback()?, self.dir.join(format!("data{}", self.created + 1)));
+        Ok(())
+    }
+
+    fn create(&mut self, place: Place, data: PathBuf) {
+        self.created += 1;
+        // A name for this run alone: a machine's own may have servers of the same kind.
+        let name = format!("faults{}-{}@{}", std::process::id(), self.created, place.ip);
+        let mut node = Node::new(&name, place, &self.release, &self.dir, data);
+        node.set(&[("NODE_NAME", &name), ("COOKIE", "faults")]);
+        self.settings.iter().for_each(|(name, value)| node.set(&[(name, value)]));
+        self.each.push(node);
+        self.list_nodes();
+    }
+
+    /// Sets every node's `FERRICSTORE_CLUSTER_NODES` to the current nodes, for its next start.
+    pub(super) fn list_nodes(&mut self) {
+        let list = self.each.iter().map(Node::listing).collect::<Vec<_>>().join(",");
+        self.each.iter_mut().for_each(|node| node.set(&[("CLUSTER_NODES", &list)]));
+    }
+
+    /// Waits until `probe` returns something. `what` completes "timed out waiting until".
+    pub(super) fn wait_for<T>(
+        &self,
+        what: &str,
+        mut probe: impl FnMut() -> Result<Option<T>, Failure>,
+    ) -> Result<T, Failure> {
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            if let Some(found) = probe()? {
+                return Ok(found);
+            }
+            thread::sleep(PAUSE);
+        }
+        Err(Failure::Broken(format!("timed out waiting until {what}; {}", self.describe())))
+    }
+
+    /// Waits until `condition` holds.
+    pub(super) fn wait_until(
+        &self,
+        what: &str,
+        mut condition: impl FnMut() -> bool,
+    ) -> Result<(), Failure> {
+        self.wait_for(what, || Ok(condition().then_some(())))
+    }
+
+    /// Waits until a node that was started answers, whether or not it is a member.
+    pub(super) fn await_boot(&self, node: usize) -> Result<(), Failure> {
+        self.wait_until("the node has booted", || self.each[node].passes("/health/live"))
+    }
+
+    /// Waits for a leader, and returns it.
+    pub(super) fn await_leader(&self) -> Result<usize, Failure> {
+        self.wait_for("a node leads", || Ok(self.leader()))
+    }
+
+    /// Waits until a node other than `former` leads.
+    pub(super) fn await_successor(&self, former: usize) -> Result<(), Failure> {
+        let mut others = self.each.iter().collect::<Vec<_>>();
+        others.remove(former);
+        self.wait_until("another node leads", || others.iter().any(|node| node.leads()))
     }
 
     /// The addresses for clients.
@@ -119,27 +200,10 @@ impl Nodes {
         }
     }
 
-    /// Has a certain node lead, by stopping others in order.
-    pub(super) fn have_lead(&mut self, heir: usize) -> Result<(), Failure> {
-        for _ in 0..TRIES {
-            self.wait_until_serving()?;
-            let leader = match self.leader() {
-                Some(leader) if leader == heir => return Ok(()),
-                Some(leader) => leader,
-                None => continue,
-            };
-            // The leader can only hand over to the heir while the third one is away, and that one alone cannot outvote it.
-            let third = NODES - heir - leader;
-            for node in [third, leader] {
-                self.each[node].terminate();
-                self.each[node].wait()?;
-            }
-            for node in [third, leader] {
-                self.each[node].start()?;
-                self.wait_until_serving()?;
-            }
-        }
-        Err(self.each[heir].broken(&format!("did not lead in {TRIES} tries")))
+    /// Transfers leadership to a node.
+    pub(super) fn have_lead(&mut self, node: usize) -> Result<(), Failure> {
+        self.each[node].command(&["transfer-leader", &self.each[node].name])?;
+        self.wait_until_serving().map(drop)
     }
 
     /// Stops all nodes in order, and looks at their files. Their places are free again.

@@ -8,17 +8,19 @@ use std::time::{Duration, Instant};
 use super::caller::{Answer, Caller};
 use super::faults::{Effect, Kind};
 use super::network::{NODES, Network};
+use super::node::Node;
 use super::nodes::Nodes;
-use super::{Clock, Failure};
+use super::{Clock, Failure, disks};
+use crate::dataset::Values;
 use crate::rng::Rng;
 
 /// Clients: some for each node.
 const CLIENTS: usize = 6;
 /// Time before a fault, and the least after it.
 const CALM: Duration = Duration::from_secs(1);
-/// The longest that is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(5);
+/// The size of the disk that is filled, and of the values that use up what is left, in bytes.
+const DISK: u64 = 1 << 30;
+const VALUE: usize = 64 << 10;
 
 /// When a write was acknowledged last, and the longest time between two.
 #[derive(Default)]
@@ -26,13 +28,18 @@ struct Served {
     last: AtomicU64,
     longest: AtomicU64,
     ended: AtomicBool,
+    /// Whether to write large new keys. Compaction keeps up with overwrites even on a full disk.
+    fills: AtomicBool,
 }
 
 impl Served {
     fn write(&self, number: usize, mut caller: Caller, clock: Clock) {
-        let key = format!("outage:{number}");
-        while !self.ended.load(Relaxed) {
-            if let Answer::Done(_) = caller.ask(&[vec!["SET", &key, "1"]]) {
+        for count in (0..).take_while(|_| !self.ended.load(Relaxed)) {
+            let (key, len) = if self.fills.load(Relaxed) { (count, VALUE) } else { (0, 0) };
+            let mut value = Vec::new();
+            Values::of(len).append(key, number as u64, &mut value);
+            let key = format!("outage:{number}:{key}");
+            if let Answer::Done(_) = caller.ask(&[vec![b"SET", key.as_bytes(), &value]]) {
                 let now = clock.now();
                 let last = self.last.fetch_max(now, Relaxed);
                 self.longest.fetch_max(now.saturating_sub(last), Relaxed);
@@ -53,8 +60,13 @@ pub fn run(
     at_follower: bool,
     times: u64,
 ) -> Result<Vec<Duration>, Failure> {
-    let data = [1, 2, 3].map(|number| dir.join(format!("data{number}")));
-    let mut nodes = Nodes::found(network, release, dir, data, &[], None)?;
+    let (mut data, fills) = (Nodes::data_in(dir), kind == Kind::FullDisk);
+    let _disk = fills.then(|| disks::mount(dir, DISK, &mut data[NODES - 1])).transpose()?;
+    let mut nodes = Nodes::new(network, release, dir, data, &[]);
+    if kind.needs_faulty_disk() {
+        nodes.each.iter_mut().try_for_each(Node::use_faulty_disk)?;
+    }
+    nodes.start()?;
     let (clock, served, addresses) = (Clock(Instant::now()), Served::default(), nodes.addresses());
     let mut rng = Rng::new(0);
     let outages = thread::scope(|scope| {
@@ -83,23 +95,27 @@ fn strike(
     clock: Clock,
 ) -> Result<Duration, Failure> {
     nodes.wait_until_serving()?;
+    nodes.wait_until("all nodes are ready", || {
+        nodes.each.iter().all(|node| node.passes("/health/ready"))
+    })?;
+    if kind == Kind::FullDisk {
+        // Only the last node's disk can be filled.
+        nodes.have_lead(NODES - 1 - usize::from(at_follower))?;
+    }
     thread::sleep(CALM);
-    let leader = nodes.leader().ok_or_else(|| Failure::Broken("nobody leads".into()))?;
+    let leader = nodes.await_leader()?;
     served.longest.store(0, Relaxed);
-    let (began, struck) = (Instant::now(), clock.now());
     let node = (leader + usize::from(at_follower)) % NODES;
     let effect = Effect::begin(kind, node, (node + 1) % NODES, nodes)?;
     let effect = effect.ok_or_else(|| Failure::Broken("the node does not run".into()))?;
-    while began.elapsed() < CALM || served.last.load(Relaxed) < struck + CALM.as_nanos() as u64 / 2
-    {
-        if began.elapsed() > PATIENCE {
-            return Err(Failure::Broken(format!(
-                "no write for {PATIENCE:?}; {}",
-                nodes.describe()
-            )));
-        }
-        thread::sleep(PAUSE);
+    // A full disk takes effect only when the space that the store has allocated is used up.
+    if kind == Kind::FullDisk && !at_follower {
+        served.fills.store(true, Relaxed);
+        nodes.await_successor(leader)?;
+        served.fills.store(false, Relaxed);
     }
+    let calm = clock.now() + CALM.as_nanos() as u64;
+    nodes.wait_until("a write is acknowledged", || served.last.load(Relaxed) > calm)?;
     let longest = Duration::from_nanos(served.longest.load(Relaxed));
     println!("{effect}: {} ms", longest.as_millis());
     effect.undo(nodes)?;

@@ -10,8 +10,7 @@ use super::faults::{Faults, Kind};
 use super::load::{Client, Load, Shared};
 use super::network::{NODES, Network};
 use super::nodes::Nodes;
-use super::{Clock, Failure, lists, locks, registers};
-use crate::disk::{Mount, make_image};
+use super::{Clock, Failure, disks, lists, locks, registers};
 use crate::rng::Rng;
 
 /// A round's longest time under faults.
@@ -25,8 +24,14 @@ const DISK: u64 = 1 << 30;
 const LITTLE_MEMORY: &str = "16777216";
 
 /// What error replies say while there are faults: nobody leads, the disk is full, and a merge has ended for one of both.
-const EXPECTED: [&str; 5] =
-    ["CLUSTERDOWN", "MISCONF", "No space left on device", "interrupted", "could not be rewritten"];
+const EXPECTED: [&str; 6] = [
+    "CLUSTERDOWN",
+    "MISCONF",
+    "No space left on device",
+    "interrupted",
+    "could not be rewritten",
+    "compaction needs more disk space",
+];
 
 /// What is tested.
 pub struct Plan {
@@ -49,15 +54,9 @@ pub struct Plan {
 /// # Errors
 /// The first promise that was broken, or what has kept the test from going on.
 pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(), Failure> {
-    let mut data = [1, 2, 3].map(|number| dir.join(format!("data{number}")));
-    let mut disk = None;
-    if plan.kinds.contains(&Kind::FullDisk) {
-        let failed = |error: crate::disk::DiskError| Failure::Program(error.to_string());
-        let image = dir.join("disk.img");
-        make_image(&image, DISK).map_err(failed)?;
-        let mount = disk.insert(Mount::direct(&image, &dir.join("disk")).map_err(failed)?);
-        data[NODES - 1] = mount.path().join("data");
-    }
+    let mut data = Nodes::data_in(dir);
+    let fills = plan.kinds.contains(&Kind::FullDisk);
+    let disk = fills.then(|| disks::mount(dir, DISK, &mut data[NODES - 1])).transpose()?;
     let mut settings = vec![("DURABILITY", plan.durability)];
     if rng.chance(50) {
         println!("nodes have little memory");
@@ -78,12 +77,8 @@ pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(
         check(&mut nodes, &mut clients, dir)?;
     }
     println!("{} faults, {} requests carried out", faults.count, shared.answered());
-    check_refusals(&clients)?;
-    let grants: Vec<_> = clients.iter().flat_map(|client| &client.grants).copied().collect();
-    println!("           {} locks were given", grants.len());
-    locks::check(grants)
-        .and_then(|()| locks::remove(&mut clients[0].caller))
-        .map_err(Failure::Broken)?;
+    check_refusals(&clients, &[])?;
+    println!("           {} locks were given", check_locks(&mut clients)?);
     each_leads(&mut nodes, &mut clients)?;
     nodes.stop()?;
     drop(disk);
@@ -114,7 +109,7 @@ fn round(
 }
 
 /// Checks what clients were told in a round.
-fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Failure> {
+pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Failure> {
     let mut caller = Caller::new(&nodes.addresses(), Rng::new(0));
     let mut told: BTreeMap<u64, Vec<lists::Told>> = BTreeMap::new();
     for (list, event) in clients.iter_mut().flat_map(|client| client.lists.drain(..)) {
@@ -141,7 +136,7 @@ fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Fa
 }
 
 /// How many acknowledged keys there are, all of them as they were written.
-fn check_keys(clients: &mut [Client]) -> Result<usize, Failure> {
+pub(super) fn check_keys(clients: &mut [Client]) -> Result<usize, Failure> {
     let checked = clients.iter_mut().map(|client| {
         client.large.check_all(&mut client.caller)?;
         client.keys.check_all(&mut client.caller)
@@ -149,10 +144,18 @@ fn check_keys(clients: &mut [Client]) -> Result<usize, Failure> {
     checked.sum::<Result<usize, String>>().map_err(Failure::Broken)
 }
 
+/// Checks the locks that were granted since the last call, and releases them. Returns their number.
+pub(super) fn check_locks(clients: &mut [Client]) -> Result<usize, Failure> {
+    let grants: Vec<_> = clients.iter_mut().flat_map(|client| client.grants.drain(..)).collect();
+    let count = grants.len();
+    let checked = locks::check(grants).and_then(|()| locks::remove(&mut clients[0].caller));
+    checked.map(|()| count).map_err(Failure::Broken)
+}
+
 /// Has each node lead once: all must have the same data.
-fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<(), Failure> {
+pub(super) fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<(), Failure> {
     let mut first = None;
-    for node in 0..NODES {
+    for node in 0..nodes.each.len() {
         nodes.have_lead(node)?;
         let keys = check_keys(clients)?;
         nodes.wait_until_equal()?;
@@ -169,8 +172,8 @@ fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<(), Failure> 
 /// Prints what nodes have answered instead of serving.
 ///
 /// # Errors
-/// One of these answers is no consequence of the faults.
-fn check_refusals(clients: &[Client]) -> Result<(), Failure> {
+/// One of these answers is no consequence of the faults, and contains none of `also`.
+pub(super) fn check_refusals(clients: &[Client], also: &[&str]) -> Result<(), Failure> {
     let mut refusals: BTreeMap<&str, u64> = BTreeMap::new();
     for (text, count) in clients.iter().flat_map(|client| &client.caller.refusals) {
         *refusals.entry(text).or_default() += count;
@@ -178,7 +181,7 @@ fn check_refusals(clients: &[Client]) -> Result<(), Failure> {
     for (text, count) in &refusals {
         println!("           {count} times {text}");
     }
-    let is_expected = |text: &&str| EXPECTED.iter().any(|part| text.contains(part));
+    let is_expected = |text: &&str| EXPECTED.iter().chain(also).any(|part| text.contains(part));
     match refusals.into_keys().find(|text| !is_expected(text)) {
         Some(text) => Err(Failure::Broken(format!("a client was answered '{text}'"))),
         None => Ok(()),
