@@ -182,7 +182,9 @@ impl Configuration {
         out.finish()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Configuration> {
+    /// Reads a snapshot's header. `None` if it is empty or malformed.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Configuration> {
         let mut input = Reader(bytes);
         let cluster = u128::from_le_bytes(input.bytes()?.try_into().ok()?);
         let mut ids = || input.list(Reader::number);

@@ -55,6 +55,16 @@ impl Seed {
         let fingerprint = digest.finalize().first_chunk().copied().map_or(0, u64::from_le_bytes);
         Ok(Some(Seed { identity, fingerprint: fingerprint.max(1), _lock: lock }))
     }
+
+    /// Whether `store` is empty, apart from this seed's manifest, which an interrupted move leaves.
+    pub(crate) fn can_move_into(&self, io: &dyn Io, store: &Path) -> bool {
+        io.list(store).unwrap_or_default().iter().all(|path| {
+            let mut manifest = Vec::new();
+            name(path) == MANIFEST
+                && read(io, path, |piece| manifest.extend_from_slice(piece)).is_ok()
+                && Identity::from_bytes(&manifest).is_ok_and(|it| it == self.identity)
+        })
+    }
 }
 
 /// Moves a store from `dir` into its subdirectory `store`. Can be repeated after a crash.

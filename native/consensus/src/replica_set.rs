@@ -205,6 +205,10 @@ impl ReplicaSet {
         self.promised_ticks = self.promised_ticks.saturating_sub(1);
         self.watch_disk();
         self.watch_lag();
+        if !self.leads() && self.silence >= 2 * self.settings.election_ticks {
+            // `raft` forgets a silent leader only by campaigning, which some members never do.
+            self.raft.raft.leader_id = raft::INVALID_ID;
+        }
         if !self.may_stand() || self.delays_campaign() {
             // Time still passes: `raft` gives no vote within an election timeout of its leader.
             let elapsed = &mut self.raft.raft.election_elapsed;

@@ -117,14 +117,14 @@ impl Backup {
         Backup { core, files, path, companions, attachments, names, made: false, summary }
     }
 
-    /// Does it.
+    /// Waits until the log is durable up to `awaited`, and takes the backup.
     ///
     /// # Errors
     /// Says what went wrong; then nothing is left behind, as far as that is possible.
-    pub(crate) fn run(mut self) -> Result<BackupSummary, String> {
+    pub(crate) fn run(mut self, awaited: Lsn) -> Result<BackupSummary, String> {
         let started = Instant::now();
         self.prepare()?;
-        if let Err(error) = self.fill() {
+        if let Err(error) = self.fill(awaited) {
             self.discard();
             return Err(error);
         }
@@ -162,8 +162,8 @@ impl Backup {
         Ok(())
     }
 
-    fn fill(&mut self) -> Result<(), String> {
-        self.core.log.await_durable(self.core.log.written())?;
+    fn fill(&mut self, awaited: Lsn) -> Result<(), String> {
+        self.core.log.await_durable(awaited)?;
         let failed = |error: std::io::Error| format!("writing the backup: {error}");
         let copies = self.take_hold().map_err(failed)?;
         for copy in copies {

@@ -36,7 +36,7 @@ pub trait Environment {
     /// Sends a message with the frames that it lists. It may be lost.
     fn send(&mut self, peer: &str, message: Message);
 
-    /// Sends the member `id` a snapshot that has at least the frame `last`, and reports
+    /// Sends the member `id` a snapshot of the committed frames, which include `last`, and reports
     /// [`crate::Event::SnapshotSent`].
     fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId);
 

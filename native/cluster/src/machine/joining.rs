@@ -42,8 +42,9 @@ impl<E: Environment> Machine<E> {
                 MemberFile::create(io, dir, Member { node, store, ..Member::default() })?
             }
         };
-        let has_store = io.list(&dir.join(&member.member().store)).is_ok_and(|it| !it.is_empty());
-        if seed.is_some() && (member.member().cluster != 0 || has_store) {
+        let Member { cluster, store, .. } = member.member();
+        if seed.as_ref().is_some_and(|it| *cluster != 0 || !it.can_move_into(io, &dir.join(store)))
+        {
             return Err(StartError::Config(format!(
                 "{} holds both a cluster node and a backup or a single server's data. To restore a \
                  backup, start a new cluster from otherwise empty data directories",
@@ -74,7 +75,7 @@ impl<E: Environment> Machine<E> {
             peers: Vec::new(),
             is_removed: false,
             open: None,
-            sending: None,
+            sending: Vec::new(),
             repair: super::repair::Repair::default(),
             suspension: None,
             shortage: None,

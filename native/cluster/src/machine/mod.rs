@@ -53,7 +53,7 @@ pub struct Machine<E: Environment> {
     /// A later configuration than its own does not include this node.
     is_removed: bool,
     open: Option<Open<E::Store>>,
-    sending: Option<snapshots::Sending>,
+    sending: Vec<snapshots::Sending>,
     suspension: Option<hard_state::Suspension>,
     repair: repair::Repair,
     shortage: Option<health::Shortage>,

@@ -154,7 +154,6 @@ impl<E: Environment> Machine<E> {
     }
 
     fn repair_a_peer(&mut self, now: u64) {
-        self.conclude_snapshot(now);
         if self.is_sending_snapshot(now) {
             self.repair.yields_until = now + self.election_ms();
         }

@@ -201,8 +201,9 @@ impl<E: Environment> Machine<E> {
 
     /// Lets compaction have the part of the log that no member will be sent.
     pub(super) fn release_log(&mut self, now: u64) {
+        self.conclude_snapshots(now);
         let Some(open) = &mut self.open else { return };
-        let held = self.sending.as_ref().and_then(|sending| sending.held(&open.set, now));
+        let held = self.sending.iter().map(|sending| sending.from);
         let kept = self.settings.kept.min(open.store.keepable_log());
         let wanted = open.set.wanted_from(kept).into_iter();
         if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
@@ -223,6 +224,13 @@ impl<E: Environment> Machine<E> {
         drop(opening);
         let is_ending =
             self.open.as_ref().is_some_and(|open| open.closing || open.handing_over.is_some());
+        // A leader that has transferred leadership is closed before its host detaches the store.
+        if let Some((open, last)) = self.open.as_mut().zip(last_frame).filter(|_| is_ending)
+            && let Some(frame) = open.set.frame(last.min(open.written.number))
+        {
+            open.written = frame.id;
+            self.record_end();
+        }
         self.close();
         if !is_ending {
             self.env.reopen();

@@ -1,100 +1,107 @@
 //! Decides when a snapshot is sent, and whether one that has arrived replaces the store.
 
 use ferric_consensus::member::Member;
-use ferric_consensus::{Frame, FrameId, ReplicaSet};
+use ferric_consensus::{Frame, FrameId};
 
-use super::{Environment, Machine};
+use super::peers::Known;
+use super::{Environment, Machine, Store};
 use crate::configuration::Configuration;
 use crate::event::Snapshot;
 use crate::seed;
 use crate::status::Standing;
 
-/// How long a node may take to open a snapshot, and the pause after a failed transfer.
+/// How long a node may take to open a snapshot, and the pause after a transfer.
 const OPENING_MS: u64 = 600_000;
 const RETRY_MS: u64 = 1_000;
 
-/// The last snapshot that this node has begun to send. It sends one at a time.
+/// A snapshot whose receiver has yet to go on from it. There is one transfer at a time.
 pub(super) struct Sending {
     to: u64,
     /// The log is kept from this frame on, so that the receiver can catch up.
-    from: Frame,
-    /// For how long. `None` during the transfer.
-    until: Option<u64>,
-}
-
-impl Sending {
-    /// The frame from which the receiver still needs the log.
-    pub(super) fn held(&self, set: &ReplicaSet, now: u64) -> Option<Frame> {
-        // A node that is being repaired has those frames only in the store that it will give up.
-        let is_awaited = set.matched(self.to) < self.from.id.number
-            || set.is_peer_corrupt(self.to)
-            || set.is_peer_lossy(self.to);
-        (is_awaited && self.until.is_none_or(|until| now < until)).then_some(self.from)
-    }
+    pub from: Frame,
+    /// When the transfer ended, and whether the snapshot was installed.
+    outcome: Option<(u64, bool)>,
 }
 
 impl<E: Environment> Machine<E> {
-    /// Sends a member a snapshot, unless one is on its way to any.
+    /// Sends a member a snapshot, unless one is on its way to any, or it is still opening one.
     pub(super) fn send_snapshot(&mut self, to: u64) {
         let now = self.env.now_ms();
-        if self.is_sending_snapshot(now) {
+        let is_obstacle =
+            |it: &Sending| it.outcome.is_none() || it.to == to && self.awaits(it, now);
+        if self.sending.iter().any(is_obstacle) {
             return;
         }
-        let (Some(open), Some(known)) = (&self.open, self.known_by_id(to)) else { return };
+        let Some(Known { greeting, .. }) = self.known_by_id(to) else { return };
         if self.repair.corruption.is_some() {
-            let name = &known.greeting.name;
+            let name = &greeting.name;
             let text = format!("{name} needs a snapshot, but this node's store is corrupt");
             return self.board.warnings.warn(&text);
         }
-        let version = known.greeting.version;
-        let peer = self.peers.iter().find(|peer| peer.name == known.greeting.name);
-        if let Some((peer, from)) = peer.zip(open.set.wanted_from(0)) {
-            self.env.send_snapshot(to, peer, version, from.id);
-            self.sending = Some(Sending { to, from, until: None });
+        let version = greeting.version;
+        let peer = self.peers.iter().find(|peer| peer.name == greeting.name);
+        let Some((peer, open)) = peer.zip(self.open.as_mut()) else { return };
+        // Only committed frames: the others may need this very receiver for their majority.
+        let last = open.set.applied();
+        if let Some(from) = open.set.frame(last.number).or(open.set.frame(last.number + 1)) {
+            open.store.commit(last.number);
+            self.env.send_snapshot(to, peer, version, last);
+            self.sending.retain(|sending| sending.to != to);
+            self.sending.push(Sending { to, from, outcome: None });
         }
     }
 
-    /// Whether a snapshot is on its way, or its receiver has yet to go on from it.
+    /// Whether a snapshot is on its way, or a receiver has yet to go on from one.
     pub(super) fn is_sending_snapshot(&self, now: u64) -> bool {
-        let (Some(open), Some(sending)) = (&self.open, &self.sending) else { return false };
-        // One that has been replaced meanwhile will never catch up.
-        let is_there = self.known_by_id(sending.to).is_some()
-            && self.member.member().members.contains(sending.to);
-        sending.until.is_none() || is_there && sending.held(&open.set, now).is_some()
+        self.sending.iter().any(|sending| self.awaits(sending, now))
     }
 
-    /// Ends the wait for a receiver that has gone on from its snapshot, so that the wait does not
-    /// begin again if that store turns out to be corrupt.
-    pub(super) fn conclude_snapshot(&mut self, now: u64) {
-        if !self.is_sending_snapshot(now)
-            && let Some(Sending { until: Some(until), .. }) = &mut self.sending
-        {
-            *until = now.min(*until);
-        }
+    /// A receiver that answers again has opened its snapshot. If it needs one, it needs another.
+    fn awaits(&self, sending: &Sending, now: u64) -> bool {
+        let Some((ended_at, is_installed)) = sending.outcome else { return true };
+        let is_silent = |known: &Known| known.heard_at < ended_at + RETRY_MS;
+        now < ended_at + RETRY_MS
+            || is_installed && self.known_by_id(sending.to).is_some_and(is_silent)
+    }
+
+    /// Forgets the snapshots whose receivers need the log no more.
+    pub(super) fn conclude_snapshots(&mut self, now: u64) {
+        let (Some(open), members) = (&self.open, &self.member.member().members) else { return };
+        self.sending.retain(|Sending { to, from, outcome }| {
+            let Some((ended_at, is_installed)) = *outcome else { return true };
+            // A node that is being repaired has those frames only in the store that it gives up.
+            let is_behind = open.set.matched(*to) < from.id.number
+                || open.set.is_peer_corrupt(*to)
+                || open.set.is_peer_lossy(*to);
+            let wait = if is_installed { OPENING_MS } else { RETRY_MS };
+            is_behind && members.contains(*to) && now < ended_at + wait
+        });
     }
 
     /// A blank node exchanges no Raft messages, so Raft never asks for its snapshot.
     pub(super) fn send_snapshots_to_new_members(&mut self, now: u64) {
         let member = self.member.member();
-        let Some(membership) = self.leading().and(self.membership.as_ref()) else { return };
+        // A blank voter takes the current term from the snapshot's last frame.
+        let leading = self.leading().filter(|open| open.set.applied().term == open.set.term());
+        let Some(membership) = leading.and(self.membership.as_ref()) else { return };
         let blank = self.known.values().filter(|known| known.is_blank(now));
-        let mut joining = blank.map(|known| known.greeting.node).filter(|id| {
+        let joining = blank.map(|known| known.greeting.node).filter(|id| {
             member.members.contains(*id)
                 && !Configuration::of(member, membership).is_initial_for(*id)
+                && self.sending.iter().all(|sending| sending.to != *id)
         });
-        // One whose transfers keep failing must not block the others.
-        let previous = self.sending.as_ref().map(|sending| sending.to);
-        let next = joining.clone().find(|id| Some(*id) > previous).or_else(|| joining.next());
-        if let Some(id) = next {
-            self.send_snapshot(id);
+        let joining: Vec<u64> = joining.collect();
+        if !joining.is_empty() {
+            // At random, so that one whose transfers keep failing does not block the others.
+            let to = joining[self.env.random() as usize % joining.len()];
+            self.send_snapshot(to);
         }
     }
 
     pub(super) fn snapshot_sent(&mut self, to: u64, is_installed: bool) {
         *self.board.progress.lock() = None;
-        if let Some(sending) = self.sending.as_mut().filter(|sending| sending.to == to) {
-            let wait = if is_installed { OPENING_MS } else { RETRY_MS };
-            sending.until = Some(self.env.now_ms() + wait);
+        if let Some(sending) = self.sending.iter_mut().find(|sending| sending.to == to) {
+            sending.outcome = Some((self.env.now_ms(), is_installed));
         }
     }
 

@@ -49,11 +49,11 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Takes a backup into `dir`.
+    /// Takes a backup of the committed frames into `dir`.
     pub(super) fn take(engine: Arc<Engine>, io: &Arc<dyn Io>, dir: PathBuf) -> Result<Source> {
         remove_dir(&**io, &dir).map_err(Error::disk(&dir))?;
         let (sender, done) = sync_channel(1);
-        engine.backup(&dir, Vec::new(), Box::new(move |outcome| drop(sender.send(outcome))));
+        engine.backup_committed(&dir, Box::new(move |outcome| drop(sender.send(outcome))));
         let summary = done.recv().unwrap_or_else(|error| Err(error.to_string()));
         let position = summary.map_err(Error::Backup)?.position;
         let backup = Backup { io: Arc::clone(io), dir, engine: Arc::downgrade(&engine) };

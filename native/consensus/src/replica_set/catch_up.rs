@@ -79,7 +79,8 @@ impl ReplicaSet {
     }
 
     /// The last frame that is committed and on this member's disk.
-    fn applied(&self) -> FrameId {
+    #[must_use]
+    pub fn applied(&self) -> FrameId {
         self.id_of(self.raft.raft.raft_log.applied)
     }
 

@@ -309,6 +309,24 @@ impl Engine {
         attachments: Vec<Attachment>,
         done: BackupDone,
     ) {
+        self.start_backup(path, companions, attachments, self.core.log.written(), done);
+    }
+
+    /// [`Engine::backup`] of what is durable now, without waiting for other writes. Those of a
+    /// leader may not be committed until another node has received this backup.
+    pub fn backup_committed(&self, path: &Path, done: BackupDone) {
+        self.start_backup(path, Vec::new(), Vec::new(), 0, done);
+    }
+
+    /// The backup is taken once the log is durable up to `awaited`.
+    fn start_backup(
+        &self,
+        path: &Path,
+        companions: Vec<Companion>,
+        attachments: Vec<Attachment>,
+        awaited: Lsn,
+        done: BackupDone,
+    ) {
         let lock = self.threads.lock().filter(|_| !self.core.stopped.load(Ordering::Relaxed));
         let Some(lock) = lock else { return done(Err("the store is closed".into())) };
         if self.backing_up.swap(true, Ordering::AcqRel) {
@@ -321,7 +339,7 @@ impl Engine {
         let done = Arc::new(Mutex::new(Some(done)));
         let (running, last) = (Arc::clone(&self.backing_up), Arc::clone(&done));
         let started = self.threads.start_unlocked("ferric-backup", move || {
-            let outcome = backup.run();
+            let outcome = backup.run(awaited);
             drop(lock);
             running.store(false, Ordering::Release);
             if let Some(done) = last.lock().take() {

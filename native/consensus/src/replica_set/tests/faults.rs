@@ -232,3 +232,15 @@ fn a_corrupt_member_votes_but_leads_only_if_no_other_can() {
         assert!(next != leader && (all_corrupt || next == other));
     }
 }
+
+#[test]
+fn a_member_that_cannot_campaign_forgets_a_silent_leader() {
+    let (mut group, leader, [emptied, _]) = running();
+    group.truncate(emptied, 0);
+    group.restart(settings(emptied), FrameId::end_of_term(1));
+    group.slow = vec![emptied];
+    group.tick(&ALL, 4);
+    assert_eq!((group.set(emptied).leader(), group.set(emptied).is_lossy()), (Some(leader), true));
+    group.tick(&[emptied], 2 * ELECTION);
+    assert_eq!(group.set(emptied).leader(), None);
+}
