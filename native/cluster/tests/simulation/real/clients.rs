@@ -1,15 +1,16 @@
 //! Commands of clients, and what a store must show after them.
 //!
-//! Each command appends its number to a list, its *journal*, and does something else in the same batch that follows from this
-//! number alone. So the journals tell which commands a store has, and these tell what else must be in it.
+//! Each command appends its number to a list, its *journal*, and does something else in the same
+//! batch that follows from this number alone. So the journals tell which commands a store has, and
+//! these tell what else must be in it.
 
 use ferric_engine::{Access, Engine, Lsn, Meta, Op, ReadError, WriteError};
 
+use crate::checks::Write;
 use crate::common::list::{KIND, List, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::{NOW, key, run};
-use crate::frames::Write;
 
 /// The key space of the journals: the others are emptied now and then.
 const JOURNALS: u16 = 3;
@@ -65,7 +66,7 @@ pub fn journal(engine: &Engine, journal: u64) -> Result<(Vec<u64>, Lsn), ReadErr
     })
 }
 
-/// All commands that a store tells of, in their order. An error if it does not show what they have done.
+/// All commands in the journals, in order. An error if the store does not show their effects.
 pub fn commands(engine: &Engine, journals: u64) -> Result<Vec<u64>, String> {
     let mut all = Vec::new();
     for number in 0..journals {

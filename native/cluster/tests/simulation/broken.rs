@@ -1,0 +1,65 @@
+//! Rules that the simulation can break on purpose, to show that its checks notice. All of them are
+//! broken in the store, the network, the host or the operator: the product has no such switch.
+
+/// One broken rule, on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Broken {
+    /// MEMBER loses its term and vote in a restart.
+    VotesAreForgotten,
+    /// A follower reports frames as written before it has synced them.
+    AcknowledgesBeforeSync,
+    /// A leader's store commits what it has synced itself.
+    LeaderCommitsAlone,
+    /// After a restart, the whole log counts as committed.
+    AllOnDiskIsCommitted,
+    /// A leader answers reads after its lease has ended.
+    ReadsIgnoreTheLease,
+    /// With ReadIndex and clocks that stop, reads do not wait for their confirmation.
+    ReadsAreNotConfirmed,
+    /// Followers count more ticks than time has passed.
+    HastyTicks,
+    /// The store is reopened with the frames that it was to discard.
+    LogIsNotTruncated,
+    /// MEMBER is made to accept an empty store as the node's own.
+    LostStoreVotes,
+    /// A snapshot comes with the first configuration that its sender saw the receiver in.
+    SnapshotHeaderIsStale,
+    /// Members of the old cluster stay connected to a node after its forced recovery.
+    OldClusterIsHeard,
+    /// Nodes of the previous release claim to support the current cluster version.
+    VersionIsMisreported,
+    /// The end of a failed snapshot transfer is not reported.
+    SnapshotFailureIsNotReported,
+    /// A leader takes no snapshot while it has frames that are not committed.
+    SnapshotWaitsForCommit,
+    /// Compaction removes frames that the node has asked it to keep.
+    NothingIsKept,
+    /// A backup links the segment that the store still writes to.
+    BackupLinksTheLastSegment,
+}
+
+/// What can be broken with model stores, how the checks have to describe the result, and a seed
+/// that shows it. If a change makes that seed miss, the test searches for another, which is slower.
+pub const WITH_MODELS: [(Broken, &str, u64); 15] = [
+    (Broken::VotesAreForgotten, "two leaders", 1),
+    (Broken::AcknowledgesBeforeSync, "no majority", 1),
+    (Broken::LeaderCommitsAlone, "no majority", 1),
+    (Broken::AllOnDiskIsCommitted, "no majority", 1),
+    (Broken::ReadsIgnoreTheLease, "stale read", 3),
+    (Broken::ReadsAreNotConfirmed, "stale read", 2),
+    (Broken::HastyTicks, "stale read", 68),
+    (Broken::LogIsNotTruncated, "no progress", 32),
+    (Broken::LostStoreVotes, "lost frame", 15),
+    (Broken::SnapshotHeaderIsStale, "different configuration", 3),
+    (Broken::OldClusterIsHeard, "no majority", 56),
+    (Broken::VersionIsMisreported, "cluster version exceeded", 3),
+    (Broken::SnapshotFailureIsNotReported, "no progress", 10),
+    (Broken::SnapshotWaitsForCommit, "no progress", 12),
+    (Broken::NothingIsKept, "no progress", 32),
+];
+
+/// The same for real stores.
+pub const WITH_STORES: [(Broken, &str, u64); 2] = [
+    (Broken::LeaderCommitsAlone, "no majority", 1),
+    (Broken::BackupLinksTheLastSegment, "shared inode", 1),
+];

@@ -1,0 +1,197 @@
+//! A node's data directory, on a disk that can fail or lose power within any call.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Result};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ferric_consensus::member::{Member, MemberFile};
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::io::{Io, OpenMode};
+use parking_lot::Mutex;
+
+use crate::model::Log;
+
+pub const DIR: &str = "/node";
+/// How many possible results of a power cut one is drawn from.
+const IMAGES: usize = 6;
+
+/// What is going to happen to a disk, and what has.
+#[derive(Default)]
+pub struct Fate {
+    /// Power is lost after so many more calls. The second number selects what survives.
+    pub power_cut: Option<(u64, u64)>,
+    /// One call fails after so many others.
+    pub error: Option<(u64, Fault)>,
+    /// All writes fail.
+    pub is_failing: bool,
+    /// What a power cut has left. Whatever the node does afterwards has not happened.
+    left: Option<SimIo>,
+}
+
+impl Fate {
+    pub fn is_off(&self) -> bool {
+        self.left.is_some()
+    }
+}
+
+/// The contents of a store's directory.
+#[derive(Clone, Default)]
+pub struct Image {
+    pub files: Vec<(PathBuf, Vec<u8>)>,
+    pub log: Log,
+}
+
+pub struct Disk {
+    pub io: SimIo,
+    pub fate: Arc<Mutex<Fate>>,
+    /// The logs of model stores, by directory. They are kept out of `io` for speed.
+    pub logs: BTreeMap<PathBuf, Rc<RefCell<Log>>>,
+    /// The backups of real stores that are on this disk, as they were taken.
+    pub backups: Rc<RefCell<Vec<(PathBuf, Image)>>>,
+    pub is_full: bool,
+    /// The store's writes do not complete before this time.
+    pub hung_until: u64,
+}
+
+impl Disk {
+    pub fn new() -> Disk {
+        Disk::of(SimIo::new())
+    }
+
+    fn of(io: SimIo) -> Disk {
+        let fate = Arc::<Mutex<Fate>>::default();
+        let (shared, thread) = (Arc::clone(&fate), std::thread::current().id());
+        io.on_call(Box::new(move |io, call| {
+            let mut fate = shared.lock();
+            if fate.is_failing {
+                io.fail_at(call, Fault::Eio);
+            }
+            // What the simulation does while a store's thread is here would be neither before nor
+            // after the power cut.
+            if std::thread::current().id() != thread || fate.is_off() {
+                return;
+            }
+            if let Some(seed) = count_down(&mut fate.power_cut) {
+                fate.left = Some(after_power_cut(io, seed));
+            } else if let Some(fault) = count_down(&mut fate.error) {
+                io.fail_at(call, fault);
+            }
+        }));
+        let (logs, backups) = Default::default();
+        Disk { io, fate, logs, backups, is_full: false, hung_until: 0 }
+    }
+
+    pub fn is_off(&self) -> bool {
+        self.fate.lock().is_off()
+    }
+
+    /// Whether a call may have failed since the disk was powered on.
+    pub fn has_failed(&self) -> bool {
+        self.is_full || self.io.faults_fired() > 0
+    }
+
+    pub fn syncs_directories(&self) -> bool {
+        let is_broken = |name: &str| {
+            let synced = self.io.sync_dir(&Path::new(DIR).join(name));
+            synced.is_err_and(|error| error.kind() != ErrorKind::NotFound)
+        };
+        !["", "store", "store-2", "corrupt-1", "corrupt-2"].into_iter().any(is_broken)
+    }
+
+    pub fn cut_power(&mut self, seed: u64) {
+        self.fate.lock().left.get_or_insert_with(|| after_power_cut(&self.io, seed));
+    }
+
+    /// Powers the disk on again if it is off.
+    pub fn power_on(&mut self) {
+        let left = self.fate.lock().left.clone();
+        if let Some(io) = left {
+            let (logs, backups) = (std::mem::take(&mut self.logs), Rc::clone(&self.backups));
+            *self = Disk { logs, backups, ..Disk::of(io) };
+        }
+    }
+
+    /// Leaves so many bytes free, or makes space again.
+    pub fn fill(&mut self, free: Option<u64>) {
+        self.is_full = free.is_some();
+        self.io.disk_full_after(free.map_or(1 << 40, |free| self.io.used() + free));
+    }
+
+    pub fn repair(&mut self) {
+        let mut fate = self.fate.lock();
+        (fate.power_cut, fate.error, fate.is_failing) = (None, None, false);
+        drop(fate);
+        self.hung_until = 0;
+        self.fill(None);
+    }
+
+    /// The contents of `dir` at one instant, even if a store is writing to it.
+    pub fn copy(&self, dir: &Path) -> Image {
+        let log = self.logs.get(dir).map(|log| log.borrow().clone()).unwrap_or_default();
+        Image { files: read_files(&self.io.snapshot(), dir), log }
+    }
+
+    pub fn remove(&mut self, dir: &Path) -> Result<()> {
+        self.logs.remove(dir);
+        remove_files(&self.io, dir)
+    }
+
+    pub fn remove_quarantined_stores(&mut self) {
+        for number in 1..=8 {
+            let _ = self.remove(&Path::new(DIR).join(format!("corrupt-{number}")));
+        }
+    }
+
+    /// Replaces the contents of `dir`, durably.
+    pub fn write(&mut self, dir: &Path, image: &Image) -> Result<()> {
+        self.remove(dir)?;
+        self.io.create_dir(dir)?;
+        for (name, bytes) in &image.files {
+            self.io.open(&dir.join(name), OpenMode::Create)?.write_durable(bytes, 0)?;
+        }
+        self.logs.insert(dir.to_owned(), Rc::new(RefCell::new(image.log.clone())));
+        self.io.sync_dir(dir)
+    }
+
+    /// Changes MEMBER behind the back of a stopped node.
+    pub fn edit_member(&self, edit: impl FnOnce(&mut Member)) {
+        if let Ok(Some(mut file)) = MemberFile::open(&self.io, Path::new(DIR)) {
+            let mut member = file.member().clone();
+            edit(&mut member);
+            let _ = file.write(member);
+        }
+    }
+}
+
+pub fn read_files(io: &SimIo, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let read = |path: PathBuf| {
+        let file = io.open(&path, OpenMode::Read).ok()?;
+        let mut bytes = vec![0; file.len().ok()? as usize];
+        file.read_exact_at(&mut bytes, 0).ok()?;
+        Some((path.file_name()?.into(), bytes))
+    };
+    io.list(dir).unwrap_or_default().into_iter().filter_map(read).collect()
+}
+
+fn remove_files(io: &SimIo, dir: &Path) -> Result<()> {
+    let Ok(files) = io.list(dir) else { return Ok(()) };
+    files.iter().try_for_each(|file| io.remove(file))?;
+    io.remove_dir(dir)
+}
+
+fn count_down<T>(plan: &mut Option<(u64, T)>) -> Option<T> {
+    let (calls, _) = plan.as_mut()?;
+    if *calls == 0 {
+        return plan.take().map(|(_, what)| what);
+    }
+    *calls -= 1;
+    None
+}
+
+fn after_power_cut(io: &SimIo, seed: u64) -> SimIo {
+    let mut images = io.crash_images(seed, 1 + seed as usize % IMAGES);
+    images.swap_remove((seed >> 8) as usize % images.len())
+}

@@ -1,0 +1,137 @@
+//! Handshakes and messages, by the rules of `links.rs` and `listener.rs` in production.
+
+use ferric_cluster::configuration::FIRST_VERSION;
+use ferric_cluster::{Event, Greeting, Received};
+use ferric_consensus::Message;
+use ferric_consensus::wire::{self, Packet};
+
+use crate::broken::Broken;
+use crate::checks::Outcome;
+use crate::world::{Due, World};
+
+/// Time between two attempts to connect.
+const DIAL_MS: u64 = 200;
+
+/// An established connection: the life and the cluster of the node that has accepted it.
+pub type Connection = Option<(u32, u128)>;
+
+/// A message on its way.
+#[derive(Clone)]
+pub struct Parcel {
+    from: usize,
+    life: u32,
+    cluster: u128,
+    message: Vec<u8>,
+    frames: Vec<u8>,
+}
+
+impl World {
+    /// Closes the connections that a node no longer has or wants, and opens those that it lacks.
+    pub fn dial(&mut self, at: usize) -> Outcome {
+        self.plan(at, DIAL_MS, Due::Dial);
+        for to in 0..self.nodes.len() {
+            let life = self.nodes[to].process.as_ref().map(|_| self.nodes[to].life);
+            let has_timed_out = !self.network.connects(at, to) && self.rng.u8(..5) == 0;
+            let Some(process) = &mut self.nodes[at].process else { break };
+            let is_wanted = process.machine.environment().peers[to];
+            let connection = &mut process.connections[to];
+            connection.take_if(|it| !is_wanted || has_timed_out || Some(it.0) != life);
+            if is_wanted
+                && connection.is_none()
+                && let Some((own, other)) = self.handshake(at, to)?
+                && (own == other || self.breaks(Broken::OldClusterIsHeard))
+                && own.min(other) != 0
+                && let Some(process) = &mut self.nodes[at].process
+            {
+                process.connections[to] = life.map(|life| (life, other));
+            }
+        }
+        Ok(())
+    }
+
+    /// Introduces two nodes if they can reach each other, and returns their clusters.
+    pub fn handshake(&mut self, from: usize, to: usize) -> Outcome<Option<(u128, u128)>> {
+        if !self.network.connects(from, to) {
+            return Ok(None);
+        }
+        let Some((own, other)) = self.greeting(from).zip(self.greeting(to)) else {
+            return Ok(None);
+        };
+        let clusters = (own.cluster, other.cluster);
+        self.tell(to, Event::Met(Box::new(own)))?;
+        self.tell(from, Event::Met(Box::new(other)))?;
+        Ok(Some(clusters))
+    }
+
+    fn greeting(&self, at: usize) -> Option<Greeting> {
+        let process = self.nodes[at].process.as_ref().filter(|it| it.paused_until <= self.now)?;
+        let own = process.board.own.read().clone();
+        if own.version > FIRST_VERSION {
+            return Some(own);
+        }
+        let Greeting { name, node, cluster, members, nodes, clients, version, .. } = own;
+        Some(Greeting {
+            name,
+            node,
+            cluster,
+            members,
+            nodes,
+            clients,
+            version,
+            ..Greeting::default()
+        })
+    }
+
+    pub fn disconnect_except(&mut self, at: usize, ids: &[u64]) {
+        for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
+            if !ids.contains(&process.board.own.read().node) {
+                process.connections[at] = None;
+            }
+        }
+    }
+
+    pub fn send(&mut self, from: usize, to: usize, message: &Message) -> Outcome {
+        let Some(process) = &mut self.nodes[from].process else { return Ok(()) };
+        let is_wanted = process.machine.environment().peers[to];
+        process.connections[to].take_if(|_| !is_wanted);
+        let Some((life, cluster)) = process.connections[to] else { return Ok(()) };
+        let mut frames = Vec::new();
+        for frame in message.frames() {
+            match process.store.as_ref().and_then(|it| it.borrow().engine.read_frame(&frame)) {
+                Some(bytes) => frames.extend(bytes),
+                None => return Ok(()),
+            }
+        }
+        if self.nodes[to].is_old && life == self.nodes[to].life && message.changes().count() > 0 {
+            return Err(format!("cluster version exceeded: n{to} is sent a membership change"));
+        }
+        let count = message.frames().len() as u64;
+        let parcel = Parcel { from, life, cluster, message: wire::encode(message), frames };
+        let [first, second] = self.network.delays((from, to), count, self.now, &mut self.rng);
+        if let Some(delay) = second {
+            self.plan(to, delay, Due::Arrival(Box::new(parcel.clone())));
+        }
+        if let Some(delay) = first {
+            self.plan(to, delay, Due::Arrival(Box::new(parcel)));
+        }
+        Ok(())
+    }
+
+    pub fn arrive(&mut self, at: usize, parcel: Parcel) -> Outcome {
+        let Parcel { from, life, cluster, message, frames } = parcel;
+        let message = match wire::decode(&message) {
+            Ok(Packet::Message(message)) => *message,
+            _ => return Err(format!("malformed message: from n{from}")),
+        };
+        let current = self.nodes[from].process.as_ref().and_then(|it| it.connections[at]);
+        // A vote or a response may be sent again on the next connection.
+        let is_repeated =
+            !message.is_from_leader() && current == Some((self.nodes[at].life, cluster));
+        if life != self.nodes[at].life && !is_repeated {
+            return Ok(());
+        }
+        log::trace!("n{at} receives from n{from}: {message:?}");
+        let received = Received { cluster, message, frames, charge: Default::default() };
+        self.tell(at, Event::Message(Box::new(received)))
+    }
+}

@@ -1,0 +1,133 @@
+//! Three to five nodes in one process, driven by one seed. See "Tests" in ../../README.md.
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod broken;
+mod checks;
+#[path = "../../../engine/tests/common/mod.rs"]
+mod common;
+mod disk;
+mod faults;
+mod host;
+mod links;
+mod mistakes;
+mod model;
+mod network;
+mod node;
+mod operator;
+mod real;
+mod seeds;
+mod snapshots;
+mod store;
+mod world;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use broken::Broken;
+use checks::Outcome;
+use world::{Kind, POSITION, Summary, World};
+
+/// A run ends after so many failing seeds.
+const MAX_FAILURES: usize = 20;
+/// Within how many seeds a broken rule must be caught.
+const MAX_ATTEMPTS: u64 = 3000;
+
+/// Prints what the nodes log and what happens to them, with the simulated time.
+struct Trace;
+
+impl log::Log for Trace {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        let (now, at) = POSITION.get();
+        println!("{now:6} n{at} {}", record.args());
+    }
+
+    fn flush(&self) {}
+}
+
+fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse().unwrap_or_else(|_| panic!("{name} has the invalid value {value}")))
+}
+
+/// As many seeds as the variable `count` says, from `FERRIC_TEST_SEED` on.
+fn seeds(count: &str, usual: u64) -> Range<u64> {
+    let first: u64 = from_env("FERRIC_TEST_SEED").unwrap_or(1);
+    first..first.saturating_add(from_env(count).unwrap_or(usual))
+}
+
+fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
+    let run = AssertUnwindSafe(|| World::run(seed, kind, broken, summary));
+    catch_unwind(run).unwrap_or_else(|_| Err("panic: see above".into()))
+}
+
+fn hold_invariants(kind: Kind, seeds: Range<u64>) {
+    if let Some(level) = from_env("FERRIC_TEST_TRACE") {
+        let _ = log::set_logger(&Trace).map(|()| log::set_max_level(level));
+    }
+    let mut summary = Summary::default();
+    let fails = |seed: &u64| {
+        let outcome = run(*seed, kind, None, &mut summary);
+        outcome.inspect_err(|error| println!("seed {seed}: {error}")).is_err()
+    };
+    let failed: Vec<u64> = seeds.clone().filter(fails).take(MAX_FAILURES).collect();
+    assert!(failed.is_empty(), "{failed:?} failed; repeat with `scripts/check simulate --seed`");
+    println!("{kind:?}, seeds {seeds:?}: {summary:?}");
+}
+
+#[test]
+fn invariants_hold_with_model_stores() {
+    hold_invariants(Kind::Model, seeds("FERRIC_TEST_SEEDS", 150));
+}
+
+#[test]
+fn invariants_hold_with_real_stores() {
+    hold_invariants(Kind::Real, seeds("FERRIC_TEST_STORES", 10));
+}
+
+#[test]
+fn a_copy_of_the_seed_survives_a_power_cut_while_a_snapshot_replaces_it() {
+    hold_invariants(Kind::Model, 578..579);
+}
+
+#[test]
+fn a_seed_repeats_its_run() {
+    let summary = |seed| {
+        let mut summary = Summary::default();
+        (run(seed, Kind::Model, None, &mut summary), summary)
+    };
+    (1..5).for_each(|seed| assert_eq!(summary(seed), summary(seed), "seed {seed}"));
+}
+
+fn catch(kind: Kind, rules: &[(Broken, &str, u64)]) {
+    let only: Option<String> = from_env("FERRIC_TEST_RULE");
+    let is_missed = |(rule, expected, likely): &&(Broken, &str, u64)| {
+        if only.as_ref().is_some_and(|only| *only != format!("{rule:?}")) {
+            return false;
+        }
+        let caught =
+            [*likely].into_iter().chain(seeds("FERRIC_TEST_ATTEMPTS", MAX_ATTEMPTS)).find(|seed| {
+                let outcome = run(*seed, kind, Some(*rule), &mut Summary::default());
+                outcome.is_err_and(|error| {
+                    println!("{rule:?}, seed {seed}: {}", error.lines().next().unwrap_or_default());
+                    error.starts_with(expected)
+                })
+            });
+        caught.is_none()
+    };
+    let missed: Vec<_> = rules.iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+fn broken_rules_are_caught_with_model_stores() {
+    catch(Kind::Model, &broken::WITH_MODELS);
+}
+
+#[test]
+fn broken_rules_are_caught_with_real_stores() {
+    catch(Kind::Real, &broken::WITH_STORES);
+}

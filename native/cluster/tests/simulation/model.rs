@@ -1,0 +1,294 @@
+//! A model of the engine: a list of frames, of which a crash keeps the synced ones and some more.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::path::Path;
+use std::rc::Rc;
+
+use fastrand::Rng;
+use ferric_cluster::Event;
+use ferric_consensus::Frame;
+use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::replica::{FrameAt, LogEnd};
+
+use crate::broken::Broken;
+use crate::checks::{Outcome, Write};
+use crate::disk::{DIR, Disk, Image};
+use crate::store::{Engine, HEADER};
+
+/// The file by which the node knows that there is a store.
+pub const MANIFEST: &str = "STORE";
+/// Why a corrupt store does not open.
+pub const CORRUPT: &str = "the store is corrupt";
+/// The distance between the addresses of two frames.
+pub const STRIDE: u64 = 4096;
+
+/// Four words of header (number, term, commit index, length), and two for each write.
+#[derive(Clone)]
+struct Entry(Rc<[u8]>);
+
+impl Entry {
+    fn new(number: u64, term: u32, commit: u64, writes: &[Write]) -> Entry {
+        let len = (HEADER + 16 * writes.len()) as u64;
+        let header = [number, term.into(), commit, len, 0, 0, 0, 0];
+        let words = header.into_iter().chain(writes.iter().flat_map(|it| [it.id, it.key]));
+        Entry(words.flat_map(u64::to_le_bytes).collect())
+    }
+
+    fn at(&self) -> FrameAt {
+        let (number, incarnation) = (word(&self.0, 0), word(&self.0, 1) as u32);
+        FrameAt { number, incarnation, address: number * STRIDE, len: self.0.len() as u64 }
+    }
+
+    fn writes(&self) -> impl DoubleEndedIterator<Item = Write> {
+        self.0[HEADER..].chunks(16).map(|it| Write { id: word(it, 0), key: word(it, 1) })
+    }
+}
+
+fn word(bytes: &[u8], index: usize) -> u64 {
+    u64::from_le_bytes(bytes[8 * index..8 * index + 8].try_into().unwrap())
+}
+
+/// What a model store has on disk.
+#[derive(Clone, Default)]
+pub struct Log {
+    /// All frames from the first.
+    entries: Vec<Entry>,
+    /// Of so many, only the writes are left.
+    compacted: usize,
+    /// The commit index of the last checkpoint.
+    checkpoint: u64,
+    pub corruption: Option<Corruption>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Corruption {
+    /// This frame cannot be read.
+    pub frame: u64,
+    pub is_known: bool,
+    pub prevents_opening: bool,
+}
+
+impl Log {
+    /// The log of a single server.
+    pub fn of(writes: impl Iterator<Item = Write>) -> Log {
+        let frames = writes.zip(1..).map(|(write, number)| Entry::new(number, 3, 0, &[write]));
+        Log { entries: frames.collect(), ..Log::default() }
+    }
+}
+
+pub struct Model {
+    log: Rc<RefCell<Log>>,
+    end: LogEnd,
+    synced: usize,
+    commit: u64,
+    keep_from: u64,
+    /// The term in which it takes writes.
+    term: Option<u32>,
+    /// The writes of the next frame, if there is going to be one.
+    unsealed: Option<Vec<Write>>,
+    events: VecDeque<Event>,
+    failure: Option<String>,
+    broken: Option<Broken>,
+}
+
+impl Model {
+    pub fn open(
+        disk: &mut Disk,
+        dir: &Path,
+        last_frame: Option<u64>,
+        broken: Option<Broken>,
+    ) -> Outcome<Model> {
+        if disk.io.open(&dir.join(MANIFEST), OpenMode::Read).is_err() {
+            disk.write(dir, &Model::image(Log::default())).map_err(|error| error.to_string())?;
+        }
+        // An earlier attempt may have failed halfway.
+        disk.io.sync_dir(dir).map_err(|error| error.to_string())?;
+        // The node has moved the files of a seed here, unless they have been replaced since.
+        let seed = disk.logs.remove(Path::new(DIR)).unwrap_or_default();
+        let shared = Rc::clone(disk.logs.entry(dir.to_owned()).or_insert(seed));
+        let mut log = shared.borrow_mut();
+        if log.corruption.is_some_and(|it| it.prevents_opening) {
+            return Err(CORRUPT.into());
+        }
+        log.entries.truncate(last_frame.map_or(usize::MAX, |last| last as usize));
+        let (synced, before) = (log.entries.len(), log.entries[..log.compacted].last());
+        let commit = match broken {
+            Some(Broken::AllOnDiskIsCommitted) => synced as u64,
+            _ => log.entries.last().map_or(0, |last| word(&last.0, 2)).max(log.checkpoint),
+        };
+        let end = LogEnd {
+            before: before.map_or((0, 0), |entry| (entry.at().number, entry.at().incarnation)),
+            frames: log.entries[log.compacted..].iter().map(Entry::at).collect(),
+            agreed: commit,
+        };
+        drop(log);
+        Ok(Model {
+            log: shared,
+            end,
+            synced,
+            commit,
+            keep_from: 0,
+            term: None,
+            unsealed: None,
+            events: VecDeque::new(),
+            failure: None,
+            broken,
+        })
+    }
+
+    pub fn image(log: Log) -> Image {
+        Image { files: vec![(MANIFEST.into(), Vec::new())], log }
+    }
+
+    fn len(&self) -> u64 {
+        self.log.borrow().entries.len() as u64
+    }
+
+    fn seal(&mut self, term: u32, writes: &[Write]) {
+        let entry = Entry::new(self.len() + 1, term, self.commit, writes);
+        self.events.push_back(Event::Sealed(entry.at()));
+        self.log.borrow_mut().entries.push(entry);
+    }
+}
+
+impl Engine for Model {
+    fn log_end(&self) -> LogEnd {
+        self.end.clone()
+    }
+
+    fn next_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    fn receive(&mut self, mut frames: &[u8]) -> Outcome {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        while !frames.is_empty() {
+            let (frame, rest) = frames.split_at(word(frames, 3) as usize);
+            if word(frame, 0) != self.len() + 1 || self.term.is_some() {
+                return Err(format!("frame {} does not follow {}", word(frame, 0), self.len()));
+            }
+            self.log.borrow_mut().entries.push(Entry(frame.into()));
+            frames = rest;
+        }
+        Ok(())
+    }
+
+    fn lead(&mut self, term: u32) -> Outcome {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        self.term = Some(term);
+        self.seal(term, &[]);
+        Ok(())
+    }
+
+    fn force_frame(&mut self) {
+        if self.term.is_some() {
+            self.unsealed.get_or_insert_default();
+        }
+    }
+
+    fn flush(&mut self) -> bool {
+        if self.failure.is_some() {
+            return false;
+        }
+        if self.synced < self.len() as usize {
+            self.synced = self.len() as usize;
+            let last = self.log.borrow().entries[self.synced - 1].at();
+            self.events.push_back(Event::Written(last.number, last.incarnation));
+        }
+        let Some((term, writes)) = self.term.zip(self.unsealed.take()) else { return false };
+        self.seal(term, &writes);
+        true
+    }
+
+    fn commit(&mut self, number: u64) {
+        self.commit = number.max(self.commit);
+    }
+
+    fn abandon(&mut self, reason: &str) {
+        self.failure.get_or_insert_with(|| reason.to_owned());
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.failure.clone()
+    }
+
+    fn corruption(&self) -> Option<String> {
+        self.log.borrow().corruption.filter(|it| it.is_known).map(|_| CORRUPT.into())
+    }
+
+    fn keep_from(&mut self, address: u64) {
+        self.keep_from = address;
+    }
+
+    fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>> {
+        let mut log = self.log.borrow_mut();
+        if let Some(it) = log.corruption.as_mut().filter(|it| it.frame == frame.id.number) {
+            it.is_known = true;
+            return None;
+        }
+        let index = (frame.id.number as usize).checked_sub(log.compacted + 1)?;
+        Some(log.entries[log.compacted..].get(index)?.0.to_vec())
+    }
+
+    fn write(&mut self, write: Write) -> Option<u64> {
+        self.term.filter(|_| self.failure.is_none())?;
+        self.unsealed.get_or_insert_default().push(write);
+        Some(self.written_position())
+    }
+
+    fn read(&self, key: u64) -> Option<(u64, u64)> {
+        let is_wanted = |write: &Write| write.key == key;
+        if let Some(write) = self.unsealed.iter().flatten().copied().rfind(is_wanted) {
+            return Some((write.id, self.written_position()));
+        }
+        let log = self.log.borrow();
+        let find = |entry: &Entry| Some((entry.writes().rfind(is_wanted)?.id, entry.at().number));
+        Some(log.entries.iter().rev().find_map(find).unwrap_or_default())
+    }
+
+    fn written_position(&self) -> u64 {
+        self.len() + u64::from(self.unsealed.is_some())
+    }
+
+    fn is_committed(&self, position: u64) -> bool {
+        position <= self.commit
+    }
+
+    fn compact(&mut self, rng: &mut Rng) -> Outcome {
+        let kept =
+            if self.broken == Some(Broken::NothingIsKept) { u64::MAX } else { self.keep_from };
+        let mut log = self.log.borrow_mut();
+        if let Some(corruption) = &mut log.corruption {
+            corruption.is_known = true;
+        }
+        log.checkpoint = self.commit.min(self.synced as u64);
+        let most = log.checkpoint.min((kept / STRIDE).saturating_sub(1)) as usize;
+        log.compacted = log.compacted.max(most.saturating_sub(rng.usize(..3)));
+        Ok(())
+    }
+
+    fn backup(&mut self) -> Outcome<Image> {
+        if self.broken == Some(Broken::SnapshotWaitsForCommit) && self.len() > self.commit {
+            return Err("frames are not committed".into());
+        }
+        let mut log = self.log.borrow_mut();
+        if let Some(corruption) = &mut log.corruption {
+            corruption.is_known = true;
+            return Err(CORRUPT.into());
+        }
+        let mut log = log.clone();
+        log.entries.truncate(self.commit as usize);
+        Ok(Model::image(log))
+    }
+
+    fn writes(&self) -> Outcome<Vec<u64>> {
+        Ok(self.log.borrow().entries.iter().flat_map(Entry::writes).map(|it| it.id).collect())
+    }
+
+    fn close(&mut self, rng: &mut Rng) {
+        self.abandon("the store is closed");
+        let survivors = rng.usize(self.synced..=self.len() as usize);
+        self.log.borrow_mut().entries.truncate(survivors);
+    }
+}

@@ -1,0 +1,84 @@
+//! A network that delays, drops, duplicates and reorders messages, and partitions.
+
+use fastrand::Rng;
+
+use crate::world::MAX_NODES;
+
+/// Which links work, and how well. The default has no faults.
+#[derive(Default)]
+pub struct Network {
+    /// By sender and receiver.
+    cut: [[bool; MAX_NODES]; MAX_NODES],
+    lost: f64,
+    duplicated: f64,
+    /// Messages that take seconds. Only those to nodes with a lower index do, because leases are
+    /// most at risk where requests are quick and responses are not.
+    late: f64,
+    /// A node that receives frames slowly, and until when its link is busy.
+    slow: Option<(usize, u64)>,
+}
+
+impl Network {
+    pub fn new(rng: &mut Rng) -> Network {
+        let mut rate = |most: f64| if rng.u8(..3) == 0 { rng.f64() * most } else { 0.0 };
+        Network { lost: rate(0.2), duplicated: rate(0.2), late: rate(0.3), ..Network::default() }
+    }
+
+    /// Whether a handshake can complete.
+    pub fn connects(&self, one: usize, other: usize) -> bool {
+        !self.cut[one][other] && !self.cut[other][one]
+    }
+
+    /// After how many milliseconds each copy of a message with so many frames arrives.
+    pub fn delays(
+        &mut self,
+        (from, to): (usize, usize),
+        frames: u64,
+        now: u64,
+        rng: &mut Rng,
+    ) -> [Option<u64>; 2] {
+        if self.cut[from][to] || rng.f64() < self.lost {
+            return [None; 2];
+        }
+        if let Some((_, busy_until)) = self.slow.as_mut().filter(|it| it.0 == to && frames > 0) {
+            *busy_until = (now.max(*busy_until) + 40 * frames).min(now + 3000);
+            return [Some(*busy_until - now), None];
+        }
+        [true, rng.f64() < self.duplicated].map(|is_sent| {
+            let is_late = from > to && rng.f64() < self.late;
+            is_sent.then(|| rng.u64(if is_late { 100..3000 } else { 1..10 }))
+        })
+    }
+
+    pub fn heal(&mut self) {
+        (self.cut, self.slow) = Default::default();
+    }
+
+    pub fn slow_down(&mut self, node: usize) {
+        self.slow = Some((node, 0));
+    }
+
+    /// This node reaches few others, or none.
+    pub fn isolate(&mut self, node: usize, rng: &mut Rng) {
+        for other in (0..MAX_NODES).filter(|_| rng.f64() < 0.8) {
+            (self.cut[node][other], self.cut[other][node]) = (true, true);
+        }
+    }
+
+    /// Partitions the network, most likely next to `node`.
+    pub fn partition(&mut self, node: usize, rng: &mut Rng) {
+        let (kind, sides) = (rng.u8(..5), rng.u64(..));
+        let is_cut = |from: usize, to: usize| {
+            let is_across = (sides >> from ^ sides >> to) & 1 == 1;
+            match kind {
+                0 => from == node || to == node,
+                1 => to == node,
+                2 => from == node,
+                3 => is_across,
+                // One node reaches both sides.
+                _ => is_across && from != node && to != node,
+            }
+        };
+        self.cut = std::array::from_fn(|from| std::array::from_fn(|to| is_cut(from, to)));
+    }
+}

@@ -1,0 +1,444 @@
+//! One server: its state machine, and what `driver.rs` does around it in production.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fastrand::Rng;
+use ferric_cluster::configuration::{Configuration, Roster};
+use ferric_cluster::machine::{self, Board, Machine, Peer};
+use ferric_cluster::{Event, Standing, Status};
+use ferric_consensus::{FrameId, Members, Message};
+use parking_lot::Mutex;
+
+use crate::broken::Broken;
+use crate::checks::{History, Outcome};
+use crate::disk::{DIR, Disk, Fate, Image};
+use crate::host::Host;
+use crate::links::Connection;
+use crate::seeds::seed_writes;
+use crate::snapshots::Transfer;
+use crate::store::{HEADER, Handle, Store, frame_of};
+use crate::world::{Due, MAX_NODES, World, index_of};
+
+/// What the state machine has asked of its environment.
+enum Output {
+    Send(usize, Message),
+    DisconnectExcept(Vec<u64>),
+    Snapshot(Transfer),
+    RemoveOldStore,
+    RemoveQuarantinedStores,
+    Reopen,
+}
+
+pub struct Environment {
+    now_ms: u64,
+    rng: Rng,
+    fate: Arc<Mutex<Fate>>,
+    pub peers: [bool; MAX_NODES],
+    outputs: Vec<Output>,
+}
+
+impl Environment {
+    pub fn new(now_ms: u64, rng: Rng, disk: &Disk) -> Environment {
+        let (fate, peers) = (Arc::clone(&disk.fate), Default::default());
+        Environment { now_ms, rng, fate, peers, outputs: Vec::new() }
+    }
+
+    fn push(&mut self, output: Output) {
+        if !self.fate.lock().is_off() {
+            self.outputs.push(output);
+        }
+    }
+}
+
+impl machine::Environment for Environment {
+    type Store = Handle;
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn random(&mut self) -> u64 {
+        self.rng.u64(..)
+    }
+
+    fn connect(&mut self, peers: &[Peer]) {
+        self.peers = Default::default();
+        peers.iter().for_each(|peer| self.peers[index_of(&peer.name)] = true);
+    }
+
+    fn disconnect_except(&mut self, ids: &[u64]) {
+        self.push(Output::DisconnectExcept(ids.to_vec()));
+    }
+
+    fn send(&mut self, peer: &str, message: Message) {
+        self.push(Output::Send(index_of(peer), message));
+    }
+
+    fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId) {
+        self.push(Output::Snapshot(Transfer::new(id, index_of(&peer.name), version, last)));
+    }
+
+    fn remove_old_store(&mut self) {
+        self.push(Output::RemoveOldStore);
+    }
+
+    fn remove_quarantined_stores(&mut self) {
+        self.push(Output::RemoveQuarantinedStores);
+    }
+
+    fn reopen(&mut self) {
+        self.push(Output::Reopen);
+    }
+
+    fn changed(&mut self, _: Standing) {}
+}
+
+/// What the node's thread waits for.
+pub enum Input {
+    Event(Event),
+    Attached(Handle),
+    Tick,
+}
+
+/// A running server.
+pub struct Process {
+    pub machine: Machine<Environment>,
+    pub board: Arc<Board>,
+    pub inbox: VecDeque<Input>,
+    pub host: Host,
+    pub store: Option<Rc<RefCell<Store>>>,
+    /// To each other node.
+    pub connections: [Connection; MAX_NODES],
+    pub transfer: Option<Transfer>,
+    /// Until when nothing in it runs.
+    pub paused_until: u64,
+    /// Until when the node's thread waits, as for a write to MEMBER. Clients are still served.
+    pub blocked_until: u64,
+    /// The store's work has been scheduled.
+    pub is_working: bool,
+    /// The cluster and the configuration that were checked last.
+    pub checked: (u128, Vec<u8>),
+}
+
+/// A computer with a data directory.
+pub struct Node {
+    pub disk: Disk,
+    pub process: Option<Process>,
+    /// Counts its starts.
+    pub life: u32,
+    /// What its clock showed at time 0, and its speed in thousandths.
+    pub clock: (u64, u64),
+    pub election_ms: u64,
+    /// It runs the previous release.
+    pub is_old: bool,
+    pub was_rolled_back: bool,
+    pub record: Record,
+}
+
+/// What the simulation remembers about the contents of a data directory.
+#[derive(Default)]
+pub struct Record {
+    /// An index into [`World::histories`].
+    pub history: Option<usize>,
+    pub members_of: u64,
+    /// The highest commit index of its store.
+    pub commit: u64,
+    /// The last frame that its store has synced, and must therefore find again.
+    pub synced: FrameId,
+    /// A store of this node has been corrupt, so a repair may have taken synced frames from it.
+    pub was_corrupt: bool,
+    /// How often the node has accepted a store.
+    pub attachments: u32,
+    /// MEMBER says where the log ends.
+    pub was_stopped_gracefully: bool,
+    /// A copy of the store, and `attachments` at that time.
+    pub copy: Option<(Image, u32)>,
+    /// The node's own store, while another one is in its place.
+    pub displaced: Option<Image>,
+}
+
+impl Node {
+    pub fn now_ms(&self, now: u64) -> u64 {
+        self.clock.0 + now * self.clock.1 / 1000
+    }
+
+    pub fn status(&self) -> Option<Status> {
+        Some(self.process.as_ref()?.board.status.lock().clone())
+    }
+
+    pub fn store(&self) -> Option<Rc<RefCell<Store>>> {
+        self.process.as_ref()?.store.clone()
+    }
+
+    pub fn leads(&self) -> bool {
+        self.process.as_ref().is_some_and(|it| it.board.status.lock().standing == Standing::Leader)
+    }
+}
+
+impl Process {
+    /// The name of the directory that the store is not in.
+    pub fn spare_store(&self) -> &'static str {
+        if *self.board.store.read() == "store" { "store-2" } else { "store" }
+    }
+}
+
+pub fn store_dir(name: &str) -> PathBuf {
+    Path::new(DIR).join(name)
+}
+
+impl World {
+    /// Passes an event to a node, if it is running.
+    pub fn tell(&mut self, at: usize, event: Event) -> Outcome {
+        self.enqueue(at, Input::Event(event))
+    }
+
+    pub fn enqueue(&mut self, at: usize, input: Input) -> Outcome {
+        self.collect_events(at);
+        if let Some(process) = &mut self.nodes[at].process {
+            process.inbox.push_back(input);
+        }
+        self.run_node(at)
+    }
+
+    /// Lets a node's thread handle all that is waiting.
+    pub fn run_node(&mut self, at: usize) -> Outcome {
+        loop {
+            self.collect_events(at);
+            self.trace(at);
+            let node = &mut self.nodes[at];
+            if node.disk.is_off() {
+                return self.kill(at);
+            }
+            let now_ms = node.now_ms(self.now);
+            let is_free = |it: &&mut Process| it.paused_until.max(it.blocked_until) <= self.now;
+            let Some(process) = node.process.as_mut().filter(is_free) else { return Ok(()) };
+            let Some(input) = process.inbox.pop_front() else { return Ok(()) };
+            let machine = &mut process.machine;
+            machine.environment().now_ms = now_ms;
+            match input {
+                Input::Tick => {
+                    machine.tick();
+                    self.after_tick(at);
+                }
+                Input::Attached(store) => {
+                    machine.attach(store);
+                    node.record.attachments += u32::from(machine.store().is_some());
+                }
+                Input::Event(event) => {
+                    if let (Event::Message(received), Some(store)) = (&event, &process.store) {
+                        store.borrow_mut().arriving = received.message.frames().collect();
+                    }
+                    machine.handle(event);
+                }
+            }
+            self.check_node(at).map_err(|error| format!("{error} (n{at})"))?;
+            self.carry_out(at)?;
+        }
+    }
+
+    fn after_tick(&mut self, at: usize) {
+        let node = &self.nodes[at];
+        let Some(process) = &node.process else { return };
+        let mut delay = process.machine.tick_ms() * 1000 / node.clock.1 + 1;
+        if self.breaks(Broken::HastyTicks) && !node.leads() {
+            delay /= 3;
+        }
+        self.plan(at, delay, Due::Tick);
+    }
+
+    /// Moves what the store has reported into the node's inbox.
+    pub fn collect_events(&mut self, at: usize) {
+        let Node { process: Some(process), record, .. } = &mut self.nodes[at] else { return };
+        let Some(mut store) = process.store.as_ref().map(|it| it.borrow_mut()) else { return };
+        while let Some(event) = store.engine.next_event() {
+            match event {
+                Event::Sealed(frame) => store.frames.push(frame_of(&frame)),
+                Event::Written(number, term) => {
+                    record.synced = FrameId { number, term: term.into() };
+                    if let Some(history) = record.history {
+                        self.histories[history].sync(process.board.own.read().node, record.synced);
+                    }
+                    if self.broken == Some(Broken::LeaderCommitsAlone) && store.is_prepared {
+                        store.commit = number;
+                        store.engine.commit(number);
+                    }
+                }
+                _ => {}
+            }
+            process.inbox.push_back(Input::Event(event));
+        }
+    }
+
+    fn carry_out(&mut self, at: usize) -> Outcome {
+        let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
+        let spare = process.spare_store();
+        let has_jobs = process.store.as_ref().is_some_and(|it| !it.borrow().jobs.is_empty());
+        for output in std::mem::take(&mut process.machine.environment().outputs) {
+            match output {
+                Output::Send(to, message) => self.send(at, to, &message)?,
+                Output::DisconnectExcept(ids) => self.disconnect_except(at, &ids),
+                Output::Snapshot(transfer) => self.begin_transfer(at, transfer)?,
+                Output::RemoveOldStore if self.nodes[at].disk.is_off() => {}
+                Output::RemoveOldStore => drop(self.nodes[at].disk.remove(&store_dir(spare))),
+                Output::RemoveQuarantinedStores => self.nodes[at].disk.remove_quarantined_stores(),
+                Output::Reopen => self.reopen(at),
+            }
+        }
+        if has_jobs {
+            self.plan_work(at);
+        }
+        Ok(())
+    }
+
+    pub fn plan_work(&mut self, at: usize) {
+        let Some(process) = &mut self.nodes[at].process else { return };
+        if !std::mem::replace(&mut process.is_working, true) {
+            let is_slow = self.is_troubled && self.rng.f64() < self.habits.slow_writes;
+            let delay = self.rng.u64(if is_slow { 20..300 } else { 1..5 });
+            self.plan(at, delay, Due::Work);
+        }
+    }
+
+    /// The store's disk completes what it was asked to do.
+    pub fn work(&mut self, at: usize) -> Outcome {
+        let is_hasty = self.breaks(Broken::AcknowledgesBeforeSync);
+        let Node { process: Some(process), disk, .. } = &mut self.nodes[at] else { return Ok(()) };
+        if disk.hung_until > self.now {
+            self.plan(at, 100, Due::Work);
+            return Ok(());
+        }
+        process.is_working = false;
+        let Some(shared) = process.store.clone() else { return Ok(()) };
+        let mut store = shared.borrow_mut();
+        store.is_full = disk.is_full;
+        if disk.fate.lock().is_failing {
+            store.engine.abandon("input/output error");
+        }
+        let mut goes_on = store.engine.flush();
+        let (has_jobs, last) = (!store.jobs.is_empty(), store.last());
+        let event = match store.work() {
+            Ok(None) if is_hasty && has_jobs && !store.is_prepared && store.jobs.is_empty() => {
+                Some(Event::Written(last.number, last.term as u32))
+            }
+            Ok(event) => event,
+            Err(reason) if store.engine.failure().is_some() || disk.has_failed() => {
+                store.jobs.clear();
+                Some(Event::Lost(reason))
+            }
+            Err(reason) => return Err(format!("refused frames: {reason} (n{at})")),
+        };
+        goes_on |= has_jobs;
+        if store.is_full && !store.jobs.is_empty() {
+            disk.hung_until = self.now + 100;
+        }
+        drop(store);
+        if goes_on {
+            self.plan_work(at);
+        }
+        match event {
+            Some(event) => self.tell(at, event),
+            None => self.run_node(at),
+        }
+    }
+
+    /// Checks what a node has done in its last step, and sends the replies that this allows.
+    pub fn check_node(&mut self, at: usize) -> Outcome {
+        self.check_configuration(at)?;
+        let Node { process: Some(process), record, .. } = &mut self.nodes[at] else {
+            return Ok(());
+        };
+        let (Some(store), Some(history)) = (&process.store, record.history) else { return Ok(()) };
+        let (mut store, history) = (store.borrow_mut(), &mut self.histories[history]);
+        let (id, cluster) = (process.board.own.read().node, process.board.own.read().cluster);
+        // A forced recovery has not taken effect yet.
+        if cluster != history.cluster {
+            return Ok(());
+        }
+        for number in store.checked + 1..=store.commit {
+            let frame = store.frame(number).ok_or(format!("lost frame: {number} is committed"))?;
+            if let Some(bytes) = store.engine.read_frame(frame) {
+                history.commit(frame.id, crc32c::crc32c(&bytes[HEADER..]).into())?;
+            }
+        }
+        (store.checked, record.commit) = (store.commit, store.commit.max(record.commit));
+        let (elected, commit) = (store.elected.take(), store.commit);
+        if let Some(term) = elected {
+            history.lead(id, term, store.last())?;
+        }
+        for reply in store.take_replies() {
+            self.summary.replies += 1;
+            history.reply(reply, commit)?;
+        }
+        // A store may know of more committed frames than its node, until the node's first tick.
+        if process.board.status.lock().standing != Standing::Seeking {
+            history.check_applied(commit, record.members_of)?;
+        }
+        if elected.is_some() {
+            drop(store);
+            self.summary.elections += 1;
+            if self.is_troubled && self.rng.f64() < self.habits.isolated_leaders {
+                self.network.isolate(at, &mut self.rng);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_configuration(&mut self, at: usize) -> Outcome {
+        let Some(Process { board, checked, .. }) = &mut self.nodes[at].process else {
+            return Ok(());
+        };
+        let (own, header) = (board.own.read(), board.snapshot_header.read());
+        if own.cluster == 0 || (own.cluster, &*header) == (checked.0, &checked.1) {
+            return Ok(());
+        }
+        *checked = (own.cluster, header.clone());
+        let (cluster, is_finalized) = (own.cluster, !header.is_empty());
+        let sent = Configuration::decode(&header);
+        let is_seeded = sent.as_ref().is_some_and(|it| it.membership.seed != 0);
+        let (frame, members, roster) = match sent {
+            Some(it) if it.membership.is_seeding => return Ok(()),
+            Some(it) => (it.members_of.number, it.members, it.membership.roster),
+            None => (0, Members::voting(&own.members), Roster::default()),
+        };
+        drop((own, header));
+        if is_finalized && self.nodes[at].is_old {
+            return Err("cluster version exceeded: an old node has a new MEMBER".into());
+        }
+        let history = self.history_of(at, cluster, is_seeded.then_some(frame))?;
+        let record = &mut self.nodes[at].record;
+        (record.history, record.members_of) = (Some(history), frame);
+        self.histories[history].configure(frame, members, roster)
+    }
+
+    /// `seed_end` is the last frame of the data that a new cluster starts with, if there is any.
+    fn history_of(&mut self, at: usize, cluster: u128, seed_end: Option<u64>) -> Outcome<usize> {
+        if let Some(known) = self.histories.iter().position(|it| it.cluster == cluster) {
+            return Ok(known);
+        }
+        let record = &self.nodes[at].record;
+        let history = match record.history {
+            Some(old) => {
+                self.summary.recoveries += 1;
+                self.histories[old].fork(cluster, record.commit)
+            }
+            None => {
+                let founders = &self.nodes[..self.habits.founders];
+                let members = founders.iter().filter(|node| node.record.history.is_some());
+                if 2 * members.count() > founders.len() {
+                    return Err("lost frame: a second cluster was bootstrapped".into());
+                }
+                let mut history = History::new(cluster);
+                if let Some(end) = seed_end {
+                    seed_writes().for_each(|write| history.acknowledge(write, end));
+                }
+                history
+            }
+        };
+        self.histories.push(history);
+        Ok(self.histories.len() - 1)
+    }
+}

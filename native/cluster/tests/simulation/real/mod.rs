@@ -1,0 +1,268 @@
+//! The real engine on a simulated disk. Compaction and backups run on its own threads, so a seed
+//! does not always repeat the same run.
+
+mod clients;
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
+
+use fastrand::Rng;
+use ferric_cluster::Event;
+use ferric_consensus::Frame;
+use ferric_engine::Options;
+use ferric_engine::io::Io;
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd};
+use parking_lot::Mutex;
+
+use crate::broken::Broken;
+use crate::checks::{Outcome, Write};
+use crate::common::quiet;
+use crate::common::watch::with_lists;
+use crate::disk::{DIR, Disk, Fate, Image, read_files};
+use crate::store::Engine;
+use crate::world::MAX_KEYS;
+
+pub const SEGMENT_SHIFT: u32 = 16;
+const SEGMENT_PREFIX: &str = "segment-";
+
+/// Collects what the engine reports until the power is cut.
+struct Listener {
+    fate: Arc<Mutex<Fate>>,
+    events: Mutex<VecDeque<Event>>,
+}
+
+impl Listener {
+    fn push(&self, event: Event) {
+        let fate = self.fate.lock();
+        if !fate.is_off() {
+            self.events.lock().push_back(event);
+        }
+    }
+}
+
+impl Agreement for Listener {
+    fn sealed(&self, frame: FrameAt) {
+        self.push(Event::Sealed(frame));
+    }
+
+    fn written(&self, number: u64, term: u32) {
+        self.push(Event::Written(number, term));
+    }
+}
+
+pub struct Real {
+    engine: Arc<ferric_engine::Engine>,
+    io: SimIo,
+    dir: PathBuf,
+    listener: Arc<Listener>,
+    compaction: Option<Receiver<Outcome>>,
+    backups: Rc<RefCell<Vec<(PathBuf, Image)>>>,
+    broken: Option<Broken>,
+}
+
+impl Real {
+    pub fn open(
+        disk: &Disk,
+        dir: &Path,
+        identity: Identity,
+        last_frame: Option<u64>,
+        broken: Option<Broken>,
+    ) -> Outcome<Real> {
+        let listener =
+            Arc::new(Listener { fate: Arc::clone(&disk.fate), events: Mutex::default() });
+        let options = Options {
+            dir: dir.to_owned(),
+            agreement: Some(Arc::clone(&listener) as _),
+            identity: Some(identity),
+            last_frame,
+            merge_rate: 0,
+            ..with_lists(quiet(Arc::new(disk.io.clone())))
+        };
+        Ok(Real {
+            engine: ferric_engine::Engine::open(options).map_err(|error| error.to_string())?,
+            io: disk.io.clone(),
+            dir: dir.to_owned(),
+            listener,
+            compaction: None,
+            backups: Rc::clone(&disk.backups),
+            broken,
+        })
+    }
+
+    /// Waits for one of the engine's threads, unless that may be waiting for a commit.
+    fn wait(&self, done: &Receiver<Outcome>) -> Option<Outcome> {
+        loop {
+            match done.recv_timeout(Duration::from_millis(1)) {
+                Ok(outcome) => return Some(outcome),
+                Err(RecvTimeoutError::Disconnected) => return Some(Err("it has ended".into())),
+                Err(_) if !self.is_committed(self.written_position()) => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn link_last_segment(&self, backup: &Path) {
+        let files = self.io.list(backup).unwrap_or_default();
+        if let Some(last) = files.iter().filter(|path| is_segment(path)).max() {
+            let original = self.dir.join(last.file_name().unwrap());
+            let _ = self.io.remove(last).and_then(|()| self.io.hard_link(&original, last));
+        }
+    }
+}
+
+impl Engine for Real {
+    fn log_end(&self) -> LogEnd {
+        self.engine.log_end()
+    }
+
+    fn next_event(&mut self) -> Option<Event> {
+        self.listener.events.lock().pop_front()
+    }
+
+    fn receive(&mut self, frames: &[u8]) -> Outcome {
+        self.engine.receive(frames).map_err(|error| error.to_string())
+    }
+
+    fn lead(&mut self, term: u32) -> Outcome {
+        self.engine.lead(term).map_err(|error| error.to_string())
+    }
+
+    fn force_frame(&mut self) {
+        self.engine.force_frame();
+        self.engine.commit();
+    }
+
+    fn flush(&mut self) -> bool {
+        self.engine.commit();
+        false
+    }
+
+    fn commit(&mut self, number: u64) {
+        self.engine.agree(number);
+    }
+
+    fn abandon(&mut self, reason: &str) {
+        self.engine.abandon(reason);
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.engine.failure()
+    }
+
+    fn corruption(&self) -> Option<String> {
+        self.engine.corruption().first().map(ToString::to_string)
+    }
+
+    fn keep_from(&mut self, address: u64) {
+        self.engine.keep_from(address);
+    }
+
+    fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>> {
+        let Frame { id, address, len } = *frame;
+        let at = FrameAt { number: id.number, incarnation: id.term as u32, address, len };
+        self.engine.read_frame(&at).ok()
+    }
+
+    fn write(&mut self, write: Write) -> Option<u64> {
+        clients::execute(&self.engine, write).ok()
+    }
+
+    fn read(&self, key: u64) -> Option<(u64, u64)> {
+        let (ids, position) = clients::journal(&self.engine, key).ok()?;
+        Some((ids.last().copied().unwrap_or(0), position))
+    }
+
+    fn written_position(&self) -> u64 {
+        self.engine.written()
+    }
+
+    fn is_committed(&self, position: u64) -> bool {
+        self.engine.is_durable(position)
+    }
+
+    fn compact(&mut self, rng: &mut Rng) -> Outcome {
+        if self.failure().is_some() {
+            return Ok(());
+        }
+        if rng.u8(..4) == 0 && self.engine.durable() > 0 {
+            return self.backup().map(drop).map_err(|error| format!("failed backup: {error}"));
+        }
+        let done = self.compaction.take().unwrap_or_else(|| {
+            let (sender, done) = channel();
+            let report = Box::new(move |outcome| drop(sender.send(outcome)));
+            if rng.bool() {
+                self.engine.merge_now(report)
+            } else {
+                self.engine.checkpoint(report)
+            }
+            done
+        });
+        let outcome = self.wait(&done);
+        self.compaction = outcome.is_none().then_some(done);
+        outcome.unwrap_or(Ok(())).map_err(|error| format!("failed compaction: {error}"))
+    }
+
+    fn backup(&mut self) -> Outcome<Image> {
+        let path = Path::new(DIR).join(format!("backup-{}", self.backups.borrow().len()));
+        let (sender, done) = channel();
+        self.engine.backup_committed(&path, Box::new(move |outcome| drop(sender.send(outcome))));
+        let outcome = done.recv().map_err(|error| error.to_string())?;
+        if self.broken == Some(Broken::BackupLinksTheLastSegment) {
+            self.link_last_segment(&path);
+        }
+        let image =
+            outcome.map(|_| Image { files: read_files(&self.io, &path), ..Image::default() });
+        let kept = image.clone().ok().filter(|_| !self.listener.fate.lock().is_off());
+        self.backups.borrow_mut().push((path, kept.unwrap_or_default()));
+        image
+    }
+
+    fn writes(&self) -> Outcome<Vec<u64>> {
+        clients::commands(&self.engine, MAX_KEYS)
+    }
+
+    fn close(&mut self, _: &mut Rng) {
+        self.engine.commit();
+        // It would wait for the other nodes, which do not run meanwhile.
+        if self.engine.undurable() > 0 {
+            self.engine.abandon("the store is closed");
+        }
+        let _ = self.engine.close();
+        self.engine.abandon("the store is closed");
+    }
+}
+
+/// Leaves the store of a single server in the data directory.
+pub fn write_seed(io: &SimIo, writes: impl Iterator<Item = Write>) {
+    let options = Options { dir: DIR.into(), ..with_lists(quiet(Arc::new(io.clone()))) };
+    let engine = ferric_engine::Engine::open(options).expect("an empty disk");
+    for write in writes {
+        clients::execute(&engine, write).expect("it has space");
+    }
+    engine.close().expect("it has space");
+}
+
+fn is_segment(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(SEGMENT_PREFIX))
+}
+
+/// Backups share inodes with their store, so any frame that is written to one of those shows in a
+/// backup. The index that may be appended behind a segment's frames is no frame.
+pub fn check_backups(disk: &Disk) -> Outcome {
+    let frames = |bytes: &[u8]| bytes[..bytes.len().min(1 << SEGMENT_SHIFT)].to_vec();
+    for (dir, image) in disk.backups.borrow().iter() {
+        for (name, now) in read_files(&disk.io, dir).iter().filter(|(name, _)| is_segment(name)) {
+            let before = image.files.iter().find(|(other, _)| other == name);
+            if before.is_some_and(|(_, before)| frames(before) != frames(now)) {
+                return Err(format!("shared inode: {} has changed", dir.join(name).display()));
+            }
+        }
+    }
+    Ok(())
+}

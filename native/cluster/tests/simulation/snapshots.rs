@@ -1,0 +1,142 @@
+//! Transfers snapshots, in steps between which anything may happen to either node.
+
+use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+
+use ferric_cluster::configuration::VERSION;
+use ferric_cluster::{Event, Snapshot};
+use ferric_consensus::FrameId;
+
+use crate::broken::Broken;
+use crate::checks::Outcome;
+use crate::disk::Image;
+use crate::node::{Node, Process, store_dir};
+use crate::world::{Due, World};
+
+enum Stage {
+    Connecting,
+    /// This and the later stages end with the receiver's life.
+    BackingUp,
+    Sending(Image, Vec<u8>),
+    Installing(Receiver<bool>),
+    Ended(bool),
+}
+
+pub struct Transfer {
+    id: u64,
+    to: usize,
+    life: u32,
+    has_header: bool,
+    last: FrameId,
+    /// The sender's configuration when the transfer began.
+    first_header: Vec<u8>,
+    stage: Stage,
+}
+
+impl Transfer {
+    pub fn new(id: u64, to: usize, version: u32, last: FrameId) -> Transfer {
+        let (has_header, first_header) = (version >= VERSION, Vec::new());
+        Transfer { id, to, life: 0, has_header, last, first_header, stage: Stage::Connecting }
+    }
+}
+
+impl World {
+    pub fn begin_transfer(&mut self, at: usize, transfer: Transfer) -> Outcome {
+        let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
+        let first_header = process.board.snapshot_header.read().clone();
+        if process.transfer.replace(Transfer { first_header, ..transfer }).is_some() {
+            return Err(format!("concurrent snapshots: from n{at}"));
+        }
+        self.plan(at, 1, Due::Transfer);
+        Ok(())
+    }
+
+    pub fn continue_transfer(&mut self, at: usize) -> Outcome {
+        let life = self.nodes[at].life;
+        let process = self.nodes[at].process.as_mut();
+        let Some(mut transfer) = process.and_then(|it| it.transfer.take()) else { return Ok(()) };
+        transfer.stage = self.next_stage(at, &mut transfer)?;
+        let delay = match transfer.stage {
+            Stage::Ended(is_installed) => {
+                log::debug!("n{at} has sent n{} a snapshot: {is_installed}", transfer.to);
+                self.summary.snapshots += u64::from(is_installed);
+                if is_installed || !self.breaks(Broken::SnapshotFailureIsNotReported) {
+                    self.tell(at, Event::SnapshotSent(transfer.id, is_installed))?;
+                }
+                return Ok(());
+            }
+            Stage::Sending(..) => self.rng.u64(10..500),
+            _ => self.rng.u64(1..40),
+        };
+        if let Node { process: Some(process), life: current, .. } = &mut self.nodes[at]
+            && *current == life
+        {
+            process.transfer = Some(transfer);
+            self.plan(at, delay, Due::Transfer);
+        }
+        Ok(())
+    }
+
+    fn next_stage(&mut self, at: usize, transfer: &mut Transfer) -> Outcome<Stage> {
+        let (to, failed) = (transfer.to, Stage::Ended(false));
+        let is_connected = self.nodes[to].process.is_some()
+            && self.nodes[to].life == transfer.life
+            && self.network.connects(at, to);
+        Ok(match std::mem::replace(&mut transfer.stage, Stage::Connecting) {
+            Stage::Connecting => {
+                transfer.life = self.nodes[to].life;
+                match self.handshake(at, to)? {
+                    Some((own, other)) if own == other || other == 0 && transfer.has_header => {
+                        Stage::BackingUp
+                    }
+                    _ => failed,
+                }
+            }
+            Stage::BackingUp => {
+                let Some(Process { store: Some(store), board, .. }) = &self.nodes[at].process
+                else {
+                    return Ok(failed);
+                };
+                let header = match self.broken {
+                    _ if !transfer.has_header => Vec::new(),
+                    Some(Broken::SnapshotHeaderIsStale) => transfer.first_header.clone(),
+                    _ => board.snapshot_header.read().clone(),
+                };
+                match store.borrow_mut().engine.backup() {
+                    Ok(image) => Stage::Sending(image, header),
+                    Err(_) => failed,
+                }
+            }
+            Stage::Sending(image, header) if is_connected => {
+                if self.nodes[to].is_old && !header.is_empty() {
+                    return Err(format!("cluster version exceeded: n{to} is sent a configuration"));
+                }
+                self.deliver(to, transfer.last, &image, header)?
+            }
+            Stage::Installing(answer) if is_connected => match answer.try_recv() {
+                Err(TryRecvError::Empty) => Stage::Installing(answer),
+                answer => Stage::Ended(answer == Ok(true)),
+            },
+            _ => failed,
+        })
+    }
+
+    fn deliver(
+        &mut self,
+        at: usize,
+        last: FrameId,
+        image: &Image,
+        header: Vec<u8>,
+    ) -> Outcome<Stage> {
+        // A node that has not caught up with its inbox may have another snapshot in it.
+        let Some(process) = self.nodes[at].process.as_ref().filter(|it| it.inbox.is_empty()) else {
+            return Ok(Stage::Ended(false));
+        };
+        let store = process.spare_store();
+        if self.nodes[at].disk.write(&store_dir(store), image).is_err() {
+            return self.run_node(at).map(|()| Stage::Ended(false));
+        }
+        let (answer, answered) = sync_channel(1);
+        self.tell(at, Event::SnapshotReceived(Snapshot { last, store, header }, answer))?;
+        Ok(Stage::Installing(answered))
+    }
+}

@@ -1,0 +1,233 @@
+//! An open store as the node sees it, with the follower's thread and the clients that wait. It
+//! does for both kinds of [`Engine`] what `follower.rs` does in production.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fastrand::Rng;
+use ferric_cluster::{Charge, Event, machine};
+use ferric_consensus::{Frame, FrameId};
+use ferric_engine::replica::{FrameAt, LogEnd};
+use parking_lot::Mutex;
+
+use crate::checks::{Outcome, Reply, Write};
+use crate::disk::{Fate, Image};
+
+/// Bytes at the start of a frame in which replicas may differ.
+pub const HEADER: usize = 64;
+
+/// What the simulation needs of a storage engine. Positions are the engine's own.
+pub trait Engine {
+    fn log_end(&self) -> LogEnd;
+    /// The next [`Event::Sealed`] or [`Event::Written`].
+    fn next_event(&mut self) -> Option<Event>;
+    fn receive(&mut self, frames: &[u8]) -> Outcome;
+    fn lead(&mut self, term: u32) -> Outcome;
+    fn force_frame(&mut self);
+    /// Goes on with sealing and syncing. Returns whether more remains to be done.
+    fn flush(&mut self) -> bool;
+    fn commit(&mut self, number: u64);
+    fn abandon(&mut self, reason: &str);
+    fn failure(&self) -> Option<String>;
+    fn corruption(&self) -> Option<String>;
+    fn keep_from(&mut self, address: u64);
+    /// `None` if compaction has removed the frame, or it is corrupt.
+    fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>>;
+    /// Returns the position that the reply waits for, or `None` if the write is refused.
+    fn write(&mut self, write: Write) -> Option<u64>;
+    /// The ID of the last write to a key, or 0, and the position that the reply waits for.
+    fn read(&self, key: u64) -> Option<(u64, u64)>;
+    fn written_position(&self) -> u64;
+    fn is_committed(&self, position: u64) -> bool;
+    /// Does some of its background work: compaction, checkpoints or a scrub.
+    fn compact(&mut self, rng: &mut Rng) -> Outcome;
+    /// Takes a backup of the committed frames.
+    fn backup(&mut self) -> Outcome<Image>;
+    /// The IDs of all writes that the store shows.
+    fn writes(&self) -> Outcome<Vec<u64>>;
+    fn close(&mut self, rng: &mut Rng);
+}
+
+pub enum Job {
+    Receive(Vec<u8>),
+    Lead(u32),
+    ForceFrame,
+}
+
+pub struct Store {
+    pub engine: Box<dyn Engine>,
+    fate: Arc<Mutex<Fate>>,
+    pub jobs: VecDeque<Job>,
+    /// The frames of the log after `before`, including those in `jobs`.
+    pub frames: Vec<Frame>,
+    pub before: FrameId,
+    /// The frames of the message that the node is handling.
+    pub arriving: Vec<Frame>,
+    pub commit: u64,
+    /// The commit index up to which the frames have been checked.
+    pub checked: u64,
+    /// A term in which the node has begun to lead, until that has been checked.
+    pub elected: Option<u64>,
+    pub is_prepared: bool,
+    pub is_full: bool,
+    /// Each waits for a position, and for the confirmation of a ticket.
+    pub replies: Vec<(u64, u64, Reply)>,
+    /// The last ticket that was given out, that the node has taken, and that it has confirmed.
+    pub tickets: [u64; 3],
+}
+
+impl Store {
+    pub fn new(engine: Box<dyn Engine>, fate: &Arc<Mutex<Fate>>) -> Store {
+        let LogEnd { before: (number, term), frames, agreed } = engine.log_end();
+        Store {
+            engine,
+            fate: Arc::clone(fate),
+            jobs: VecDeque::new(),
+            frames: frames.iter().map(frame_of).collect(),
+            before: FrameId { number, term: term.into() },
+            arriving: Vec::new(),
+            commit: agreed,
+            checked: number,
+            elected: None,
+            is_prepared: false,
+            is_full: false,
+            replies: Vec::new(),
+            tickets: [0; 3],
+        }
+    }
+
+    pub fn last(&self) -> FrameId {
+        self.frames.last().map_or(self.before, |frame| frame.id)
+    }
+
+    pub fn frame(&self, number: u64) -> Option<&Frame> {
+        self.frames.get(number.checked_sub(self.before.number + 1)? as usize)
+    }
+
+    /// Does the jobs that the disk has space for.
+    pub fn work(&mut self) -> Outcome<Option<Event>> {
+        while let Some(job) = self.jobs.pop_front() {
+            match job {
+                Job::Receive(_) if self.is_full && self.engine.failure().is_none() => {
+                    self.jobs.push_front(job);
+                    break;
+                }
+                Job::Receive(frames) => self.engine.receive(&frames)?,
+                Job::ForceFrame => self.engine.force_frame(),
+                Job::Lead(term) => {
+                    self.engine.lead(term)?;
+                    self.is_prepared = true;
+                    return Ok(Some(Event::Prepared(term)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes out the replies that may be sent.
+    pub fn take_replies(&mut self) -> Vec<Reply> {
+        let is_due = |(position, ticket, _): &mut (u64, u64, Reply)| {
+            self.engine.is_committed(*position) && *ticket <= self.tickets[2]
+        };
+        self.replies.extract_if(.., is_due).map(|(.., reply)| reply).collect()
+    }
+}
+
+/// The state machine's reference to a store.
+pub struct Handle(pub Rc<RefCell<Store>>);
+
+impl Handle {
+    /// Changes the store, unless the power was cut earlier in this step.
+    fn change(&self, change: impl FnOnce(&mut Store)) {
+        let mut store = self.0.borrow_mut();
+        if !store.fate.lock().is_off() {
+            change(&mut store);
+        }
+    }
+}
+
+impl machine::Store for Handle {
+    fn log_end(&self) -> LogEnd {
+        self.0.borrow().engine.log_end()
+    }
+
+    fn append(&mut self, frames: Vec<u8>, _: Charge) {
+        self.change(|store| {
+            let last = store.last().number;
+            store.frames.extend(store.arriving.iter().filter(|frame| frame.id.number > last));
+            store.jobs.push_back(Job::Receive(frames));
+        });
+    }
+
+    fn lead(&mut self, term: u32) {
+        self.change(|store| {
+            store.elected = Some(term.into());
+            store.jobs.push_back(Job::Lead(term));
+        });
+    }
+
+    fn force_frame(&mut self) {
+        self.change(|store| store.jobs.push_back(Job::ForceFrame));
+    }
+
+    fn commit(&mut self, number: u64) {
+        self.change(|store| {
+            store.commit = number.max(store.commit);
+            store.engine.commit(number);
+        });
+    }
+
+    fn abandon(&mut self, reason: &str) {
+        self.change(|store| {
+            store.engine.abandon(reason);
+            store.replies.clear();
+        });
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.0.borrow().engine.failure()
+    }
+
+    fn corruption(&self) -> Option<String> {
+        self.0.borrow().engine.corruption()
+    }
+
+    fn is_full(&self) -> bool {
+        let store = self.0.borrow();
+        store.is_full && (store.is_prepared || !store.jobs.is_empty())
+    }
+
+    fn has_uncommitted_writes(&self) -> bool {
+        let engine = &self.0.borrow().engine;
+        !engine.is_committed(engine.written_position())
+    }
+
+    fn committed_position(&self) -> u64 {
+        let store = self.0.borrow();
+        store.frame(store.commit).map_or(0, |frame| frame.address + frame.len)
+    }
+
+    fn keepable_log(&self) -> u64 {
+        u64::MAX
+    }
+
+    fn keep_from(&mut self, position: u64) {
+        self.change(|store| store.engine.keep_from(position));
+    }
+
+    fn take_unconfirmed(&mut self) -> Option<u64> {
+        let [given, taken, _] = &mut self.0.borrow_mut().tickets;
+        (std::mem::replace(taken, *given) < *given).then_some(*given)
+    }
+
+    fn confirm(&mut self, ticket: u64) {
+        self.change(|store| store.tickets[2] = ticket);
+    }
+}
+
+pub fn frame_of(at: &FrameAt) -> Frame {
+    let id = FrameId { number: at.number, term: at.incarnation.into() };
+    Frame { id, address: at.address, len: at.len }
+}

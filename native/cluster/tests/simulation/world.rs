@@ -1,0 +1,346 @@
+//! Nodes, their network and their clients, in one order of events that follows from a seed.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use fastrand::Rng;
+use ferric_cluster::Event;
+
+use crate::broken::Broken;
+use crate::checks::{History, Outcome, Reply, Write};
+use crate::disk::Disk;
+use crate::links::Parcel;
+use crate::model::STRIDE;
+use crate::network::Network;
+use crate::node::{Input, Node, Record};
+use crate::operator::Operator;
+use crate::seeds::{SEED_WRITES, write_seed};
+
+pub const MAX_NODES: usize = 5;
+pub const MAX_KEYS: u64 = 20;
+pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
+/// For how long faults happen, and how long the cluster and its operator have afterwards.
+pub const TROUBLE_MS: u64 = 15_000;
+const RECOVERY_MS: u64 = 45_000;
+
+thread_local! {
+    /// The time, and the node that ran last, for the log.
+    pub static POSITION: Cell<(u64, usize)> = const { Cell::new((0, 0)) };
+}
+
+/// Which stores the nodes have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Model,
+    Real,
+}
+
+/// Something that is scheduled for a node.
+pub enum Due {
+    Tick,
+    Dial,
+    Host,
+    Work,
+    Transfer,
+    /// A pause or a hang ends.
+    Resume,
+    Arrival(Box<Parcel>),
+}
+
+/// What is usual in one run. Each leaves out some kinds of faults, so that the others go deeper.
+pub struct Habits {
+    /// The nodes that bootstrap the cluster. The others can be added.
+    pub founders: usize,
+    /// The share of commands that are writes.
+    writes: f64,
+    keys: u64,
+    /// The higher, the rarer are faults.
+    pub calm: u32,
+    /// One bit for each kind of fault that happens.
+    pub faults: u64,
+    /// The share of leaders that are cut off as soon as they are elected.
+    pub isolated_leaders: f64,
+    pub slow_writes: f64,
+    pub read_index: bool,
+    pub kept: u64,
+    pub mixes_timeouts: bool,
+    /// How many stores or data directories may still be destroyed.
+    pub losses: u32,
+}
+
+impl Habits {
+    fn new(rng: &mut Rng, nodes: usize, kind: Kind) -> Habits {
+        let kept = match kind {
+            Kind::Model => [0, 4 * STRIDE, 30 * STRIDE, 1 << 30],
+            Kind::Real => [0, 70_000, 300_000, 1 << 30],
+        };
+        Habits {
+            founders: [1, 2, 3, 3, 3, 3, nodes, nodes][rng.usize(..8)],
+            writes: rng.f64(),
+            keys: rng.u64(1..=MAX_KEYS),
+            calm: [300, 600, 1500][rng.usize(..3)],
+            faults: rng.u64(..) | rng.u64(..),
+            isolated_leaders: [0.0, 0.0, 0.3, 0.7][rng.usize(..4)],
+            slow_writes: [0.0, 0.05, 0.5][rng.usize(..3)],
+            read_index: rng.u8(..3) == 0,
+            kept: kept[rng.usize(..4)],
+            mixes_timeouts: rng.bool(),
+            losses: [0, 1, 2, 5][rng.usize(..4)],
+        }
+    }
+}
+
+/// What has happened in some runs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub frames: u64,
+    pub replies: u64,
+    pub elections: u64,
+    pub starts: u64,
+    pub snapshots: u64,
+    pub configurations: u64,
+    pub recoveries: u64,
+}
+
+pub struct World {
+    pub now: u64,
+    pub rng: Rng,
+    pub kind: Kind,
+    pub broken: Option<Broken>,
+    pub habits: Habits,
+    pub is_troubled: bool,
+    pub nodes: Vec<Node>,
+    pub network: Network,
+    pub operator: Operator,
+    pub histories: Vec<History>,
+    pub summary: Summary,
+    /// By time, and then in the order of scheduling: the node, its life, and what happens to it.
+    queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
+    scheduled: u64,
+    writes: u64,
+}
+
+pub fn name_of(at: usize) -> String {
+    format!("n{at}")
+}
+
+pub fn address_of(at: usize) -> String {
+    format!("n{at}:7379")
+}
+
+pub fn index_of(name: &str) -> usize {
+    usize::from(name.as_bytes()[1] - b'0')
+}
+
+impl World {
+    /// Runs the simulation that follows from `seed`, and adds to `summary`.
+    pub fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
+        let mut rng = Rng::with_seed(seed);
+        let count = rng.usize(3..=MAX_NODES);
+        let habits = Habits::new(&mut rng, count, kind);
+        let (usual_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
+        let nodes = (0..count).map(|at| Node {
+            disk: Disk::new(),
+            process: None,
+            life: 0,
+            clock: (0, rng.u64(960..=1040)),
+            election_ms: usual_ms,
+            // A single node creates its cluster before the simulation can lower its version.
+            is_old: is_upgrade && habits.founders > 1 && at < habits.founders && rng.u8(..4) > 0,
+            was_rolled_back: false,
+            record: Record::default(),
+        });
+        let mut world = World {
+            now: 0,
+            kind,
+            broken,
+            is_troubled: true,
+            nodes: nodes.collect(),
+            network: Network::new(&mut rng),
+            operator: Operator::default(),
+            histories: Vec::new(),
+            summary: std::mem::take(summary),
+            queue: BTreeMap::new(),
+            scheduled: 0,
+            writes: SEED_WRITES,
+            habits,
+            rng,
+        };
+        let outcome = world.play().map_err(|error| format!("{error}, at {} ms", world.now));
+        let ended: Vec<Outcome> = (0..count).map(|at| world.kill(at)).collect();
+        *summary = world.summary;
+        for history in &world.histories {
+            summary.frames += history.commit_index();
+            summary.configurations += history.configurations().count() as u64;
+        }
+        outcome.and(ended.into_iter().collect())
+    }
+
+    fn play(&mut self) -> Outcome {
+        if self.rng.u8(..6) == 0 && self.nodes.iter().all(|node| !node.is_old) {
+            let copies = if self.kind == Kind::Model { self.rng.usize(1..3) } else { 1 };
+            for node in self.nodes[..self.habits.founders].iter_mut().rev().take(copies) {
+                write_seed(&mut node.disk, self.kind);
+            }
+        }
+        (0..self.nodes.len()).try_for_each(|at| self.start(at))?;
+        while self.now < TROUBLE_MS {
+            let step = self.rng.u64(1..100);
+            self.pass(step)?;
+            self.inject_fault()?;
+            self.promote_learners()?;
+            self.run_clients()?;
+        }
+        self.end_faults()?;
+        let mut stable_since = self.now;
+        // Delayed messages may still disturb it, and a write has to get through.
+        while self.now < stable_since + 300 || !self.has_converged() {
+            if self.now > TROUBLE_MS + RECOVERY_MS {
+                return Err(format!("no progress: {}", self.describe()));
+            }
+            self.pass(100)?;
+            self.promote_learners()?;
+            if !self.restore_cluster()? {
+                stable_since = self.now;
+            }
+            if self.now < stable_since + 200 {
+                self.run_clients()?;
+            }
+        }
+        self.check_stores()
+    }
+
+    /// Whether all nodes have committed all that any of them has.
+    fn has_converged(&self) -> bool {
+        self.nodes.iter().all(|node| {
+            node.store().zip(node.record.history).is_some_and(|(store, history)| {
+                let (store, commit) = (store.borrow(), self.histories[history].commit_index());
+                store.commit == commit && store.last().number == commit && store.replies.is_empty()
+            })
+        })
+    }
+
+    fn check_stores(&self) -> Outcome {
+        let mut first = None;
+        for (at, node) in self.nodes.iter().enumerate() {
+            let (store, history) = node.store().zip(node.record.history).expect("it has converged");
+            let writes = store.borrow().engine.writes()?;
+            self.histories[history].check_writes(&writes).map_err(|it| format!("{it} (n{at})"))?;
+            if *first.get_or_insert_with(|| writes.clone()) != writes {
+                return Err(format!("lost write: n0 and n{at} show different writes"));
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self) -> String {
+        let describe = |(at, node): (usize, &Node)| {
+            let Some(it) = node.status() else { return format!("\nn{at} is down") };
+            let member =
+                |it: &ferric_cluster::MemberStatus| (it.name.clone(), it.id % 1000, it.is_voter);
+            let members: Vec<_> = it.members.iter().map(member).collect();
+            format!(
+                "\nn{at} ({}) of {:?}: {:?}, {:?}, term {}, frames {}/{}, changing: {}, \
+                 {members:?}",
+                it.id % 1000,
+                node.record.history,
+                it.standing,
+                it.problem.or(it.corruption),
+                it.term,
+                it.agreed,
+                it.last,
+                it.is_changing,
+            )
+        };
+        self.nodes.iter().enumerate().map(describe).collect()
+    }
+
+    pub fn breaks(&self, rule: Broken) -> bool {
+        self.broken == Some(rule)
+    }
+
+    pub fn trace(&self, at: usize) {
+        POSITION.set((self.now, at));
+    }
+
+    pub fn plan(&mut self, at: usize, delay: u64, due: Due) {
+        self.scheduled += 1;
+        self.queue.insert((self.now + delay, self.scheduled), (at, self.nodes[at].life, due));
+    }
+
+    fn pass(&mut self, duration: u64) -> Outcome {
+        let until = self.now + duration;
+        while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 < until) {
+            self.now = next.key().0;
+            let (at, life, due) = next.remove();
+            self.trace(at);
+            let node = &self.nodes[at];
+            let is_current = life == node.life || matches!(due, Due::Arrival(_));
+            let Some(process) = node.process.as_ref().filter(|_| is_current) else { continue };
+            if process.paused_until > self.now {
+                self.plan(at, process.paused_until - self.now, due);
+                continue;
+            }
+            match due {
+                Due::Tick => self.enqueue(at, Input::Tick)?,
+                Due::Dial => self.dial(at)?,
+                Due::Host => self.run_host(at)?,
+                Due::Work => self.work(at)?,
+                Due::Transfer => self.continue_transfer(at)?,
+                Due::Arrival(parcel) => self.arrive(at, *parcel)?,
+                Due::Resume => {
+                    // Clients come before the node learns what it has missed.
+                    (0..5).try_for_each(|_| self.run_client(at))?;
+                    self.run_node(at)?;
+                }
+            }
+        }
+        self.now = until;
+        Ok(())
+    }
+
+    fn serves(&self, at: usize) -> bool {
+        let node = &self.nodes[at];
+        let now_ms =
+            if self.breaks(Broken::ReadsIgnoreTheLease) { 0 } else { node.now_ms(self.now) };
+        let process = node.process.as_ref();
+        process.is_some_and(|it| it.paused_until <= self.now && it.board.serves(|| now_ms))
+    }
+
+    /// Clients ask whoever serves them, and most often when several nodes do.
+    fn run_clients(&mut self) -> Outcome {
+        let serving: Vec<usize> = (0..self.nodes.len()).filter(|at| self.serves(*at)).collect();
+        for _ in 0..if serving.len() > 1 { 10 } else { 2 } {
+            serving.iter().try_for_each(|at| self.run_client(*at))?;
+        }
+        Ok(())
+    }
+
+    fn run_client(&mut self, at: usize) -> Outcome {
+        let node = &self.nodes[at];
+        let open = node.store().zip(node.record.history).filter(|_| self.serves(at));
+        let Some((shared, history)) = open else { return Ok(()) };
+        let (mut store, key) = (shared.borrow_mut(), self.rng.u64(..self.habits.keys));
+        if !self.is_troubled || self.rng.f64() < self.habits.writes {
+            self.writes += 1;
+            let write = Write { id: self.writes, key };
+            store.is_full = node.disk.is_full;
+            if !store.is_full
+                && let Some(position) = store.engine.write(write)
+            {
+                store.replies.push((position, 0, Reply { write, at_least: 0 }));
+                self.plan_work(at);
+            }
+            return Ok(());
+        }
+        let Some((id, position)) = store.engine.read(key) else { return Ok(()) };
+        let reply =
+            Reply { write: Write { id, key }, at_least: self.histories[history].newest(key) };
+        let is_confirmed = self.habits.read_index && !self.breaks(Broken::ReadsAreNotConfirmed);
+        store.tickets[0] += u64::from(is_confirmed);
+        let ticket = store.tickets[0];
+        store.replies.push((position, ticket, reply));
+        drop(store);
+        if is_confirmed { self.tell(at, Event::ConfirmationWanted) } else { self.check_node(at) }
+    }
+}
