@@ -38,7 +38,9 @@ impl<E: Environment> Machine<E> {
         let free_bytes = || self.settings.io.free_space(&self.settings.dir).unwrap_or(0);
         let leads = open.standing == Standing::Leader;
         self.shortage = if open.store.is_full() {
-            Some(Shortage { free_bytes: free_bytes(), at: now })
+            // The store goes on refusing for a moment after space has been freed.
+            let least = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
+            Some(Shortage { free_bytes: free_bytes().min(least), at: now })
         } else {
             let segment = 1 << self.settings.segment_shift;
             self.shortage.filter(|last| {

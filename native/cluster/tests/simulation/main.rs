@@ -94,6 +94,11 @@ fn a_copy_of_the_seed_survives_a_power_cut_while_a_snapshot_replaces_it() {
 }
 
 #[test]
+fn a_disk_is_healthy_as_soon_as_it_has_space_again() {
+    hold_invariants(Kind::Model, 1097..1098);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let summary = |seed| {
         let mut summary = Summary::default();
