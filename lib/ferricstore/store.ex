@@ -303,6 +303,10 @@ defmodule FerricStore.Store do
       {:failed, _reason} when state.failed ->
         {:noreply, state}
 
+      # The node logs why it has given up its store, and reopens it by itself.
+      {:failed, _reason} when state.clustered ->
+        {:noreply, state}
+
       {:failed, reason} ->
         Logger.critical(
           "the log of #{state.engine.data_dir} could not be synced (#{reason}): " <>

@@ -15,6 +15,12 @@ defmodule FerricStore.DeployTest do
       last: 1,
       agreed: 1,
       disk: :healthy,
+      problem: nil,
+      cluster_version: 2,
+      members: [],
+      repairs: 0,
+      sync_count: 1,
+      sync_total_ms: 1,
       peers: [%{name: "b", heard_ms: nil, replica: %{lag: 0}}]
     }
 

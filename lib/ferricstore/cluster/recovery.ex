@@ -31,7 +31,8 @@ defmodule FerricStore.Cluster.Recovery do
   @doc "Whether the node with the status `own` is the one to recover from, among `Report`'s nodes."
   @spec check(map(), [map()]) :: Cluster.outcome()
   def check(own, nodes) do
-    survivors = Enum.filter(nodes, &(&1.status[:cluster] == own.cluster and &1.role != :removed))
+    reachable = Enum.filter(nodes, &(&1.status && &1.role != :removed))
+    survivors = Enum.filter(reachable, &(&1.status.cluster == own.cluster))
     best = Enum.max_by(survivors, &{&1.status.term, &1.status.last}, fn -> nil end)
     voters = Enum.count(nodes, & &1.voter)
 

@@ -150,6 +150,7 @@ defmodule FerricStore.Config.EnvironmentTest do
                "FERRICSTORE_EVICTION_SAMPLES" => "10",
                "FERRICSTORE_COMPRESSION" => "zstd",
                "FERRICSTORE_MERGE_RATE" => "5M",
+               "FERRICSTORE_SCRUB_INTERVAL" => "3600",
                "FERRICSTORE_NODE_NAME" => "store-0@10.0.0.1",
                "FERRICSTORE_COOKIE" => "crumbs"
              })
@@ -163,6 +164,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              max_memory: 2_147_483_648,
              compression: :zstd,
              merge_rate: 5_000_000,
+             scrub_interval: 3600,
              password: "secret word",
              acl_file: "/run/users.acl",
              disabled_commands: ["keys", "config|set"],
