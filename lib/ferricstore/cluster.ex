@@ -127,7 +127,7 @@ defmodule FerricStore.Cluster do
     case Native.cluster_start(options) do
       {:ok, node} ->
         :persistent_term.put(__MODULE__, node)
-        {:ok, %{name: options.name}}
+        {:ok, %{name: options.name, standing: nil}}
 
       {:error, message} ->
         if on_error, do: on_error.(message)
@@ -142,6 +142,10 @@ defmodule FerricStore.Cluster do
     {:noreply, state}
   end
 
+  # Every step of an election is announced, and would repeat the same line.
+  def handle_info({:ferric_standing, :seeking}, %{standing: :seeking} = state),
+    do: {:noreply, state}
+
   def handle_info({:ferric_standing, standing}, state) do
     case standing do
       :leader -> Logger.notice("#{state.name} leads the cluster")
@@ -149,7 +153,7 @@ defmodule FerricStore.Cluster do
       _seeking -> Logger.notice("#{state.name} has no leader")
     end
 
-    {:noreply, state}
+    {:noreply, %{state | standing: standing}}
   end
 
   def handle_info({:error, message}, state) do

@@ -1,7 +1,7 @@
 defmodule FerricStore.ClusterOperationsTest do
   # The decisions of the workflows. scripts/check lifecycle runs them on real nodes.
   use ExUnit.Case, async: true
-  alias FerricStore.Cluster.{Commands, Reconciler, Recovery, Report}
+  alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report}
 
   @members for name <- ~w(a b c), do: %{id: "id-#{name}", name: name, voter: true}
 
@@ -73,6 +73,48 @@ defmodule FerricStore.ClusterOperationsTest do
            b     leader    1.0      9      -    healthy  1.5 ms  ready
            c     unknown   -        -      4    -        -       UNREACHABLE: refused
            """
+  end
+
+  test "a leader that cannot be removed keeps its leadership" do
+    [up, down] = for silent <- [false, true], do: [replica: %{silent: silent}]
+    removal = &Membership.check_leader_removal(status("a", &1), fn peer -> peer.name == "b" end)
+
+    assert removal.(peers: [peer("b", up), peer("c", up)]) == :ok
+    assert removal.(peers: [peer("b", down), peer("c", up)]) == :ok
+
+    assert {:error, "the cluster would lose its majority: 1 of 2" <> _} =
+             removal.(peers: [peer("b", up), peer("c", down), peer("learner", up)])
+
+    assert {:error, "a is the only voter" <> _} = removal.(members: [hd(@members)], peers: [])
+  end
+
+  test "--users-from is not silently ignored once the cluster is finalized" do
+    assert Membership.users_source(status("a", finalized: false), "b") == {:value, "b"}
+    assert Membership.users_source(status("a", []), nil) == {:value, nil}
+
+    assert {:error, "d is not a member" <> _} = Membership.users_source(status("a", []), "d")
+    assert {:done, line} = Membership.users_source(status("a", []), "b")
+    assert line =~ "--users-from has no effect"
+  end
+
+  test "a node with an impossible port is not added" do
+    for node <- ["a@b:0", "a@b:65536"] do
+      assert Membership.add(node, []) == {:error, "the port of #{node} must be from 1 to 65535"}
+    end
+  end
+
+  test "an election logs only once that there is no leader" do
+    Logger.put_module_level(FerricStore.Cluster, :notice)
+    on_exit(fn -> Logger.delete_module_level(FerricStore.Cluster) end)
+    announce = &elem(FerricStore.Cluster.handle_info({:ferric_standing, &1}, &2), 1)
+
+    log =
+      ExUnit.CaptureLog.capture_log(fn ->
+        standings = [:seeking, :seeking, :leader, :seeking, :seeking]
+        Enum.reduce(standings, %{name: "elector", standing: nil}, announce)
+      end)
+
+    assert length(Regex.scan(~r/elector has no leader/, log)) == 2
   end
 
   test "wrong arguments get the usage, and never run a command" do

@@ -20,7 +20,9 @@ defmodule FerricStore.Cluster.Membership do
   @doc "See `FerricStore.Cluster.add/2`."
   @spec add(String.t(), keyword()) :: Cluster.outcome()
   def add(node, options) do
-    with :ok <- clustered(), {:ok, peer} <- locate(node) do
+    with {:ok, name, host, port} <- parse(node), :ok <- clustered() do
+      address = if port, do: "#{host}:#{port}", else: listed(name) || "#{host}:#{own_port()}"
+      peer = %{name: name, address: address}
       drive(options, &join(&1, peer, {:add, peer.name, peer.address}))
     end
   end
@@ -49,19 +51,50 @@ defmodule FerricStore.Cluster.Membership do
           leader.changing ->
             {:not_yet, "waiting for the membership change to commit"}
 
+          # The leader refuses this and says why, so there is no point in a transfer.
+          not leader.finalized ->
+            run({:remove, name}, "removing #{name}")
+
           leader.name == name ->
-            run({:transfer, nil}, "transferring leadership from #{name}")
+            with :ok <- check_leader_removal(leader, &match?({:ok, _}, probe(&1))),
+                 do: run({:transfer, nil}, "transferring leadership from #{name}")
 
           Enum.any?(leader.members, &(&1.name == name)) ->
             run({:remove, name}, "removing #{name}")
 
-          leader.finalized ->
-            {:done, "#{name} has been removed; stop it and delete its data"}
-
           true ->
-            run({:remove, name}, "removing #{name}")
+            {:done, "#{name} has been removed; stop it and delete its data"}
         end
       end)
+    end
+  end
+
+  @doc """
+  Whether the other voters keep a majority without the leader. Its successor would refuse the
+  removal too, but only after a failover that disconnects all clients for nothing.
+  """
+  @spec check_leader_removal(map(), (Peers.peer() -> boolean())) :: Cluster.outcome()
+  def check_leader_removal(leader, answers?) do
+    voters = for %{voter: true} = member <- leader.members, member.id != leader.id, do: member.id
+
+    # A new leader has not heard from everyone yet, so silent members are asked.
+    reachable =
+      Enum.count(
+        leader.peers,
+        &(&1.id in voters and (&1.replica[:silent] == false or answers?.(&1)))
+      )
+
+    cond do
+      voters == [] ->
+        {:error, "#{leader.name} is the only voter and cannot be removed"}
+
+      2 * reachable > length(voters) ->
+        :ok
+
+      true ->
+        {:error,
+         "the cluster would lose its majority: " <>
+           "#{reachable} of #{length(voters)} voters would be reachable"}
     end
   end
 
@@ -86,18 +119,40 @@ defmodule FerricStore.Cluster.Membership do
   def finalize(options) do
     {users_from, options} = Keyword.pop(options, :users_from)
 
-    drive(options, fn
-      %{changing: true} ->
-        {:not_yet, "waiting for the membership change to commit"}
+    with {:ok, name} <- drive(options, &users_source(&1, users_from)) do
+      drive(options, fn
+        %{changing: true} ->
+          {:not_yet, "waiting for the membership change to commit"}
 
-      %{finalized: true, cluster_version: version} ->
-        {:done, "the cluster is finalized at version #{version}"}
+        %{finalized: true, cluster_version: version} ->
+          {:done, "the cluster is finalized at version #{version}"}
 
-      leader ->
-        with {:ok, name} <- member_name(leader, users_from),
-             :ok <- Peers.call_leader({:finalize, name}),
-             do: {:not_yet, "raising the cluster version"}
-    end)
+        _leader ->
+          with :ok <- Peers.call_leader({:finalize, name}),
+               do: {:not_yet, "raising the cluster version"}
+      end)
+    end
+  end
+
+  @doc """
+  Resolves `--users-from`. On a finalized cluster it says that the option has no effect, but does
+  not fail, because an interrupted command may be run again.
+  """
+  @spec users_source(map(), String.t() | nil) ::
+          {:value, String.t() | nil} | {:done | :error, String.t()}
+  def users_source(leader, given) do
+    case member_name(leader, given) do
+      {:ok, name} when name != nil and leader.finalized and not leader.changing ->
+        {:done,
+         "the cluster is finalized at version #{leader.cluster_version} already, " <>
+           "so --users-from has no effect"}
+
+      {:ok, name} ->
+        {:value, name}
+
+      error ->
+        error
+    end
   end
 
   defp leads(leader), do: {:done, "#{leader.name} is the leader"}
@@ -108,7 +163,7 @@ defmodule FerricStore.Cluster.Membership do
   defp join(%{name: name}, %{name: name}, _operation), do: {:done, "#{name} is the leader"}
 
   defp join(leader, peer, operation) do
-    with {:ok, node} <- Peers.call_leader({:probe, Map.take(peer, [:name, :address])}) do
+    with {:ok, node} <- probe(peer) do
       case Enum.find(leader.members, &(&1.id == node.id)) do
         nil ->
           run(operation, "adding #{node.name} as a learner")
@@ -121,6 +176,8 @@ defmodule FerricStore.Cluster.Membership do
       end
     end
   end
+
+  defp probe(peer), do: Peers.call_leader({:probe, Map.take(peer, [:name, :address])})
 
   defp voter(%{problem: nil} = node), do: {:done, "#{node.name} is a voter and has all data"}
   defp voter(node), do: {:not_yet, "#{node.name} is not ready: #{node.problem}"}
@@ -208,11 +265,18 @@ defmodule FerricStore.Cluster.Membership do
     end
   end
 
-  defp locate(node) do
-    case Regex.run(~r/\A([^@:\s]+@([^@:\s]+))(?::(\d{1,5}))?\z/, node) do
-      [_all, name, host] -> {:ok, %{name: name, address: listed(name) || "#{host}:#{own_port()}"}}
-      [_all, name, host, port] -> {:ok, %{name: name, address: "#{host}:#{port}"}}
-      nil -> {:error, "#{inspect(node)} is not a node; write it as name@host or name@host:port"}
+  defp parse(node) do
+    case Regex.run(~r/\A([^@:\s]+@([^@:\s]+))(?::(\d+))?\z/, node) do
+      [_all, name, host] ->
+        {:ok, name, host, nil}
+
+      [_all, name, host, port] ->
+        if String.to_integer(port) in 1..65_535,
+          do: {:ok, name, host, port},
+          else: {:error, "the port of #{node} must be from 1 to 65535"}
+
+      nil ->
+        {:error, "#{inspect(node)} is not a node; write it as name@host or name@host:port"}
     end
   end
 

@@ -118,10 +118,10 @@ defmodule FerricStore.Cluster.Peers do
 
   # The handshake also tells the node's Rust side who is there.
   defp answer_as_leader({:probe, peer}, status) do
-    case Enum.find(status.peers, peer, &(&1.name == peer.name)) |> call(:status) do
-      {:ok, found} -> {:ok, found}
-      {:error, reason} -> {:not_yet, "the leader cannot reach #{peer.name}: #{reason}"}
-    end
+    peer = Enum.find(status.peers, peer, &(&1.name == peer.name))
+
+    with {:error, reason} <- call(peer, :status),
+         do: {:not_yet, "the leader cannot reach #{peer.name} at #{peer.address}: #{reason}"}
   end
 
   defp answer_as_leader(unknown, _status), do: answer(unknown)
