@@ -7,7 +7,7 @@ defmodule FerricStore.MixProject do
   @version "0.1.0"
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all.
-  @crates ~w(cluster commands config consensus engine load lua net nif rdb resp server tools values)
+  @crates ~w(cluster commands config consensus engine load lua net nif rdb resp server tools values volumes)
 
   # Who serves HTTP needs the first two. For the others there are adapters in lib/ferricstore/adapters.
   @optional [
