@@ -360,6 +360,7 @@ impl Worker {
             };
             requests.into_iter().for_each(|done| done(outcome.clone()));
         } else if (may_work && self.is_due() || ending && self.has_changed())
+            && !self.checkpoint_would_waste_reserve()
             && self.has_space_for_checkpoint(ending)
         {
             // A failure has been noted.
@@ -429,6 +430,13 @@ impl Worker {
         let segments = core.log.segments.states().len() as u64;
         let index: u64 = core.shards.iter().map(|shard| of_shard(&shard.read())).sum();
         index + segments * CHECKPOINT_SEGMENT
+    }
+
+    /// Whether a checkpoint would take a file of the reserve and release nothing. The program that
+    /// has filled the disk could take the rest of that file, and deletions need it more.
+    fn checkpoint_would_waste_reserve(&self) -> bool {
+        self.merger.retired().is_empty()
+            && self.disk.needs_held_files(self.checkpoint_size() + self.disk.budget().margin())
     }
 
     /// Whether a checkpoint fits, if need be in place of the older one.

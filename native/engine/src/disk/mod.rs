@@ -301,6 +301,16 @@ impl Disk {
         self.files.spares_free_space.store(false, Ordering::Release);
     }
 
+    /// Whether [`Disk::provide`] would give up a file for `bytes`.
+    pub(crate) fn needs_held_files(&self, bytes: u64) -> bool {
+        if self.budget().has_free(bytes) {
+            return false;
+        }
+        let pool = self.measure(&mut self.state.lock()).measured.pool;
+        let held = self.held();
+        held > 0 && pool.saturating_sub(held) < bytes
+    }
+
     /// Gives up held files until `bytes` are free, or none is left.
     pub(crate) fn provide(&self, bytes: u64) {
         if self.budget().has_free(bytes) {
