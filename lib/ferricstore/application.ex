@@ -146,7 +146,11 @@ defmodule FerricStore.Application do
       Process.group_leader(self(), Process.whereis(:user))
       Application.stop(:ferricstore)
       Logger.flush()
-      abort("the release could not be restarted: #{Native.run_anew()}")
+
+      # The new program would know nothing of a stop that was requested meanwhile.
+      if FerricStore.Signals.stopping?(),
+        do: :init.stop(),
+        else: abort("the release could not be restarted: #{Native.run_anew()}")
     end)
 
     :ok

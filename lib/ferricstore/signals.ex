@@ -25,8 +25,18 @@ defmodule FerricStore.Signals do
     :ok
   end
 
+  @doc "Whether a shutdown was requested. This remains known after the application has stopped."
+  @spec stopping?() :: boolean()
+  def stopping? do
+    :persistent_term.get({__MODULE__, :stopping}, false) or
+      match?({:stopping, _progress}, :init.get_status())
+  end
+
   @impl GenServer
   def init(state) do
+    # So that a signal which has arrived is handled before this process is stopped.
+    Process.flag(:trap_exit, true)
+
     with {:error, reason} <- Native.await_signals(),
          do: Logger.warning("cannot install signal handlers: #{reason}")
 
@@ -35,6 +45,7 @@ defmodule FerricStore.Signals do
 
   @impl GenServer
   def handle_info({:ferric_signal, name}, :running) do
+    :persistent_term.put({__MODULE__, :stopping}, true)
     Logger.notice("#{name} received - shutting down")
     {:noreply, :stopping, {:continue, :stop}}
   end

@@ -47,7 +47,14 @@ defmodule FerricStore.Control.Session do
   end
 
   defp run(["stop"], _socket, _options), do: FerricStore.Signals.stop()
-  defp run(["restart"], _socket, _options), do: FerricStore.Application.restart()
+
+  # The files that the settings name are read again, and may have changed since the start.
+  defp run(["restart"], _socket, _options) do
+    case FerricStore.Config.Environment.parse(System.get_env()) do
+      {:ok, _settings} -> FerricStore.Application.restart()
+      {:error, message} -> {:error, "not restarted, because the start would fail: #{message}"}
+    end
+  end
 
   defp run(["cluster" | arguments], socket, options) do
     command = fn -> options.cluster.(arguments, &Terminal.write(socket, &1)) end

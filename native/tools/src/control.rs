@@ -8,7 +8,7 @@ use std::io::IsTerminal;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ferric_config::{Environment, table};
+use ferric_config::Environment;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -33,6 +33,8 @@ pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     // The others take the arguments of a start.
     let (own, address) = match command {
+        // Like Mix's script, `rpc` ignores further words that are not options.
+        "rpc" if words.get(1).is_some_and(|word| word.starts_with("--")) => words.split_at(1),
         "rpc" | "cluster" => (&words[..], &[][..]),
         _ => (&[][..], &words[..]),
     };
@@ -62,13 +64,21 @@ pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
 pub(crate) fn locate(arguments: &[String]) -> Result<(Environment, Option<Server>), String> {
     let mut env = Environment::of_process();
     start::apply(arguments, &mut env)?;
-    let is_set = |name| table::get(name).variables().any(|it| !env.raw(&it).is_empty());
+    let is_set = |name| instance::is_set(&env, name);
     let is_addressed = !arguments.is_empty() || is_set("port") || is_set("node-name");
     let server = match Server::find(&env, !arguments.is_empty())? {
         None if !is_addressed => doctor::service_environment()
             .and_then(|service| Server::named(&Identity::of(&service).ok()?.node)),
         server => server,
     };
+    // A variable or a file may have changed since the start, but an option names the server.
+    if arguments.iter().any(|word| word == "--data-dir" || word == "--dir")
+        && instance::is_addressed_by_data_dir(&env)
+        && server.as_ref().is_some_and(|server| server.uses_data_dir(&env) == Some(false))
+    {
+        let dir = start::data_dir(&env);
+        return Err(format!("no running server uses the data directory {}", dir.display()));
+    }
     Ok((env, server))
 }
 

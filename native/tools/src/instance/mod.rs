@@ -7,10 +7,12 @@ pub(crate) mod process;
 pub(crate) mod socket;
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use ferric_config::{Environment, PREFIX, Value, table};
 
+use crate::start;
 use socket::Socket;
 
 /// Holds the secret that the control socket requires for everything but `health`.
@@ -81,14 +83,34 @@ impl Server {
     /// The server that these variables address. `is_exact`: arguments have named it.
     pub(crate) fn find(env: &Environment, is_exact: bool) -> Result<Option<Server>, String> {
         let identity = Identity::of(env)?;
-        if let Some(server) = Server::named(&identity.node) {
+        let named = Server::named(&identity.node);
+        // Without a port or a name, a data directory says more than the default port does.
+        let uses_data_dir = |server: &Server| server.uses_data_dir(env) == Some(true);
+        if is_addressed_by_data_dir(env)
+            && !named.as_ref().is_some_and(uses_data_dir)
+            && let Some(server) = Server::only(uses_data_dir)
+        {
             return Ok(Some(server));
         }
-        let others = socket::names().into_iter().filter_map(|name| Server::at(&name));
-        let mut matches = others.filter(|server| {
-            server.has_port_of(&identity) || (!is_exact && server.was_started_with(env))
-        });
-        Ok(matches.next().filter(|_| matches.next().is_none()))
+        Ok(named.or_else(|| {
+            Server::only(|it| it.has_port_of(&identity) || (!is_exact && it.was_started_with(env)))
+        }))
+    }
+
+    /// The server that satisfies `test`, unless there are several.
+    fn only(test: impl Fn(&Server) -> bool) -> Option<Server> {
+        let servers = socket::names().into_iter().filter_map(|name| Server::at(&name));
+        let mut matches = servers.filter(test);
+        matches.next().filter(|_| matches.next().is_none())
+    }
+
+    /// Whether its data directory is the one that `env` names; `None` if this user cannot tell.
+    pub(crate) fn uses_data_dir(&self, env: &Environment) -> Option<bool> {
+        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+        // The same path may be another directory in a container.
+        let own = start::data_dir(&self.settings()?);
+        let own = inode(Path::new(&format!("/proc/{}/root{}", self.pid?, own.display())))?;
+        Some(inode(&start::data_dir(env)) == Some(own))
     }
 
     /// A named server is also found by its port.
@@ -136,6 +158,16 @@ impl Server {
         let settings = env.variables().filter(|(name, _)| name.starts_with(PREFIX));
         settings.filter(|(name, value)| differs(name, value)).map(|(name, _)| name).collect()
     }
+}
+
+/// Whether the setting `name` has a value other than by default.
+pub(crate) fn is_set(env: &Environment, name: &str) -> bool {
+    table::get(name).variables().any(|variable| !env.raw(&variable).is_empty())
+}
+
+/// Whether a data directory is all that these variables say about which server is meant.
+pub(crate) fn is_addressed_by_data_dir(env: &Environment) -> bool {
+    is_set(env, "data-dir") && !is_set(env, "port") && !is_set(env, "node-name")
 }
 
 /// The error for a server that does not run, with the variables that address those that do.
