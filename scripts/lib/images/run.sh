@@ -46,6 +46,7 @@ check_options() {
   start "$IMAGE" --requirepass secret --maxmemory 2gb
   REDISCLI_AUTH=secret expect '^2147483648$' redis CONFIG GET maxmemory
   expect 'NOAUTH' redis PING
+  expect '^PONG$' inside redis-cli -a secret ping
 
   directory="$(new_directory)"
   echo "requirepass from-file" >"$directory/redis.conf"
@@ -57,7 +58,9 @@ check_options() {
   expect 'cannot start.*no-such-option' once "$IMAGE" redis-server --no-such-option 1
   expect '^ferricstore [0-9]' once "$IMAGE" --version
   expect '^ferricstore [0-9]' once "$IMAGE" ferricstore version
+  expect '^ferricstore [0-9]' once "$IMAGE" /opt/ferricstore/bin/ferricstore version
   expect '^10001$' once "$IMAGE" sh -c 'id -u'
+  expect '^10001$' once "$IMAGE" /bin/sh -c 'id -u'
   echo "ok: options, a configuration file and Redis's commands after the image's name"
 }
 

@@ -30,6 +30,31 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- end }}
 {{- end }}
 
+{{/* Refuses values with which the pods would never be ready, or the Service would miss them. */}}
+{{- define "ferricstore.checkAddresses" -}}
+{{- $setting := dict }}
+{{- range list "PORT" "TLS_PORT" "HTTP_PORT" "HTTPS_PORT" "HEALTH_PORT" "CLUSTER_PORT" "DATA_DIR" "BIND" "HEALTH_BIND" }}
+{{- $_ := set $setting . (include "ferricstore.setting" (list $ .)) }}
+{{- end }}
+{{- if and (gt (int .Values.replicas) 1) (eq $setting.PORT "0") }}
+{{- fail "settings.PORT must be a port if there are several replicas, because followers forward to it" }}
+{{- end }}
+{{- if has ($setting.HEALTH_BIND | default $setting.BIND) (list "127.0.0.1" "localhost" "::1") }}
+{{- fail "settings.HEALTH_BIND, which defaults to BIND, must not be loopback, because the probes use the pod's address" }}
+{{- end }}
+{{- $options := dict "--port" "PORT" "--health-port" "HEALTH_PORT" "--cluster-port" "CLUSTER_PORT" "--data-dir" "DATA_DIR" }}
+{{- $option := "" }}
+{{- range .Values.args }}
+{{- $word := include "ferricstore.text" (list "each of args" .) }}
+{{- with get $options $option }}
+{{- if ne $word (get $setting .) }}
+{{- fail (printf "args must not change %s: set settings.%s, which the chart's objects follow" $option .) }}
+{{- end }}
+{{- end }}
+{{- $option = $word }}
+{{- end }}
+{{- end }}
+
 {{/* What follows a pod's name in its address. Kubernetes fills the namespace in, so the manifest fits any. */}}
 {{- define "ferricstore.domain" -}}
 {{ include "ferricstore.name" . }}-nodes.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}

@@ -10,6 +10,7 @@
 {{- if not (int (include "ferricstore.setting" (list . "HEALTH_PORT"))) }}
 {{- fail "settings.HEALTH_PORT must be a port, because the probes use it" }}
 {{- end }}
+{{- include "ferricstore.checkAddresses" . }}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- /* Earlier versions used the release's name as a dependency too. A new name would get empty volumes. */}}
 {{- if and .Release.IsUpgrade (not $current) (not .Values.fullnameOverride) }}
