@@ -118,3 +118,27 @@ fn an_extension_survives_crashes_and_hides_the_file_from_older_versions() {
     assert_eq!(blocks, [0; 2 * BLOCK]);
     assert!(matches!(file.write(extended(6, MAX_EXTENSION + 1)), Err(MemberError::NoRoom(_))));
 }
+
+#[test]
+fn the_file_of_release_1eb4713_is_read_and_extended() {
+    let io = disk();
+    let old = io.open(&dir().join(NAME), OpenMode::Create).unwrap();
+    old.write_durable(include_bytes!("../../tests/data/MEMBER-1eb4713"), 0).unwrap();
+    let voters =
+        [6_359_586_813_780_321_530, 11_953_886_562_083_185_237, 15_171_226_065_167_537_103];
+    let mut expected = Member {
+        cluster: 0xb8d3_e266_49e1_b2f6_f4a6_0825_e435_7118,
+        node: voters[0],
+        ballot: Ballot { term: 1, vote: voters[1] },
+        members: Members::voting(&voters),
+        store: "store".into(),
+        end: Some(FrameId { number: 2, term: 1 }),
+        ..Member::default()
+    };
+    let mut file = MemberFile::open(&io, dir()).unwrap().unwrap();
+    assert_eq!(file.member(), &expected);
+    assert_eq!(old.len().unwrap(), 2 * BLOCK as u64, "that release can still open it");
+    expected.extension = vec![1];
+    file.write(expected.clone()).unwrap();
+    assert_eq!(MemberFile::open(&io, dir()).unwrap().unwrap().member(), &expected);
+}
