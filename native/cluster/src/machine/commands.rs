@@ -243,7 +243,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = self.open.as_ref().filter(|open| !open.closing) else {
             return invalid("this node has no open store to recover from");
         };
-        if open.set.leader().is_some() && !self.is_removed {
+        if open.set.leader().is_some() && !self.is_removed() {
             return invalid("the cluster has a leader, so it needs no recovery");
         }
         let cluster = self.new_cluster_id();
@@ -259,7 +259,7 @@ impl<E: Environment> Machine<E> {
             return invalid(error.to_string());
         }
         log::warn!("forced recovery: this node is now the only member of a new cluster");
-        self.is_removed = false;
+        self.removed_at = None;
         self.env.disconnect_except(&[]);
         self.update_peers(self.env.now_ms());
         self.reopen(None);

@@ -75,9 +75,9 @@ impl<E: Environment> Machine<E> {
         (status.id, status.cluster) = (member.node, member.cluster);
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
         (status.members, status.is_changing) =
-            (members.collect(), !self.is_removed && self.is_changing());
+            (members.collect(), !self.is_removed() && self.is_changing());
         status.can_vote = self.open.as_ref().is_some_and(|open| !open.set.is_lossy());
-        (status.is_removed, status.syncs) = (self.is_removed, self.syncs);
+        (status.is_removed, status.syncs) = (self.is_removed(), self.syncs);
         status.version = match &self.membership {
             Some(membership) => membership.roster.version,
             None if member.cluster == 0 => 0,
@@ -99,7 +99,7 @@ impl<E: Environment> Machine<E> {
     fn problem(&self) -> Option<String> {
         let member = self.member.member();
         let problem = match (&self.suspension, &self.open) {
-            _ if self.is_removed => "this node has been removed from the cluster",
+            _ if self.is_removed() => "this node has been removed from the cluster",
             (Some(suspension), _) => &suspension.reason,
             (None, Some(open)) => match problem_of(open) {
                 None if !member.members.votes(member.node) => "this node is not a voter yet",

@@ -73,7 +73,7 @@ impl<E: Environment> Machine<E> {
             seed,
             known: BTreeMap::new(),
             peers: Vec::new(),
-            is_removed: false,
+            removed_at: None,
             open: None,
             sending: Vec::new(),
             repair: super::repair::Repair::default(),

@@ -72,12 +72,12 @@ impl<E: Environment> Machine<E> {
 
     /// Publishes whether clients may be answered, and who leads.
     pub(super) fn publish_standing(&mut self) {
-        let id = self.id();
+        let (id, is_removed) = (self.id(), self.is_removed());
         let Some(open) = &mut self.open else { return };
         let is_ready = open.handing_over.is_none() && open.prepared == open.set.term();
         let until = open.set.serves_until().filter(|_| is_ready);
         self.board.serve_until(until.unwrap_or(0));
-        let leader = open.set.leader().filter(|_| !self.is_removed);
+        let leader = open.set.leader().filter(|_| !is_removed);
         let state = Some((leader, open.standing, until.is_some()));
         if std::mem::replace(&mut open.published, state) == state {
             return;

@@ -50,8 +50,8 @@ pub struct Machine<E: Environment> {
     known: BTreeMap<String, peers::Known>,
     /// The nodes that it stays connected to.
     peers: Vec<Peer>,
-    /// A later configuration than its own does not include this node.
-    is_removed: bool,
+    /// The frame of a configuration that is later than its own and does not include this node.
+    removed_at: Option<u64>,
     open: Option<Open<E::Store>>,
     sending: Vec<snapshots::Sending>,
     suspension: Option<hard_state::Suspension>,
@@ -107,8 +107,9 @@ impl<E: Environment> Machine<E> {
     pub fn tick(&mut self) {
         let now = self.env.now_ms();
         self.report_disk(now);
+        self.reopen_failed_follower();
         self.watch_store();
-        if !self.is_removed {
+        if !self.is_removed() {
             self.step(|set| Some(set.tick(now)));
         }
         self.lower_promise(now);
@@ -151,9 +152,10 @@ impl<E: Environment> Machine<E> {
                 if let Some(suspension) = &mut self.suspension {
                     suspension.retry_at = None;
                 }
+                let is_removed = self.is_removed();
                 if let Some(open) = &mut self.open {
                     open.closing = true;
-                    if self.is_removed {
+                    if is_removed {
                         // Its last frames will never be committed, so closing must not wait.
                         open.store.abandon("this node has been removed from the cluster");
                     }

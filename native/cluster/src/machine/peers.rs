@@ -29,15 +29,14 @@ impl Known {
 impl<E: Environment> Machine<E> {
     pub(super) fn meet(&mut self, greeting: Greeting) {
         let (now, member) = (self.env.now_ms(), self.member.member());
-        // IDs are never reused, so a removal is final.
-        if !self.is_removed
+        if !self.is_removed()
             && member.cluster != 0
             && greeting.cluster == member.cluster
             && greeting.members_of > member.members_of.number
             && !greeting.ids.contains(&member.node)
         {
             log::warn!("this node has been removed from the cluster");
-            self.is_removed = true;
+            self.removed_at = Some(greeting.members_of);
             self.publish_standing();
         }
         let is_lost = |node: &Entry| node.name == greeting.name && node.id != greeting.node;
@@ -50,6 +49,14 @@ impl<E: Environment> Machine<E> {
         let heard_at = before.map_or(now, |known| known.heard_at);
         self.known.insert(greeting.name.clone(), Known { greeting, met_at: now, heard_at });
         self.bootstrap();
+    }
+
+    /// A node that was removed while it was still blank can be added again under the same ID, so
+    /// only the latest configuration that it knows of counts.
+    pub(super) fn is_removed(&self) -> bool {
+        let member = self.member.member();
+        let is_back = |at| member.members_of.number > at && member.members.contains(member.node);
+        self.removed_at.is_some_and(|at| !is_back(at))
     }
 
     pub(super) fn known_by_id(&self, id: u64) -> Option<&Known> {

@@ -141,6 +141,15 @@ impl<E: Environment> Machine<E> {
         }
     }
 
+    /// A follower whose log has failed may get no further frames to reject: its leader may be
+    /// waiting for those that it already has.
+    pub(super) fn reopen_failed_follower(&mut self) {
+        let follower = self.open.as_ref().filter(|open| open.standing != Standing::Leader);
+        if let Some(reason) = follower.and_then(|open| open.store.failure()) {
+            self.lost(reason);
+        }
+    }
+
     /// Passes something to the replica set, and carries out what follows.
     pub(super) fn step(&mut self, input: impl FnOnce(&mut ReplicaSet) -> Option<Actions>) {
         if let Some(actions) = self.open.as_mut().and_then(|open| input(&mut open.set)) {

@@ -99,6 +99,16 @@ fn a_disk_is_healthy_as_soon_as_it_has_space_again() {
 }
 
 #[test]
+fn a_node_that_is_removed_while_blank_can_be_added_again() {
+    hold_invariants(Kind::Model, 51015..51016);
+}
+
+#[test]
+fn a_follower_whose_log_has_failed_reopens_it_without_further_frames() {
+    hold_invariants(Kind::Model, 51752..51753);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let summary = |seed| {
         let mut summary = Summary::default();

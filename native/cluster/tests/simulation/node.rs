@@ -226,7 +226,9 @@ impl World {
                 }
                 Input::Attached(store) => {
                     machine.attach(store);
-                    node.record.attachments += u32::from(machine.store().is_some());
+                    // After a power cut, the node's record of this has not reached the disk.
+                    let is_recorded = machine.store().is_some() && !node.disk.is_off();
+                    node.record.attachments += u32::from(is_recorded);
                 }
                 Input::Event(event) => {
                     if let (Event::Message(received), Some(store)) = (&event, &process.store) {
