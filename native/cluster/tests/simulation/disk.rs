@@ -95,8 +95,12 @@ impl Disk {
 
     pub fn syncs_directories(&self) -> bool {
         let is_broken = |name: &str| {
-            let synced = self.io.sync_dir(&Path::new(DIR).join(name));
-            synced.is_err_and(|error| error.kind() != ErrorKind::NotFound)
+            // The failure outlasts the removal of the directory.
+            let dir = Path::new(DIR).join(name);
+            let is_probe = self.io.list(&dir).is_err() && self.io.create_dir(&dir).is_ok();
+            let synced = self.io.sync_dir(&dir);
+            let removed = if is_probe { self.io.remove_dir(&dir) } else { Ok(()) };
+            synced.and(removed).is_err_and(|error| error.kind() != ErrorKind::NotFound)
         };
         !["", "store", "store-2", "corrupt-1", "corrupt-2"].into_iter().any(is_broken)
     }

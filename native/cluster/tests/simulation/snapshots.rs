@@ -132,7 +132,8 @@ impl World {
             return Ok(Stage::Ended(false));
         };
         let store = process.spare_store();
-        if self.nodes[at].disk.write(&store_dir(store), image).is_err() {
+        if let Err(error) = self.nodes[at].disk.write(&store_dir(store), image) {
+            log::debug!("n{at} cannot store a snapshot: {error}");
             return self.run_node(at).map(|()| Stage::Ended(false));
         }
         let (answer, answered) = sync_channel(1);
