@@ -175,12 +175,13 @@ impl<E: Environment> Machine<E> {
     /// Sees every message before the replica set does.
     pub(super) fn note_message(&mut self, message: &Message, now: u64) {
         let from = message.from();
-        if !self.member.member().members.contains(from) || self.repair.corruption.is_none() {
+        if self.repair.corruption.is_none() {
             return;
         }
+        // Without an open store, this node cannot learn that the leader has become a member.
         if self.repair.is_unopenable && message.is_from_leader() && !message.is_corrupt() {
             self.set_store_aside();
-        } else if self.leading().is_some() {
+        } else if self.leading().is_some() && self.member.member().members.contains(from) {
             let (end, since) = self.repair.ends.entry(from).or_insert((message.end(), now));
             if std::mem::replace(end, message.end()) != message.end() {
                 *since = now;

@@ -109,6 +109,11 @@ fn a_follower_whose_log_has_failed_reopens_it_without_further_frames() {
 }
 
 #[test]
+fn a_store_that_does_not_open_is_restored_by_a_leader_that_joined_later() {
+    hold_invariants(Kind::Model, 11311..11312);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let summary = |seed| {
         let mut summary = Summary::default();
