@@ -15,7 +15,7 @@ use crate::codec::{Reader, Writer};
 pub const FIRST_VERSION: u32 = 1;
 /// The highest cluster version that this build supports.
 pub const VERSION: u32 = 2;
-/// The most nodes in a cluster, including learners.
+/// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.
 pub const MAX_NAME: usize = 300;

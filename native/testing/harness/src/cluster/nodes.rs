@@ -13,7 +13,7 @@ use super::node::{Log, Node, State};
 use crate::client::{Client, encode};
 
 /// How long a cluster without faults may take until it serves: much longer than it needs on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Time between two looks.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
@@ -108,7 +108,7 @@ impl Nodes {
         mut probe: impl FnMut() -> Result<Option<T>, Failure>,
     ) -> Result<T, Failure> {
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < TIMEOUT {
             if let Some(found) = probe()? {
                 return Ok(found);
             }
@@ -169,10 +169,10 @@ impl Nodes {
                 return Ok((began.elapsed(), last));
             }
             last = if missing.is_empty() { "nobody leads".into() } else { missing.join(", ") };
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 let who =
                     if missing.is_empty() { "nobody leads".into() } else { missing.join(", ") };
-                let what = format!("no service {PATIENCE:?} after the last fault: {who}");
+                let what = format!("no service {TIMEOUT:?} after the last fault: {who}");
                 return Err(Failure::Broken(format!("{what}; {}", self.describe())));
             }
             thread::sleep(PAUSE);
@@ -192,8 +192,8 @@ impl Nodes {
             if logs.iter().all(is_there) {
                 return Ok(());
             }
-            if began.elapsed() > PATIENCE {
-                let what = format!("the nodes' logs differ {PATIENCE:?} after the last write");
+            if began.elapsed() > TIMEOUT {
+                let what = format!("the nodes' logs differ {TIMEOUT:?} after the last write");
                 return Err(Failure::Broken(format!("{what}; {}", self.describe())));
             }
             thread::sleep(PAUSE);
