@@ -17,6 +17,7 @@ defmodule FerricStore.Embedded.Terms do
   @type ttl :: pos_integer() | :infinity | keyword()
 
   @marked 131
+  @undecodable "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM"
 
   @doc """
   Stores any term. Takes the options of `set/3`, such as `:ex`.
@@ -69,7 +70,7 @@ defmodule FerricStore.Embedded.Terms do
   """
   @spec fetch(key(), ttl(), (() -> term()), keyword()) :: term() | error()
   def fetch(key, ttl, fun, options) when is_function(fun, 0) do
-    case fetch(key, options) do
+    case lookup(key, options) do
       {:ok, term} -> term
       {:error, message} -> {:error, message}
       :error -> compute(key, ttl, fun, options)
@@ -79,6 +80,14 @@ defmodule FerricStore.Embedded.Terms do
   @doc "Same as `fetch/4` without options."
   @spec fetch(key(), ttl(), (() -> term())) :: term() | error()
   def fetch(key, ttl, fun), do: fetch(key, ttl, fun, [])
+
+  # As `fetch/2`, but a term that this VM cannot decode, such as one that an earlier version of the
+  # application wrote, counts as missing.
+  @doc false
+  @spec lookup(key(), keyword()) :: {:ok, term()} | :error | error()
+  def lookup(key, options) do
+    with {:error, @undecodable} <- fetch(key, options), do: :error
+  end
 
   @doc false
   @spec encode(term()) :: binary()
@@ -92,8 +101,7 @@ defmodule FerricStore.Embedded.Terms do
     {:ok, read(bytes)}
   rescue
     ArgumentError ->
-      {:error,
-       "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM"}
+      {:error, @undecodable}
   end
 
   def decode(text) when is_binary(text), do: {:ok, text}

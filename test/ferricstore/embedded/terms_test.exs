@@ -38,7 +38,9 @@ defmodule FerricStore.Embedded.TermsTest do
       assert {:error, "ERR the value is not an Erlang term" <> _} =
                FerricStore.fetch("key", store: store)
 
-      assert {:error, "ERR" <> _} = FerricStore.fetch("key", 10, fn -> :new end, store: store)
+      assert FerricStore.Embedded.Terms.lookup("key", store: store) == :error
+      assert FerricStore.fetch("key", 10, fn -> :new end, store: store) == :new
+      assert FerricStore.fetch("key", store: store) == {:ok, :new}
     end
 
     FerricStore.rpush("list", 1, store: store)
