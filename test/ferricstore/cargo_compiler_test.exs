@@ -1,40 +1,98 @@
 defmodule Mix.Tasks.Compile.CargoTest do
+  # Real Mix and cargo, on a crate of one line that puts a mark into its library.
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores, only: [temporary_directory: 0]
   alias Mix.Tasks.Compile.Cargo
 
-  @earlier 1_700_000_000
-  @later 1_700_000_100
+  @moduletag timeout: 300_000
+  @long_ago 1_000_000_000
 
   setup do
-    root = temporary_directory()
-    write(root, "Cargo.toml", @earlier)
-    write(root, "native/nif/src/lib.rs", @earlier)
-    write(root, "native/nif/Cargo.toml", @earlier)
-    installed = write(root, "_build/libferric_nif.so", @earlier + 1)
-    %{root: root, installed: installed}
+    # Cargo's messages escape this name.
+    top = Path.join(temporary_directory(), ~S(a "b" #{c}))
+    %{top: top, app: project(top, "app")}
   end
 
-  test "a library that is newer than every source is fresh", %{root: root, installed: installed} do
-    refute Cargo.stale?(Cargo.sources(root), installed)
+  test "follows cargo's target directory and target", %{top: top, app: app} do
+    write(top, ".cargo/config.toml", ~s([build]\ntarget-dir = "shared"\n))
+    {host, 0} = System.cmd("rustc", ~w(--print host-tuple))
+    assert compile(app, CARGO_BUILD_TARGET: String.trim(host)) == "first"
+    assert File.dir?(Path.join([top, "shared", String.trim(host)]))
   end
 
-  test "a missing library is stale", %{root: root} do
-    assert Cargo.stale?(Cargo.sources(root), Path.join(root, "nowhere.so"))
+  test "two checkouts that share a target directory get their own libraries", context do
+    other = project(context.top, "other")
+    write(other, "native/mark.txt", "<<other>>", @long_ago)
+    shared = [CARGO_TARGET_DIR: Path.join(context.top, "shared")]
+    assert compile(context.app, shared) == "first"
+    assert compile(other, shared) == "other"
   end
 
-  for changed <-
-        ~w(Cargo.toml Cargo.lock native/nif/src/lib.rs native/nif/src/deep/new.rs native/nif/Cargo.toml) do
-    test "a change of #{changed} makes the library stale", %{root: root, installed: installed} do
-      write(root, unquote(changed), @later)
-      assert Cargo.stale?(Cargo.sources(root), installed)
-    end
+  test "notices a source with an older timestamp, and a deleted one", %{app: app} do
+    assert compile(app) == "first"
+    write(app, "native/mark.txt", "<<older>>", @long_ago)
+    assert compile(app) == "older"
+
+    File.rm!(Path.join(app, "native/mark.txt"))
+    assert {output, 1} = mix(app, [])
+    assert output =~ "mark.txt"
   end
 
-  test "other files do not matter", %{root: root, installed: installed} do
-    write(root, "native/nif/README.md", @later)
-    write(root, "lib/ferricstore.ex", @later)
-    refute Cargo.stale?(Cargo.sources(root), installed)
+  test "runs cargo again only for another toolchain or setting", %{top: top, app: app} do
+    version = write(top, "version", "")
+    script = ~s(#!/bin/sh\nrustc "$@" || exit\n[ "$1" != -vV ] || cat '#{version}'\n)
+    rustc = write(top, "rustc", script)
+    File.chmod!(rustc, 0o755)
+    ran_cargo? = fn -> elem({_output, 0} = mix(app, RUSTC: rustc), 0) =~ "Finished" end
+
+    assert ran_cargo?.()
+    refute ran_cargo?.()
+    File.write!(version, "patch: 2\n")
+    assert ran_cargo?.()
+    write(top, ".cargo/config.toml", ~s([build]\nrustflags = ["--cfg", 'feature="portable"']\n))
+    assert compile(app, RUSTC: rustc) == "portable"
+  end
+
+  test "FERRIC_PORTABLE selects the feature", %{app: app} do
+    assert compile(app, FERRIC_PORTABLE: "1") == "portable"
+    assert compile(app) == "first"
+    assert {"FERRIC_PORTABLE must be 1 or 0" <> _, 1} = mix(app, FERRIC_PORTABLE: "yes")
+  end
+
+  test "a prebuilt library does not outlast its variable", %{top: top, app: app} do
+    library = write(top, "prebuilt.so", "<<prebuilt>>")
+    digest = Base.encode16(:crypto.hash(:sha256, "<<prebuilt>>"), case: :lower)
+    write(top, "prebuilt.so.sha256", digest)
+
+    assert compile(app) == "first"
+    assert compile(app, FERRICSTORE_LIBRARY: library) == "prebuilt"
+    assert compile(app) == "first"
+  end
+
+  test "leaves read-only sources alone, though the lock file is outdated", %{top: top, app: app} do
+    File.rm_rf!(Path.join(app, "native/testing"))
+    absent = ~s([[package]]\nname = "absent"\nversion = "0.1.0"\n)
+    File.write!(Path.join(app, "Cargo.lock"), absent, [:append])
+    {"", 0} = System.cmd("chmod", ["-R", "a-w", app])
+    on_exit(fn -> System.cmd("chmod", ["-R", "u+w", app]) end)
+    files = fn -> for file <- tree(app), do: {file, File.read(file)} end
+    before = files.()
+
+    assert {_output, 0} = mix(app, MIX_BUILD_ROOT: Path.join(top, "_build"))
+    assert mark(top) == "first"
+    assert files.() == before
+  end
+
+  test "installs a .dylib under the name that Erlang expects", %{top: top, app: app} do
+    # Linux cannot link one, so this cargo only reports it.
+    dylib = write(top, "libferric_nif.dylib", "<<macos>>")
+    message = ~s({"reason":"compiler-artifact","filenames":[#{inspect(dylib)}],"fresh":false}\n)
+    report = write(top, "report", message)
+    real = System.find_executable("cargo")
+    script = ~s(#!/bin/sh\n[ "$1" = build ] || exec '#{real}' "$@"\ncat '#{report}'\n)
+    File.chmod!(write(top, "bin/cargo", script), 0o755)
+
+    assert compile(app, PATH: "#{top}/bin:#{System.get_env("PATH")}") == "macos"
   end
 
   test "settings are what changes a release" do
@@ -44,32 +102,97 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert Cargo.settings(%{"CARGO_PROFILE_DEV_DEBUG" => "true"}) == ""
   end
 
-  test "installing replaces the file instead of writing into it", %{
-    root: root,
-    installed: installed
-  } do
-    built = write(root, "target/lib.so", @later)
-    File.write!(built, "new bytes")
+  test "installing replaces the file instead of writing into it", %{top: top} do
+    installed = write(top, "installed.so", "old")
     mapped = File.open!(installed, [:read])
 
-    assert Cargo.install(built, installed) == :installed
-    assert File.read!(installed) == "new bytes"
-    # Whoever has the old library open still has it whole.
-    assert IO.binread(mapped, :eof) == "content"
-    assert Path.wildcard(installed <> ".*") == []
+    assert Cargo.install(write(top, "built.so", "new"), installed) == :installed
+    assert File.read!(installed) == "new"
+    assert IO.binread(mapped, :eof) == "old"
+    assert Enum.sort(File.ls!(top)) == ~w(app built.so installed.so)
   end
 
-  test "installing the same bytes changes nothing", %{root: root, installed: installed} do
-    built = write(root, "target/lib.so", @later)
-    assert Cargo.install(built, installed) == :unchanged
-    assert File.stat!(installed, time: :posix).mtime == @earlier + 1
+  test "installing the same bytes changes nothing", %{top: top} do
+    installed = write(top, "installed.so", "same", @long_ago)
+    assert Cargo.install(write(top, "built.so", "same"), installed) == :unchanged
+    assert File.stat!(installed, time: :posix).mtime == @long_ago
   end
 
-  defp write(root, name, time) do
+  defp project(top, name) do
+    app = Path.join(top, name)
+    write(app, "cargo_compiler.exs", File.read!("cargo_compiler.exs"))
+
+    write(app, "mix.exs", """
+    Code.require_file("cargo_compiler.exs", __DIR__)
+
+    defmodule Tiny.MixProject do
+      use Mix.Project
+
+      def project,
+        do: [app: :tiny, version: "0.1.0", compilers: [:cargo], cargo_packages: ["ferric-nif"]]
+    end
+    """)
+
+    package = ~s(name = "ferric-nif"\nversion = "0.1.0"\n)
+    write(app, "Cargo.lock", "version = 4\n[[package]]\n#{package}")
+
+    write(app, "Cargo.toml", """
+    [package]
+    #{package}edition = "2021"
+    [lib]
+    path = "native/lib.rs"
+    crate-type = ["cdylib"]
+    [features]
+    portable = []
+    [workspace]
+    """)
+
+    write(app, "native/lib.rs", """
+    #[no_mangle]
+    pub static MARK: &str =
+        if cfg!(feature = "portable") { "<<portable>>" } else { include_str!("mark.txt") };
+    """)
+
+    # What tells a checkout from the package.
+    write(app, "native/testing/harness/Cargo.toml", "")
+    write(app, "native/mark.txt", "<<first>>")
+    app
+  end
+
+  defp compile(app, environment \\ []) do
+    assert {_output, 0} = mix(app, environment)
+    mark(app)
+  end
+
+  defp mark(folder) do
+    library = File.read!(Path.join(folder, "_build/dev/lib/tiny/priv/native/libferric_nif.so"))
+    [_all, mark] = Regex.run(~r/<<([a-z]+)>>/, library)
+    mark
+  end
+
+  defp mix(app, environment) do
+    inherited = ~w(FERRIC CARGO_TARGET CARGO_BUILD CARGO_TERM MIX_ RUSTFLAGS RUSTC)
+
+    unset =
+      for {name, _} <- System.get_env(), String.starts_with?(name, inherited), do: {name, nil}
+
+    set = for {name, value} <- environment, do: {to_string(name), value}
+    env = Map.to_list(Map.new(unset ++ set))
+    System.cmd("mix", ["compile"], cd: app, env: env, stderr_to_stdout: true)
+  end
+
+  defp tree(path) do
+    case File.ls(path) do
+      {:ok, names} -> [path | Enum.flat_map(Enum.sort(names), &tree(Path.join(path, &1)))]
+      {:error, :enotdir} -> [path]
+    end
+  end
+
+  defp write(root, name, content, time \\ nil) do
     path = Path.join(root, name)
     File.mkdir_p!(Path.dirname(path))
-    File.write!(path, "content")
-    File.touch!(path, time)
+    File.write!(path, content)
+    if time, do: File.touch!(path, time)
     path
   end
 end
