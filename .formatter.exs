@@ -1,4 +1,5 @@
 [
+  locals_without_parens: [defnif: 1],
   inputs: [
     "{mix,cargo_compiler,.formatter}.exs",
     "{bench,config,lib,test}/**/*.{ex,exs}",

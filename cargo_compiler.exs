@@ -398,7 +398,12 @@ defmodule Mix.Tasks.Compile.Cargo do
   defp installed_path(product),
     do: Path.join([Mix.Project.app_path(), "priv", "native", product])
 
-  defp report({:ok, outcomes}), do: {if(:installed in outcomes, do: :ok, else: :noop), []}
+  defp report({:ok, outcomes}) do
+    if :installed in outcomes and :erlang.module_loaded(:ferricstore_nif),
+      do: Mix.shell().info("FerricStore's native code has changed. Restart the VM to use it")
+
+    {if(:installed in outcomes, do: :ok, else: :noop), []}
+  end
 
   defp report({:error, message}) do
     Mix.shell().error(message)

@@ -47,6 +47,8 @@ defmodule FerricStore.Native do
   `await_news/2` says so. The reply may be told when `await_durable/3` says that the log is durable up to `wait`.
   """
 
+  use FerricStore.Native.Library
+
   @on_load :load
 
   @library "libferric_nif"
@@ -90,111 +92,111 @@ defmodule FerricStore.Native do
   `{:ferric_standing, standing}` when another node leads, or none.
   """
   @spec cluster_start(map()) :: {:ok, cluster_node()} | {:error, String.t()}
-  def cluster_start(_options), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_start(options)
 
   @doc "Waits so many milliseconds until the node belongs to a cluster; says what is missing if it does not."
   @spec cluster_wait(cluster_node(), non_neg_integer()) :: {:ok, :ok} | {:error, String.t()}
-  def cluster_wait(_node, _patience), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_wait(node, patience)
 
   @doc "Has another node lead, if this one does. Whether one can."
   @spec cluster_hand_over(cluster_node()) :: boolean()
-  def cluster_hand_over(_node), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_hand_over(node)
 
   @doc "What the node knows of its cluster."
   @spec cluster_status(cluster_node()) :: map()
-  def cluster_status(_node), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_status(node)
 
   @doc "Starts an operator's command on this node. `:not_yet` means that it may succeed later."
   @spec cluster_run(cluster_node(), atom() | tuple()) :: :ok | {:not_yet | :error, String.t()}
-  def cluster_run(_node, _operation), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_run(node, operation)
 
   @doc "Sends a request to the node with this name and address, and returns its response."
   @spec cluster_request(cluster_node(), {String.t(), String.t()}, binary(), pos_integer()) ::
           {:ok, binary()} | {:error, String.t()}
-  def cluster_request(_node, _peer, _request, _timeout), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_request(node, peer, request, timeout)
 
   @doc "Has other nodes' requests sent to the caller, as `{:ferric_request, caller, request}`."
   @spec cluster_accept_requests(cluster_node()) :: :ok
-  def cluster_accept_requests(_node), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_accept_requests(node)
 
   @doc "Answers such a request."
   @spec cluster_respond(reference(), binary()) :: :ok
-  def cluster_respond(_caller, _response), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cluster_respond(caller, response)
 
   @doc "Version of the native library."
   @spec version() :: String.t()
-  def version, do: :erlang.nif_error(:nif_not_loaded)
+  defnif version()
 
   @doc """
   Sends the calling process `:ferric_log` whenever `take_log/0` has something new. Debug lines are
   produced only with `debug?`.
   """
   @spec subscribe_log(debug? :: boolean()) :: {:ok, :ok} | {:error, String.t()}
-  def subscribe_log(_debug?), do: :erlang.nif_error(:nif_not_loaded)
+  defnif subscribe_log(debug?)
 
   @doc "Takes the lines that native code has logged, and the number dropped from a full queue."
   @spec take_log() :: {[{Logger.level(), String.t()}], dropped :: non_neg_integer()}
-  def take_log, do: :erlang.nif_error(:nif_not_loaded)
+  defnif take_log()
 
   @doc "Sets the file mode creation mask of the whole process, and returns the one before."
   @spec umask(non_neg_integer()) :: non_neg_integer()
-  def umask(_mask), do: :erlang.nif_error(:nif_not_loaded)
+  defnif umask(mask)
 
   @doc """
   Has the calling process told by `{:ferric_signal, name}` of signals that ask the server to end, if the start script
   holds them back. If it does not, which `false` says, they are the virtual machine's business.
   """
   @spec await_signals() :: {:ok, boolean()} | {:error, String.t()}
-  def await_signals, do: :erlang.nif_error(:nif_not_loaded)
+  defnif await_signals()
 
   @doc """
   Runs the program of this operating system process anew in its place, with the same arguments and environment. What is
   still open is lost. Returns only if it fails, with the reason.
   """
   @spec run_anew() :: String.t()
-  def run_anew, do: :erlang.nif_error(:nif_not_loaded)
+  defnif run_anew()
 
   @doc "Validates the variables of an environment; see `FerricStore.Config.Environment`."
   @spec load_settings([{String.t(), String.t()}]) :: {:ok, map()} | {:error, String.t()}
-  def load_settings(_variables), do: :erlang.nif_error(:nif_not_loaded)
+  defnif load_settings(variables)
 
   @doc "Parses the value of a CONFIG parameter. An error says what the value must be."
   @spec parse_parameter(String.t(), String.t()) :: {:ok, term()} | {:error, String.t()}
-  def parse_parameter(_name, _value), do: :erlang.nif_error(:nif_not_loaded)
+  defnif parse_parameter(name, value)
 
   @doc "The names of all variables that are settings."
   @spec setting_variables() :: [String.t()]
-  def setting_variables, do: :erlang.nif_error(:nif_not_loaded)
+  defnif setting_variables()
 
   @doc "What `open/2` and `cancel/1` are given."
   @spec opening() :: opening()
-  def opening, do: :erlang.nif_error(:nif_not_loaded)
+  defnif opening()
 
   @doc "Ends an opening at its next step: `open/2` returns `:cancelled`, or the store if it is open already."
   @spec cancel(opening()) :: :ok
-  def cancel(_opening), do: :erlang.nif_error(:nif_not_loaded)
+  defnif cancel(opening)
 
   @doc "Opens the store in `options.data_dir` and recovers it. Runs on a dirty scheduler; may take minutes."
   @spec open(map(), opening()) :: {:ok, store()} | {:error, open_error()}
-  def open(_options, _opening), do: :erlang.nif_error(:nif_not_loaded)
+  defnif open(options, opening)
 
   @doc "Drains and syncs the log and ends the engine's threads. May be called again."
   @spec close(store()) :: :ok | {:error, String.t()}
-  def close(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif close(store)
 
   @doc """
   Starts the threads that serve the clients of the calling process. It gets `:ferric_shutdown` when one of them sends
   `SHUTDOWN`, and `:ferric_network_failed` when one of the threads has failed: then it has to start them anew.
   """
   @spec network(store()) :: {:ok, network()} | {:error, String.t()}
-  def network(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif network(store)
 
   @doc """
   Serves the clients that arrive on a listening socket, given by its file descriptor. Their sockets have its options. The
   caller may close its own.
   """
   @spec serve(network(), non_neg_integer()) :: {:ok, :ok} | {:error, String.t()}
-  def serve(_network, _descriptor), do: :erlang.nif_error(:nif_not_loaded)
+  defnif serve(network, descriptor)
 
   @typedoc "A port on which TLS clients arrive. It is closed with its network at the latest."
   @opaque tls_port :: reference()
@@ -217,61 +219,61 @@ defmodule FerricStore.Native do
   """
   @spec serve_tls(network(), non_neg_integer(), tls_settings()) ::
           {:ok, tls_port()} | {:error, String.t()}
-  def serve_tls(_network, _descriptor, _settings), do: :erlang.nif_error(:nif_not_loaded)
+  defnif serve_tls(network, descriptor, settings)
 
   @doc "Uses other settings for the clients that arrive from now on."
   @spec tls_configure(tls_port(), tls_settings()) :: {:ok, :ok} | {:error, String.t()}
-  def tls_configure(_port, _settings), do: :erlang.nif_error(:nif_not_loaded)
+  defnif tls_configure(port, settings)
 
   @doc "Stops listening on a TLS port. Its connections stay."
   @spec tls_close(tls_port()) :: :ok
-  def tls_close(_port), do: :erlang.nif_error(:nif_not_loaded)
+  defnif tls_close(port)
 
   @doc "Answers a handshake's question: with a signature, with `\"\"` for yes, or with a reason."
   @spec tls_answer(reference(), {:ok, binary()} | {:error, String.t()}) :: :ok
-  def tls_answer(_request, _answer), do: :erlang.nif_error(:nif_not_loaded)
+  defnif tls_answer(request, answer)
 
   @doc """
   Accepts nobody any more, and ends all connections, each when its command is done, but none later than after so many
   milliseconds.
   """
   @spec network_stop(network(), non_neg_integer()) :: :ok
-  def network_stop(_network, _patience), do: :erlang.nif_error(:nif_not_loaded)
+  defnif network_stop(network, patience)
 
   @doc "The users and cluster-wide settings that are in effect. See `FerricStore.Cluster.Catalog`."
   @spec catalog_items(store()) :: [{binary(), binary()}]
-  def catalog_items(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif catalog_items(store)
 
   @doc "Commits such items as the catalog that takes effect when the cluster is finalized."
   @spec catalog_adopt(store(), [{binary(), binary()}]) :: {:ok, :ok} | {:error, String.t()}
-  def catalog_adopt(_store, _items), do: :erlang.nif_error(:nif_not_loaded)
+  defnif catalog_adopt(store, items)
 
   @doc "Whether clients have to log in before they can do anything."
   @spec needs_login(store()) :: boolean()
-  def needs_login(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif needs_login(store)
 
   @doc "Registers a client. A refused one is sent the reply and disconnected."
   @spec session(store(), map()) :: {:ok, session()} | {:refused, reply :: binary()}
-  def session(_store, _client), do: :erlang.nif_error(:nif_not_loaded)
+  defnif session(store, client)
 
   @doc "Executes what is complete of the session's input and `data`; for a bounded time."
   @spec execute(session(), binary()) :: {replies :: binary(), wait(), next()}
-  def execute(_session, _data), do: :erlang.nif_error(:nif_not_loaded)
+  defnif execute(session, data)
 
   @doc "As `execute/2`, on a dirty scheduler and so without the bound on its time."
   @spec execute_dirty(session(), binary()) :: {replies :: binary(), wait(), next()}
-  def execute_dirty(_session, _data), do: :erlang.nif_error(:nif_not_loaded)
+  defnif execute_dirty(session, data)
 
   @typedoc "There is nothing to wait for, or there will be the message `{reference, :done}` or `{reference, {:failed, reason}}`."
   @type news :: :waiting | :done | {:failed, String.t()}
 
   @doc "Has `reference`, an alias of the calling process, told when the command can be called again that was called last."
   @spec await_news(session(), reference()) :: news()
-  def await_news(_session, _reference), do: :erlang.nif_error(:nif_not_loaded)
+  defnif await_news(session, reference)
 
   @doc "Has `reference`, an alias of the calling process, told when the log is durable up to a position."
   @spec await_durable(store(), wait(), reference()) :: news()
-  def await_durable(_store, _position, _reference), do: :erlang.nif_error(:nif_not_loaded)
+  defnif await_durable(store, position, reference)
 
   @typedoc "The arguments of a command; or, if they are many, the first two and the JSON of all."
   @type command :: [binary()] | {:json, first_two :: [binary()], binary()}
@@ -285,78 +287,78 @@ defmodule FerricStore.Native do
   A command with more than `max_terms` arguments stays JSON.
   """
   @spec json_commands(binary(), non_neg_integer() | nil, pos_integer()) :: batch()
-  def json_commands(_text, _offset, _max_terms), do: :erlang.nif_error(:nif_not_loaded)
+  defnif json_commands(text, offset, max_terms)
 
   @doc "As `json_commands/3`, on a dirty scheduler."
   @spec json_commands_dirty(binary(), non_neg_integer() | nil, pos_integer()) :: batch()
-  def json_commands_dirty(_text, _offset, _max_terms), do: :erlang.nif_error(:nif_not_loaded)
+  defnif json_commands_dirty(text, offset, max_terms)
 
   @doc "Whether the command of this name may wait for other clients, as `BLPOP` does."
   @spec may_block(binary()) :: boolean()
-  def may_block(_name), do: :erlang.nif_error(:nif_not_loaded)
+  defnif may_block(name)
 
   @doc "Whether the command that starts with these two arguments may have so many in all."
   @spec accepts_arity([binary()], pos_integer()) :: boolean()
-  def accepts_arity(_first_two, _count), do: :erlang.nif_error(:nif_not_loaded)
+  defnif accepts_arity(first_two, count)
 
   @doc "What is wrong with a text that is to be JSON. Runs on a dirty scheduler."
   @spec json_error(binary()) :: String.t() | nil
-  def json_error(_text), do: :erlang.nif_error(:nif_not_loaded)
+  defnif json_error(text)
 
   @doc "A reply as JSON; with `encoded?` texts are in base64, but for `OK`."
   @spec json_reply(term(), encoded? :: boolean()) :: binary()
-  def json_reply(_reply, _encoded?), do: :erlang.nif_error(:nif_not_loaded)
+  defnif json_reply(reply, encoded?)
 
   @doc "As `json_reply/2`, on a dirty scheduler."
   @spec json_reply_dirty(term(), encoded? :: boolean()) :: binary()
-  def json_reply_dirty(_reply, _encoded?), do: :erlang.nif_error(:nif_not_loaded)
+  defnif json_reply_dirty(reply, encoded?)
 
   @doc "What has been published to a client, as terms; as much of it as a reply may have."
   @spec messages(session()) :: [term()]
-  def messages(_session), do: :erlang.nif_error(:nif_not_loaded)
+  defnif messages(session)
 
   @doc "A number that a key has for its present value alone; `nil` if there is none, or none in memory."
   @spec version_of(store(), database :: non_neg_integer(), binary()) :: non_neg_integer() | nil
-  def version_of(_store, _database, _key), do: :erlang.nif_error(:nif_not_loaded)
+  defnif version_of(store, database, key)
 
   @doc "Ends the wait of a client for a key, if it has not ended yet."
   @spec end_wait(session()) :: :ok
-  def end_wait(_session), do: :erlang.nif_error(:nif_not_loaded)
+  defnif end_wait(session)
 
   @doc "Forgets a client."
   @spec session_close(session()) :: :ok
-  def session_close(_session), do: :erlang.nif_error(:nif_not_loaded)
+  defnif session_close(session)
 
   @doc "Executes one command given as a list of arguments; its reply is a term."
   @spec call(session(), command()) :: {reply :: term(), wait(), next()}
-  def call(_session, _arguments), do: :erlang.nif_error(:nif_not_loaded)
+  defnif call(session, arguments)
 
   @doc "As `call/2`, on a dirty scheduler."
   @spec call_dirty(session(), command()) :: {reply :: term(), wait(), next()}
-  def call_dirty(_session, _arguments), do: :erlang.nif_error(:nif_not_loaded)
+  defnif call_dirty(session, arguments)
 
   @doc """
   Says that the calling process listens for clients. When `CONFIG SET` is to change parameters of the listeners, it gets
   the message `{:ferric_configure, number, [{name, value}]}`, and answers by `configured/3`.
   """
   @spec listens(store()) :: :ok
-  def listens(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif listens(store)
 
   @doc "Answers such a message: `nil` when it is done, else what is wrong."
   @spec configured(store(), non_neg_integer(), String.t() | nil) :: :ok
-  def configured(_store, _number, _wrong), do: :erlang.nif_error(:nif_not_loaded)
+  defnif configured(store, number, wrong)
 
   @doc "Disconnects the clients that have to go, being idle (`timeout`), too slow or too large."
   @spec dismiss(store()) :: :ok
-  def dismiss(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif dismiss(store)
 
   @doc "What operators should hear of, each told once: whether it is bad, and a line."
   @spec notices(store()) :: [{boolean(), String.t()}]
-  def notices(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif notices(store)
 
   @doc "Starts a scrub. It has ended when `finished` in `scrub_status/1` reaches the result."
   @spec scrub(store()) :: pos_integer()
-  def scrub(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif scrub(store)
 
   @doc "The progress of the scrub in bytes, and a line for each corrupt file."
   @spec scrub_status(store()) :: %{
@@ -367,23 +369,36 @@ defmodule FerricStore.Native do
           error: String.t() | nil,
           corruption: [String.t()]
         }
-  def scrub_status(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif scrub_status(store)
 
   @doc "The store's counters and sizes; see `FerricStore.HTTP.Metrics` for what they mean."
   @spec stats(store()) :: map()
-  def stats(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif stats(store)
 
   @doc "The newest entries of the slow log, at most so many: `id`, `at_us`, `micros`, `command` and `address` of each."
   @spec slow_commands(store(), non_neg_integer()) :: [map()]
-  def slow_commands(_store, _count), do: :erlang.nif_error(:nif_not_loaded)
+  defnif slow_commands(store, count)
 
   @doc "The events that an auditor has not been told of yet: Unix times in milliseconds, and lines of text."
   @spec audit(store()) :: [{integer(), String.t()}]
-  def audit(_store), do: :erlang.nif_error(:nif_not_loaded)
+  defnif audit(store)
+
+  @stubs FerricStore.Native.Library.compile(@nifs)
 
   @doc false
   def load do
-    path = Application.app_dir(:ferricstore, ["priv", "native", @library])
-    :erlang.load_nif(String.to_charlist(path), 0)
+    {module, binary} = @stubs
+    path = to_charlist(Application.app_dir(:ferricstore, ["priv", "native", @library]))
+
+    if not :erlang.module_loaded(module),
+      do: {:module, ^module} = :code.load_binary(module, ~c"", binary)
+
+    case module.load_nif(path) do
+      # This module was reloaded, and the library has stayed.
+      {:error, {:reload, _text}} -> :ok
+      # An older prebuilt library is bound to this module, and does not survive its reloading.
+      {:error, {:bad_lib, ~c"Library module name" ++ _}} -> :erlang.load_nif(path, 0)
+      result -> result
+    end
   end
 end

@@ -24,6 +24,7 @@ defmodule FerricStore.NativeLog do
 
   @impl GenServer
   def init(nil) do
+    FerricStore.Resident.await_reloads()
     # So that terminate/2 writes the last lines of a store that has been closed.
     Process.flag(:trap_exit, true)
 

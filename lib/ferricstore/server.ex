@@ -15,7 +15,7 @@ defmodule FerricStore.Server do
   """
 
   use GenServer
-  alias FerricStore.Native
+  alias FerricStore.{Native, Resident}
   alias FerricStore.REST.Credentials
   alias FerricStore.Server.{Acceptor, Address, ListeningSocket, Tls, UnixSocket}
   alias FerricStore.Store
@@ -70,7 +70,7 @@ defmodule FerricStore.Server do
     %{
       id: {__MODULE__, Keyword.get(options, :name, __MODULE__)},
       # Supervisors report what they have started, and TLS may have a passphrase.
-      start: {__MODULE__, :start_link, [fn -> options end]},
+      start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       # Beyond the drain there is only closing sockets.
       shutdown: @drain_timeout + 5_000
     }
@@ -95,6 +95,7 @@ defmodule FerricStore.Server do
 
   @impl GenServer
   def init(options) do
+    Resident.await_reloads()
     state = Map.merge(options, %{network: nil, listeners: [], secured: nil})
     {:ok, state, {:continue, :listen}}
   end

@@ -8,7 +8,7 @@ defmodule FerricStore.Store do
 
   use GenServer
   require Logger
-  alias FerricStore.{Cluster, HotCache, Native, Sandbox, Store, Telemetry}
+  alias FerricStore.{Cluster, HotCache, Native, Resident, Sandbox, Store, Telemetry}
   alias FerricStore.Store.{Audit, DataDirectory, Messenger}
 
   @typedoc "The name of a store, as given in the `:name` option."
@@ -109,7 +109,7 @@ defmodule FerricStore.Store do
     %{
       id: {__MODULE__, Keyword.get(options, :name, FerricStore)},
       # Supervisors report what they have started, and the options may have a password among them.
-      start: {__MODULE__, :start_link, [fn -> options end]},
+      start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       type: :supervisor,
       shutdown: Store.Supervisor.shutdown_timeout() + 5_000
     }
@@ -153,7 +153,7 @@ defmodule FerricStore.Store do
           "telemetry: true needs {:telemetry, \"~> 1.0\"} among the dependencies in mix.exs"
         )
 
-    Store.Supervisor.start_link(state.name, fn -> state end, state.audit)
+    Store.Supervisor.start_link(state.name, Resident.conceal(state), state.audit)
   end
 
   @doc false
@@ -257,6 +257,7 @@ defmodule FerricStore.Store do
   @impl GenServer
   def init(state) do
     state = state.()
+    Resident.await_reloads()
     # So that terminate/2 runs, and closes the store, when the supervisor stops this process.
     Process.flag(:trap_exit, true)
 

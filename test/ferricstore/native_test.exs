@@ -62,7 +62,7 @@ defmodule FerricStore.NativeTest do
         send(task.pid, :go)
         Task.await(task, :infinity)
         # The emulator gives dirty schedulers the number 0.
-        assert_receive {:trace, _pid, :in, {Native, :call_dirty, 2}, 0}
+        assert_receive {:trace, _pid, :in, {:ferricstore_nif, :call_dirty, 2}, 0}
       end
     end
   end

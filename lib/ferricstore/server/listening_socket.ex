@@ -1,6 +1,7 @@
 defmodule FerricStore.Server.ListeningSocket do
   @moduledoc "Opening sockets on which clients arrive, with the options that every connection has."
 
+  alias FerricStore.Platform
   alias FerricStore.Server.{Address, UnixSocket}
 
   # An HTTP client that reads nothing for this long, while a reply waits for it, is disconnected. Milliseconds.
@@ -17,11 +18,6 @@ defmodule FerricStore.Server.ListeningSocket do
     # second for whom there is no room.
     backlog: 65_535,
     keepalive: true,
-    # A peer that is gone is noticed after these seconds of silence, and three questions a third of them apart
-    # (TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT of Linux).
-    raw: {6, 4, <<300::32-native>>},
-    raw: {6, 5, <<100::32-native>>},
-    raw: {6, 6, <<3::32-native>>},
     # One message to a process that has a connection holds at most this much. Follows recbuf otherwise, which Linux
     # doubles.
     buffer: 65_536,
@@ -80,13 +76,15 @@ defmodule FerricStore.Server.ListeningSocket do
 
   # Options of TCP mean nothing to a Unix socket.
   defp socket_options({:local, path}) do
-    [{:ip, {:local, path}} | Keyword.drop(@socket_options, [:nodelay, :keepalive, :raw])]
+    [{:ip, {:local, path}} | Keyword.drop(@socket_options, [:nodelay, :keepalive])]
   end
 
   # Without the option the IPv6 wildcard address would take the IPv4 port as well, and 0.0.0.0 beside :: would fail.
   defp socket_options({address, port}) when tuple_size(address) == 8 do
-    [:inet6, {:ip, address}, {:port, port}, {:ipv6_v6only, true} | @socket_options]
+    [:inet6, {:ip, address}, {:port, port}, {:ipv6_v6only, true} | tcp_options()]
   end
 
-  defp socket_options({address, port}), do: [{:ip, address}, {:port, port} | @socket_options]
+  defp socket_options({address, port}), do: [{:ip, address}, {:port, port} | tcp_options()]
+
+  defp tcp_options, do: @socket_options ++ Platform.keepalive_options(300, 100, 3)
 end

@@ -8,7 +8,7 @@ defmodule FerricStore.Store.Audit do
 
   use GenServer
   require Logger
-  alias FerricStore.{Native, Store}
+  alias FerricStore.{Native, Resident, Store}
 
   @typedoc "Where events go."
   @type sink :: :log | Path.t()
@@ -32,7 +32,10 @@ defmodule FerricStore.Store.Audit do
   def start_link(store, sink), do: GenServer.start_link(__MODULE__, {store, sink})
 
   @impl GenServer
-  def init(state), do: {:ok, state, {:continue, :await}}
+  def init(state) do
+    Resident.await_reloads()
+    {:ok, state, {:continue, :await}}
+  end
 
   @impl GenServer
   def handle_continue(:await, {store, sink}) do

@@ -6,7 +6,7 @@ defmodule FerricStore.Store.DataDirectory do
   down then, and a server would begin with an empty store beside it.
   """
 
-  alias FerricStore.Store
+  alias FerricStore.{Platform, Store}
 
   # What belongs to a server, or to the file system.
   @own ~w(LOCK MEMBER MEMBER.new STORE.new users.acl settings.conf lost+found)
@@ -53,11 +53,9 @@ defmodule FerricStore.Store.DataDirectory do
   end
 
   defp chown(directory) do
-    status = File.read!("/proc/self/status")
-    [user, group] = for [_, id] <- Regex.scan(~r/^[UG]id:\s+(\d+)/m, status), do: id
     path = shell_word(directory)
     create = if not File.dir?(directory), do: "mkdir -p #{path} && "
-    "#{create}chown -R #{user}:#{group} #{path}"
+    "#{create}chown -R #{Platform.owner()} #{path}"
   end
 
   defp shell_word(text) do

@@ -7,14 +7,16 @@ defmodule FerricStore.Store.Messenger do
   of the virtual machine's own.
   """
 
+  alias FerricStore.{Resident, Store}
   alias FerricStore.Server.Listener
-  alias FerricStore.Store
+
+  @behaviour Resident
 
   @doc "Starts the messenger of a store."
   @spec start_link(Store.name()) :: {:ok, pid()}
   def start_link(store) do
     # Ahead of the connections: they wait for what it has to say.
-    messenger = :proc_lib.spawn_opt(__MODULE__, :loop, [], [:link, priority: :high])
+    messenger = :proc_lib.spawn_opt(Resident, :loop, [__MODULE__, nil], [:link, priority: :high])
     Process.register(messenger, name(store))
     {:ok, messenger}
   end
@@ -44,9 +46,9 @@ defmodule FerricStore.Store.Messenger do
     :ok
   end
 
-  @doc false
-  def loop do
-    receive do
+  @impl Resident
+  def handle_message(message, nil) do
+    case message do
       {:flush, pid, monitor} ->
         send(pid, {:flushed, monitor})
 
@@ -67,10 +69,13 @@ defmodule FerricStore.Store.Messenger do
 
       {:ferric_dismissed, pid} ->
         # In a process of its own: whoever is to be disconnected may be slow to answer.
-        spawn(fn -> Listener.disconnect(pid) end)
+        spawn(Listener, :disconnect, [pid])
+
+      _unknown ->
+        :ok
     end
 
-    __MODULE__.loop()
+    :continue
   end
 
   defp tell(pids, message), do: Enum.each(pids, &send(&1, message))

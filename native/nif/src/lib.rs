@@ -20,4 +20,5 @@ mod terms;
 mod tls;
 mod waiting;
 
-rustler::init!("Elixir.FerricStore.Native");
+// A module that code reloading leaves alone: see lib/ferricstore/native/library.ex.
+rustler::init!("ferricstore_nif");

@@ -7,9 +7,11 @@ defmodule FerricStore.Server.Tls.Certifier do
   process that has started it.
   """
 
-  alias FerricStore.Native
+  alias FerricStore.{Native, Resident}
   alias FerricStore.Server.Tls
   alias FerricStore.Server.Tls.{Authorities, KeyExchange, Signatures}
+
+  @behaviour Resident
 
   # How long a replaced certifier still answers the handshakes that began with it, in milliseconds.
   @grace 60_000
@@ -33,7 +35,7 @@ defmodule FerricStore.Server.Tls.Certifier do
       tls12: :"tlsv1.2" in credentials.protocols,
       tls13: :"tlsv1.3" in credentials.protocols,
       client_auth: if(credentials.auth_clients != :no, do: client_auth),
-      certifier: spawn(fn -> loop(Process.monitor(owner), key, authorities) end)
+      certifier: spawn(fn -> run(owner, Resident.conceal({key, authorities})) end)
     }
   end
 
@@ -45,18 +47,20 @@ defmodule FerricStore.Server.Tls.Certifier do
   end
 
   # Each handshake thread has one request at a time, which bounds the processes.
-  defp loop(monitor, key, authorities) do
-    receive do
-      {:ferric_tls, request, question} ->
-        spawn(fn -> Native.tls_answer(request, answer(question, key, authorities)) end)
-        loop(monitor, key, authorities)
+  @impl Resident
+  def handle_message({:ferric_tls, request, question}, secrets) do
+    {key, authorities} = secrets.()
+    spawn(fn -> Native.tls_answer(request, answer(question, key, authorities)) end)
+    :continue
+  end
 
-      {:DOWN, ^monitor, :process, _owner, _reason} ->
-        :ok
+  def handle_message({:DOWN, _monitor, :process, _owner, _reason}, _secrets), do: :stop
+  def handle_message(:stop, _secrets), do: :stop
+  def handle_message(_unknown, _secrets), do: :continue
 
-      :stop ->
-        :ok
-    end
+  defp run(owner, secrets) do
+    Process.monitor(owner)
+    Resident.loop(__MODULE__, secrets)
   end
 
   defp answer({:sign, scheme, message}, key, _authorities) do
