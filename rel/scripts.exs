@@ -77,7 +77,13 @@ defmodule FerricStore.ReleaseScripts do
     folder = Path.join([release.path, "libexec", "openssl"])
     # The original, because it may find its OpenSSL by a relative path.
     crypto = Path.join(:code.priv_dir(:crypto), "lib/crypto.so")
-    {libraries, 0} = System.cmd("ldd", [crypto])
+
+    # macOS has no ldd, and its releases use the OpenSSL that they were built with. musl's ldd fails
+    # on the symbols that only the VM defines, but lists the libraries.
+    {libraries, _status} =
+      if System.find_executable("ldd"),
+        do: System.cmd("ldd", [crypto], stderr_to_stdout: true),
+        else: {"", 0}
 
     # There is none if Erlang was linked with it statically.
     for [_all, name, file] <- Regex.scan(~r/(libcrypto\S*) => (\/\S+)/, libraries) do
@@ -87,6 +93,7 @@ defmodule FerricStore.ReleaseScripts do
 
     # Where Debian keeps its licence.
     for copyright <- Path.wildcard("/usr/share/doc/libssl3*/copyright"),
+        File.dir?(folder),
         do: File.cp!(copyright, Path.join(folder, "COPYRIGHT"))
   end
 

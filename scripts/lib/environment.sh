@@ -6,7 +6,9 @@ ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd -P)"
 cd "$ROOT"
 
 if [ -z "${HOME:-}" ]; then
-  HOME="$(getent passwd "$(id -u)" | cut -d: -f6)"
+  # Without the variable, bash looks the user up.
+  unset HOME
+  HOME=~
   export HOME="${HOME:-/}"
 fi
 
@@ -14,7 +16,10 @@ fi
 unset MIX_ENV MIX_BUILD_PATH MIX_TARGET MIX_EXS
 
 # Elixir insists on UTF-8 file names and output, and Debian's default locale is plain ASCII.
-export LC_ALL=C.UTF-8
+case "$OSTYPE" in
+  darwin*) export LC_ALL=en_US.UTF-8 ;;
+  *) export LC_ALL=C.UTF-8 ;;
+esac
 export ELIXIR_ERL_OPTIONS="${ELIXIR_ERL_OPTIONS:-+fnu}"
 
 # rustup installs here without touching the PATH of shells that are already open.
@@ -36,18 +41,30 @@ build_quickly() {
   fi
 }
 
-# build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so a quick build asks it only when a
-# file, or the list of files in a directory, is newer than the release.
+# build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so a quick
+# build asks it only when one of the release's inputs has changed.
 build_release() {
-  local stamp=_build/prod/rel/ferricstore/.built started
-  local sources=(mix.exs cargo_compiler.exs Cargo.toml Cargo.lock lib config rel native deps dashboard/src)
-  if [ "${FERRIC_PROFILE:-}" = quick ] && [ -e "$stamp" ] && [ -z "$(find "${sources[@]}" -newer "$stamp" -print -quit)" ]; then
+  local stamp=_build/prod/rel/ferricstore/.built inputs sum=md5sum
+  # macOS may lack the one, and BusyBox the other.
+  command -v md5sum >/dev/null 2>&1 || sum=cksum
+  # Before the build, so that what is saved while it runs counts as a change.
+  inputs="$(release_inputs "$sum" | "$sum")"
+  if [ "${FERRIC_PROFILE:-}" = quick ] && [ "$(cat "$stamp" 2>/dev/null)" = "$inputs" ]; then
     return 0
   fi
-  # The time before the build: what is saved while it runs counts as newer.
-  started="$(mktemp)"
+  rm -f "$stamp"
   MIX_ENV=prod mix release ferricstore --overwrite --quiet
-  mv "$started" "$stamp"
+  echo "$inputs" >"$stamp"
+}
+
+# release_inputs <checksum program>: contents, because timestamps can go back.
+release_inputs() {
+  find mix.exs cargo_compiler.exs Cargo.toml Cargo.lock .cargo lib config rel native dashboard/src \
+    "${FERRIC_DEPS:-deps}/" -name target -prune -o -type f -exec "$1" {} + | sort
+  local variables='FERRIC_(PROFILE|PORTABLE)=|FERRICSTORE_LIBRARY=|CFLAGS=|RUSTFLAGS='
+  env | sed -En "/^($variables|CARGO_(BUILD|PROFILE_QUICK)_)/p" | sort
+  cat "$(command -v erl)" "$(command -v elixir)"
+  rustc --version 2>&1 || true
 }
 
 # otp_release: the major version of the Erlang in the PATH.

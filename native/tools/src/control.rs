@@ -20,7 +20,11 @@ cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfe
         | finalize | recover | scrub
 
 Shows or changes the cluster of the local server. See docs/operations/cluster.md.
+--port, --node-name or --data-dir selects one of several local servers.
 ";
+
+/// The options of a start that say which server is meant. `cluster` has other options of its own.
+const ADDRESS_OPTIONS: [&str; 4] = ["--port", "--node-name", "--data-dir", "--dir"];
 
 /// Longer than draining the connections and the last sync may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -31,11 +35,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Runs the command and returns its exit status.
 pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let (cluster_words, cluster_address) = split_address(&words);
     // The others take the arguments of a start.
     let (own, address) = match command {
         // Like Mix's script, `rpc` ignores further words that are not options.
         "rpc" if words.get(1).is_some_and(|word| word.starts_with("--")) => words.split_at(1),
-        "rpc" | "cluster" => (&words[..], &[][..]),
+        "rpc" => (&words[..], &[][..]),
+        "cluster" => (&cluster_words[..], &cluster_address[..]),
         _ => (&[][..], &words[..]),
     };
     match (command, own.first().map(String::as_str), start::help(address)) {
@@ -58,6 +64,21 @@ pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
         }
         _ => call(&env, server, &request),
     }
+}
+
+/// Separates the arguments of `cluster` from the options that select the server.
+fn split_address(words: &[String]) -> (Vec<String>, Vec<String>) {
+    let (mut own, mut address) = (Vec::new(), Vec::new());
+    let mut words = words.iter().cloned();
+    while let Some(word) = words.next() {
+        if ADDRESS_OPTIONS.contains(&word.as_str()) {
+            address.push(word);
+            address.extend(words.next());
+        } else {
+            own.push(word);
+        }
+    }
+    (own, address)
 }
 
 /// This command's settings, and the server that they address if it runs on this machine.
@@ -131,4 +152,19 @@ fn await_exit(pid: u32) -> Outcome<()> {
         sleep(POLL_INTERVAL);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_takes_the_address_of_a_server_anywhere() {
+        for line in ["--port 7000 remove c --timeout 5", "remove c --port 7000 --timeout 5"] {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let (own, address) = split_address(&words);
+            assert_eq!(own, ["remove", "c", "--timeout", "5"]);
+            assert_eq!(address, ["--port", "7000"]);
+        }
+    }
 }

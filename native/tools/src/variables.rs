@@ -4,9 +4,21 @@ use std::net::IpAddr;
 
 use ferric_config::{Environment, Value, table};
 
+use crate::instance::{self, Server};
+
 /// The value of a setting in this process's environment.
 pub(crate) fn value(name: &str) -> Result<Value, String> {
     Environment::of_process().value(table::get(name))
+}
+
+/// The settings of the server that was started with the variables `env`, which its arguments may
+/// have overridden. It must be a container's first process or be named by its data directory:
+/// otherwise the default port may well be meant, with another server behind it.
+pub(crate) fn of_running_server(env: &Environment) -> Option<Environment> {
+    let server = Server::find(env, false).ok()??;
+    let is_meant = server.pid == Some(1)
+        || (instance::is_set(env, "data-dir") && server.uses_data_dir(env) == Some(true));
+    if is_meant { server.settings() } else { None }
 }
 
 /// An address at which this machine reaches the first of these address lists that is set.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ferric_config::Environment;
+use ferric_config::{Environment, table};
 use lexopt::{Parser, ValueExt};
 use percent_encoding::percent_decode_str;
 
@@ -102,10 +102,12 @@ impl Endpoint {
         let mut password = std::env::var("REDISCLI_AUTH").ok();
         if self.host.is_none() && self.port.is_none() && self.socket.is_none() {
             let name = if self.tls.is_some() { "tls-port" } else { "port" };
-            self.host = Some(variables::own_host(&Environment::of_process(), &["bind"])?);
-            self.port = variables::value(name)?.integer();
+            let own = Environment::of_process();
+            self.host = Some(variables::own_host(&own, &["bind"])?);
+            let listeners = variables::of_running_server(&own).unwrap_or(own);
+            self.port = listeners.value(table::get(name))?.integer();
             if self.port == Some(0) {
-                self.socket = variables::value("unix-socket")?.text().map(PathBuf::from);
+                self.socket = listeners.value(table::get("unix-socket"))?.text().map(PathBuf::from);
             }
             if self.password.is_none() && password.is_none() {
                 password = variables::value("password")?.text().map(str::to_owned);
