@@ -383,7 +383,7 @@ defmodule FerricStore.Native do
   @spec audit(store()) :: [{integer(), String.t()}]
   defnif audit(store)
 
-  @stubs FerricStore.Native.Library.compile(@nifs)
+  @stubs FerricStore.Native.Library.compile(@declared_nifs)
 
   @doc false
   def load do

@@ -13,7 +13,7 @@ defmodule FerricStore.Native.Library do
   defmacro __using__(_options) do
     quote do
       import FerricStore.Native.Library, only: [defnif: 1]
-      Module.register_attribute(__MODULE__, :nifs, accumulate: true)
+      Module.register_attribute(__MODULE__, :declared_nifs, accumulate: true)
       @compile {:no_warn_undefined, unquote(@module)}
     end
   end
@@ -21,7 +21,7 @@ defmodule FerricStore.Native.Library do
   @doc "Declares a function of the native library."
   defmacro defnif({name, _meta, arguments}) do
     quote do
-      @nifs {unquote(name), unquote(length(arguments))}
+      @declared_nifs {unquote(name), unquote(length(arguments))}
       def unquote(name)(unquote_splicing(arguments)),
         do: unquote(@module).unquote(name)(unquote_splicing(arguments))
     end
