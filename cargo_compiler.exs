@@ -124,7 +124,25 @@ defmodule Mix.Tasks.Compile.Cargo.Command do
   @spec run(Path.t(), [String.t()], Path.t()) :: {:ok, [String.t()]} | {:error, String.t()}
   def run(cargo, arguments, directory) do
     options = [:binary, :exit_status, :stderr_to_stdout, line: 4096, cd: directory]
-    collect(Port.open({:spawn_executable, cargo}, [{:args, arguments} | options]), "", [])
+
+    flags =
+      musl_flags(List.to_string(:erlang.system_info(:system_architecture)), System.get_env())
+
+    env = for {name, value} <- flags, do: {to_charlist(name), to_charlist(value)}
+    collect(Port.open({:spawn_executable, cargo}, [args: arguments, env: env] ++ options), "", [])
+  end
+
+  @doc """
+  On musl, adds the flag without which Rust builds no shared library to the variables that would
+  replace it in `.cargo/config.toml`.
+  """
+  @spec musl_flags(String.t(), %{String.t() => String.t()}) :: [{String.t(), String.t()}]
+  def musl_flags(architecture, environment) do
+    for {name, separator} <- [{"RUSTFLAGS", " "}, {"CARGO_ENCODED_RUSTFLAGS", "\x1F"}],
+        architecture =~ "musl" and Map.has_key?(environment, name) do
+      flags = Enum.reject([environment[name], "-Ctarget-feature=-crt-static"], &(&1 == ""))
+      {name, Enum.join(flags, separator)}
+    end
   end
 
   defp collect(port, start, messages) do

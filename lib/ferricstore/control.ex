@@ -3,13 +3,15 @@ defmodule FerricStore.Control do
   The control socket, through which `bin/ferricstore` reaches the running server. It opens before
   the store does, and closes after it.
 
-  It is a Unix socket in Linux's abstract namespace, so any process in the network namespace can
-  connect. Every command but `health` therefore needs a token. The start script puts that into the
-  server's environment, which the kernel shows only to the server's user and to root.
+  On Linux it is a Unix socket in the abstract namespace, so any process in the network namespace
+  can connect. Every command but `health` therefore needs a token. The start script puts that into
+  the server's environment, which the kernel shows only to the server's user and to root. On macOS
+  the socket is a file in a private directory, which the start script has created.
   """
 
   use GenServer
   alias FerricStore.Control.Session
+  alias FerricStore.Server.UnixSocket
 
   @max_sessions 64
   # As in native/tools/src/instance/socket.rs.
@@ -20,7 +22,7 @@ defmodule FerricStore.Control do
   @doc """
   A child specification. Options:
 
-    * `:name` - the socket's name, without the leading zero byte
+    * `:name` - the socket's absolute path, or its abstract name without the leading zero byte
     * `:token` - the secret that clients must present
     * `:health` - a function that returns the answer of `/health/ready`
     * `:cluster` - runs `cluster` commands; `FerricStore.Cluster.Commands.run/2` by default
@@ -37,9 +39,8 @@ defmodule FerricStore.Control do
   def init(options) do
     defaults = %{cluster: &FerricStore.Cluster.Commands.run/2, after: nil, on_error: nil}
     options = Enum.into(options.(), defaults)
-    framing = [:binary, packet: 4, packet_size: @max_frame_bytes, active: false, backlog: 128]
 
-    case :gen_tcp.listen(0, [{:ifaddr, {:local, <<0, options.name::binary>>}} | framing]) do
+    case listen(options.name) do
       {:ok, listener} ->
         {:ok, sessions} = Task.Supervisor.start_link(max_children: @max_sessions)
 
@@ -52,11 +53,26 @@ defmodule FerricStore.Control do
         {:ok, listener}
 
       {:error, reason} ->
-        message = "cannot open the control socket @#{options.name}: #{:inet.format_error(reason)}"
+        message = "cannot open the control socket #{shown(options.name)}: #{text(reason)}"
         if options.on_error, do: options.on_error.(message)
         {:stop, {:shutdown, message}}
     end
   end
+
+  # The file outlives its server, which may have been killed.
+  defp listen("/" <> _ = path), do: with(:ok <- UnixSocket.clear(path), do: listen_at(path))
+  defp listen(name), do: listen_at(<<0, name::binary>>)
+
+  defp listen_at(address) do
+    framing = [:binary, packet: 4, packet_size: @max_frame_bytes, active: false, backlog: 128]
+    :gen_tcp.listen(0, [{:ifaddr, {:local, address}} | framing])
+  end
+
+  defp shown("/" <> _ = path), do: path
+  defp shown(name), do: "@" <> name
+
+  defp text(reason) when is_binary(reason), do: reason
+  defp text(reason), do: :inet.format_error(reason)
 
   defp accept(listener, sessions, options) do
     case :gen_tcp.accept(listener) do

@@ -102,6 +102,18 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert Cargo.settings(%{"CARGO_PROFILE_DEV_DEBUG" => "true"}) == ""
   end
 
+  test "on musl, a user's flags do not switch static linking back on" do
+    flags = %{"RUSTFLAGS" => "-g", "CARGO_ENCODED_RUSTFLAGS" => ""}
+
+    assert Cargo.Command.musl_flags("x86_64-alpine-linux-musl", flags) == [
+             {"RUSTFLAGS", "-g -Ctarget-feature=-crt-static"},
+             {"CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=-crt-static"}
+           ]
+
+    assert Cargo.Command.musl_flags("x86_64-alpine-linux-musl", %{}) == []
+    assert Cargo.Command.musl_flags("x86_64-pc-linux-gnu", flags) == []
+  end
+
   test "installing replaces the file instead of writing into it", %{top: top} do
     installed = write(top, "installed.so", "old")
     mapped = File.open!(installed, [:read])

@@ -4,8 +4,8 @@ defmodule FerricStore.ControlTest do
 
   @timeout 30_000
 
-  setup do
-    name = "ferricstore-test-#{System.pid()}-#{System.unique_integer([:positive])}"
+  setup context do
+    name = if context[:in_file] || :os.type() != {:unix, :linux}, do: path(), else: unique_name()
     test = self()
 
     cluster = fn
@@ -26,9 +26,20 @@ defmodule FerricStore.ControlTest do
     %{name: name}
   end
 
+  defp unique_name, do: "ferricstore-test-#{System.pid()}-#{System.unique_integer([:positive])}"
+
+  defp path do
+    path = "/tmp/" <> unique_name()
+    on_exit(fn -> File.rm(path) end)
+    path
+  end
+
+  defp address("/" <> _ = path), do: {:local, path}
+  defp address(name), do: {:local, <<0>> <> name}
+
   defp request(name, words) do
     options = [:binary, packet: 4, active: false]
-    {:ok, socket} = :gen_tcp.connect({:local, <<0>> <> name}, 0, options)
+    {:ok, socket} = :gen_tcp.connect(address(name), 0, options)
     :ok = :gen_tcp.send(socket, Enum.join(words, <<0>>))
     socket
   end
@@ -87,10 +98,23 @@ defmodule FerricStore.ControlTest do
     assert byte_size(output) == 2_000_000
   end
 
-  test "a second server of one name is refused", %{name: name} do
-    {module, function, arguments} = Control.child_spec(name: name, token: "other").start
-    Process.flag(:trap_exit, true)
-    assert {:error, {:shutdown, message}} = apply(module, function, arguments)
-    assert message =~ "address already in use"
+  for in_file <- [false, true] do
+    @tag in_file: in_file
+    test "a second server of one name is refused (in a file: #{in_file})", %{name: name} do
+      {module, function, arguments} = Control.child_spec(name: name, token: "other").start
+      Process.flag(:trap_exit, true)
+      assert {:error, {:shutdown, message}} = apply(module, function, arguments)
+      assert message =~ "address already in use"
+      assert run(name, ["", "health"]) == {1, "recovering", ""}
+    end
+  end
+
+  test "the socket file of a killed server is replaced" do
+    path = path()
+    {:ok, stale} = :gen_tcp.listen(0, ifaddr: {:local, path})
+    :ok = :gen_tcp.close(stale)
+    options = [name: path, token: "secret", health: fn -> {200, "text/plain", "ready"} end]
+    start_supervised!({Control, options}, id: :second)
+    assert run(path, ["", "health"]) == {0, "ready", ""}
   end
 end

@@ -7,11 +7,11 @@ use std::time::Duration;
 use ferric_consensus::{FrameId, Message};
 use ferric_engine::Engine;
 
-use crate::clock::now_ms;
 use crate::event::Event;
 use crate::follower::Follower;
 use crate::links::Link;
 use crate::machine::{Environment, Machine, Peer};
+use crate::platform::now_ms;
 use crate::shared::Shared;
 use crate::snapshot;
 use crate::status::Standing;

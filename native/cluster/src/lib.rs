@@ -6,11 +6,10 @@
 //!                                       ├─► events ─► machine ─┼─► follower thread ─► engine's log
 //! engine's committer: sealed, written ──┘                      └─► engine: the commit index
 //! ```
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod backlog;
 mod bootstrap;
-mod clock;
 mod codec;
 pub mod configuration;
 mod driver;
@@ -23,6 +22,7 @@ mod listener;
 pub mod machine;
 mod node;
 mod ownership;
+mod platform;
 mod quarantine;
 mod replicas;
 mod request;

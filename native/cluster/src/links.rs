@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use ferric_consensus::{FrameId, Message, wire};
 use ferric_engine::replica::FrameAt;
 use parking_lot::Mutex;
-use socket2::SockRef;
 
 use crate::event::Event;
 use crate::greeting::{Greeting, Purpose, refused};
 use crate::handshake::Handshake;
 use crate::machine::Peer;
+use crate::platform;
 use crate::shared::Shared;
 use crate::stream::Stream;
 
@@ -172,7 +172,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
         }
     }
     let socket = outcome?;
-    SockRef::from(&socket).set_tcp_user_timeout(Some(LOST))?;
+    platform::set_unacknowledged_timeout(&socket, LOST)?;
     let own = shared.own.read().clone();
     let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
     own.send(&mut handshake, purpose)?;

@@ -12,10 +12,10 @@ use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Agreement, Identity};
 use ferric_engine::{Engine, OpenError};
 
-use crate::clock::now_ms;
 use crate::driver::{self, Driver, Input};
 use crate::event::{Command, Event, Refusal};
 use crate::machine::{Machine, Peer};
+use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
 use crate::shared::Shared;
 use crate::status::{Standing, Status};

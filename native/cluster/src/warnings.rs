@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use crate::clock::now_ms;
+use crate::platform::now_ms;
 
 /// The same text is logged at most once in this time.
 const REPEAT_MS: u64 = 60_000;

@@ -3,6 +3,7 @@
 //! A filter stays for the life of a process, so each test runs its part in a child: this program
 //! once more, with the test's name and a variable that says what to do.
 #![allow(missing_docs)]
+#![cfg(all(target_os = "linux", not(feature = "portable")))]
 
 mod common;
 

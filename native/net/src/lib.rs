@@ -12,6 +12,7 @@ mod inbox;
 mod listener;
 mod load;
 mod network;
+mod platform;
 mod relay;
 mod standby;
 mod stream;

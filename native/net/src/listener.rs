@@ -1,7 +1,7 @@
 //! Sockets on which clients arrive.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Shutdown, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
@@ -9,7 +9,9 @@ use ferric_server::clients::{Peer, Transport};
 use mio::net::{TcpListener, UnixListener};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
-use socket2::{SockRef, Socket};
+use socket2::Socket;
+
+use crate::platform::{Os, Platform};
 
 /// When to try again after a failed accept, for instance because too many files are open.
 pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -40,10 +42,9 @@ impl Listener {
         registry.register(&mut SourceFd(&self.fd().as_raw_fd()), token, Interest::READABLE)
     }
 
-    /// Frees a TCP port at once, whoever still has the socket. Nobody may accept after this.
-    pub(crate) fn shut_down(&self) {
-        // It fails only if it has been done before.
-        let _ = SockRef::from(&self.fd()).shutdown(Shutdown::Both);
+    /// Closes the socket. On Linux that frees its port even if another process still has it.
+    pub(crate) fn close(self) {
+        Os::stop_listening(self.fd());
     }
 
     fn fd(&self) -> BorrowedFd<'_> {

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use ferric_server::Exclusive;
 use nix::time::{ClockId, clock_gettime};
 
+use crate::platform::{Os, Platform};
+
 /// How often a thread looks at what it has used.
 const WINDOW: Duration = Duration::from_millis(100);
 /// A thread that has not looked for so long sleeps.
@@ -58,8 +60,7 @@ impl LoadMeter {
             return None;
         }
         if percent >= BUSY {
-            self.idle_before =
-                idle_ticks(&std::fs::read_to_string("/proc/stat").unwrap_or_default());
+            self.idle_before = Os::idle_ticks();
         }
         // A tick is 10 ms everywhere.
         let wanted = window.as_millis() as u64 * IDLE / 1000;
@@ -75,22 +76,9 @@ fn used() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
 
-/// Time in which a processor had nothing to do, of all together, in ticks.
-fn idle_ticks(stat: &str) -> Option<u64> {
-    stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().nth(3)?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn idle_time_is_that_of_all_processors() {
-        let text = "cpu  10 20 30 4000 50 0 0 0 0 0\ncpu0 5 10 15 2000 25 0 0 0 0 0\n";
-        assert_eq!(idle_ticks(text), Some(4000));
-        assert_eq!(idle_ticks(""), None);
-        assert!(idle_ticks(&std::fs::read_to_string("/proc/stat").expect("Linux")).is_some());
-    }
 
     #[test]
     fn a_window_says_what_was_used() {

@@ -13,6 +13,7 @@ mod json;
 mod logging;
 mod memory;
 mod network;
+mod platform;
 mod process;
 mod settings;
 mod store;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rustler::types::LocalPid;
 use rustler::{Env, OwnedEnv};
 
-use crate::atoms;
+use crate::{atoms, platform};
 
 /// Signals that ask a server to end.
 const ENDING: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
@@ -63,8 +63,7 @@ fn run_anew() -> String {
 }
 
 fn try_to_run_anew() -> std::io::Result<std::convert::Infallible> {
-    let arguments = std::fs::read("/proc/self/cmdline")?;
-    let environment = std::fs::read("/proc/self/environ")?;
+    let (arguments, environment) = platform::start_strings()?;
     let mut arguments = words(&arguments);
     let program = arguments.next().ok_or_else(|| std::io::Error::other("no program"))?;
     let pairs = words(&environment).filter_map(|pair| {
@@ -86,7 +85,7 @@ fn try_to_run_anew() -> std::io::Result<std::convert::Infallible> {
 
 /// Else the port mapper, for one, would take the old program for alive.
 fn close_files_when_it_runs() -> std::io::Result<()> {
-    for entry in std::fs::read_dir("/proc/self/fd")? {
+    for entry in std::fs::read_dir(platform::DESCRIPTORS)? {
         let number = entry?.file_name().to_str().and_then(|name| name.parse().ok());
         if let Some(number) = number.filter(|number: &RawFd| *number > 2) {
             // SAFETY: the borrow ends with this call, which only marks the file, or fails if it is closed meanwhile.

@@ -328,7 +328,7 @@ fn configured(env: Env<'_>, store: ResourceArc<Store>, number: u64, wrong: Optio
 
 /// Which rights files do not get that this process creates; what it was before.
 #[rustler::nif]
-fn umask(mask: u32) -> u32 {
+fn umask(mask: nix::libc::mode_t) -> nix::libc::mode_t {
     stat::umask(Mode::from_bits_truncate(mask)).bits()
 }
 

@@ -27,6 +27,7 @@ mod observer;
 #[cfg(test)]
 mod older_store_tests;
 pub mod options;
+pub mod platform;
 pub mod pubsub;
 mod redaction;
 mod refusal;

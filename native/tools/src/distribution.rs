@@ -12,6 +12,7 @@ use std::time::Duration;
 use ferric_config::{Environment, PUBLIC_COOKIE, table};
 
 use crate::instance::{Identity, Server, TOKEN, process};
+use crate::platform::own_user;
 use crate::{Outcome, start};
 
 /// Erlang reads the cookie from this file in HOME. As an argument, every user could see it.
@@ -101,10 +102,6 @@ fn has_usable_cookie(home: &Path) -> bool {
     fs::symlink_metadata(&path)
         .is_ok_and(|it| it.is_file() && it.len() > 0 && it.mode() & 0o77 == 0)
         && fs::File::open(path).is_ok()
-}
-
-fn own_user() -> u32 {
-    fs::metadata("/proc/self").map_or(0, |process| process.uid())
 }
 
 fn is_off(server: &Server) -> bool {

@@ -15,6 +15,7 @@ mod import;
 mod input;
 mod instance;
 mod json;
+mod platform;
 mod progress;
 mod show;
 mod start;

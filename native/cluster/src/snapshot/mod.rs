@@ -27,8 +27,8 @@ use ferric_engine::Engine;
 use ferric_engine::io::Io;
 use parking_lot::{Mutex, RwLock};
 
-use crate::clock::now_ms;
 use crate::event::Snapshot;
+use crate::platform::now_ms;
 use crate::stream::Stream;
 use error::{Error, Result};
 pub(crate) use node::{clean_up_periodically, receive, send};

@@ -8,12 +8,12 @@ use ferric_consensus::{Disk, FrameId};
 use ferric_engine::Engine;
 
 use super::{Error, Sent};
-use crate::clock::now_ms;
 use crate::configuration::VERSION;
 use crate::event::{Event, Snapshot};
 use crate::greeting::Purpose;
 use crate::links::connect;
 use crate::machine::Peer;
+use crate::platform::now_ms;
 use crate::shared::Shared;
 use crate::stream::Stream;
 

@@ -20,10 +20,10 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use ferric_consensus::FrameId;
-use socket2::SockRef;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Error, Result};
+use crate::platform;
 use crate::stream::Stream;
 
 /// Files are compared and sent in chunks of this size.
@@ -90,7 +90,7 @@ pub(super) enum Kind {
 
 pub(super) fn set_timeouts(stream: &Stream) -> std::io::Result<()> {
     // This timeout also runs while a live receiver reads nothing, as during a slow sync.
-    SockRef::from(stream.socket()).set_tcp_user_timeout(Some(TIMEOUT))?;
+    platform::set_unacknowledged_timeout(stream.socket(), TIMEOUT)?;
     stream.set_timeout(TIMEOUT)
 }
 

@@ -320,6 +320,7 @@ fn only_a_broken_connection_is_retried_at_once() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_snapshot_connection_tolerates_long_pauses() {
     let (socket, _other) = sockets();
     let options = socket2::Socket::from(socket.try_clone().expect("cloned"));

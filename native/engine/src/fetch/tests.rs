@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::{ColdRef, Fetcher, Landing, Place};
 use crate::io::sim::{Fault, SimIo};
-use crate::io::{File, Io, OpenMode, PosixIo, UringIo};
+use crate::io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 
 /// Bytes of a record here; its address is its offset, its first bytes are its address.
 const RECORD: u64 = 256;
@@ -148,8 +148,8 @@ fn on_each(test: impl Fn(Setup)) {
     test(on_sim(2));
     let dir = crate::io::TempDir::new();
     test(Setup::new(&PosixIo, dir.path(), 2));
-    match UringIo::new() {
-        Ok(uring) => test(Setup::new(&uring, crate::io::TempDir::new().path(), 2)),
+    match open_backend(Backend::Uring) {
+        Ok(uring) => test(Setup::new(&*uring, crate::io::TempDir::new().path(), 2)),
         Err(e) => eprintln!("not tested here: {e}"),
     }
 }

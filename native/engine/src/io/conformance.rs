@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::sim::SimIo;
-use super::{BatchReader, File, Io, Mapping, OpenMode, PosixIo, Read, UringIo};
+use super::{Backend, BatchReader, File, Io, Mapping, OpenMode, PosixIo, Read, open_backend};
 
 /// A directory of its own for one test, removed with all that is in it when dropped.
 pub(crate) struct TempDir(PathBuf);
@@ -40,8 +40,8 @@ impl Drop for TempDir {
 fn on_each(test: impl Fn(&dyn Io, &Path)) {
     let dir = TempDir::new();
     test(&PosixIo, dir.path());
-    match UringIo::new() {
-        Ok(uring) => test(&uring, TempDir::new().path()),
+    match open_backend(Backend::Uring) {
+        Ok(uring) => test(&*uring, TempDir::new().path()),
         Err(e) => eprintln!("not tested here: {e}"),
     }
     let sim = SimIo::new();

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io::{Error, ErrorKind};
 
+use crate::platform::{Os, Platform};
+
 /// Whether there is no room for what was to be written: on the device, in the quota of the user, group or project, or
 /// within the largest length that a file may have here (RLIMIT_FSIZE, or the file system's own). All of these can change
 /// while the store is open.
@@ -25,9 +27,7 @@ pub fn lacks_descriptors(error: &Error) -> bool {
 /// below the store is wrong.
 #[must_use]
 pub fn is_unreadable(error: &Error) -> bool {
-    const LOST: [i32; 6] =
-        [libc::EIO, libc::ENODATA, libc::EILSEQ, libc::EBADMSG, libc::EUCLEAN, libc::EREMOTEIO];
-    error.raw_os_error().is_some_and(|errno| LOST.contains(&errno))
+    error.raw_os_error().is_some_and(|errno| Os::LOST_DATA.contains(&errno))
         || Unreadable::of(error).is_some()
 }
 
@@ -78,7 +78,7 @@ mod tests {
         for errno in [libc::EMFILE, libc::ENFILE] {
             assert_eq!(told(errno), (false, true, false), "{errno}");
         }
-        for errno in [libc::EIO, libc::ENODATA, libc::EUCLEAN] {
+        for errno in [libc::EIO, libc::EILSEQ, libc::EBADMSG] {
             assert_eq!(told(errno), (false, false, true), "{errno}");
         }
         assert_eq!(told(libc::EACCES), (false, false, false));

@@ -9,6 +9,7 @@ use memmap2::{Mmap, MmapOptions};
 
 use super::File;
 use super::errors::{Unreadable, is_unreadable};
+use crate::platform::{Os, Platform, is_unsupported};
 
 /// Bytes read at once before a file is mapped.
 const PIECE: usize = 1 << 20;
@@ -69,6 +70,7 @@ impl Mapping {
         // nobody shortens the file. Both are the promise of `File::map`'s caller, other processes
         // are kept out by the lock on the data directory, and `len` was checked above.
         let map = unsafe { options.map(file)? };
+        Os::populate(&map);
         Ok(Self(Source::Kernel(map)))
     }
 
@@ -126,9 +128,8 @@ fn locate(file: &dyn File, piece: &mut [u8], offset: u64, error: Error) -> Resul
 
 /// Whether files cannot be mapped here, rather than this one not now.
 fn has_no_mappings(error: &Error) -> bool {
-    let refusals =
-        [libc::ENODEV, libc::ENOSYS, libc::EOPNOTSUPP, libc::EACCES, libc::EPERM, libc::EINVAL];
-    error.raw_os_error().is_some_and(|errno| refusals.contains(&errno))
+    let refusals = [libc::ENODEV, libc::EACCES, libc::EPERM, libc::EINVAL];
+    is_unsupported(error) || error.raw_os_error().is_some_and(|errno| refusals.contains(&errno))
 }
 
 #[cfg(test)]

@@ -18,7 +18,8 @@ mod open_files;
 mod posix;
 mod probe;
 pub mod sim;
-mod uring;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(crate) mod uring;
 mod volume;
 
 pub use batch::{BatchReader, Read, Waker};
@@ -29,7 +30,6 @@ pub use mapping::Mapping;
 pub use open_files::OpenFiles;
 pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
-pub use uring::UringIo;
 pub use volume::Volume;
 
 /// Bytes that work in the background writes between two syncs. A sync of the log may have to wait for as many.

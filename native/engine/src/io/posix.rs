@@ -1,14 +1,15 @@
-//! The plain back end: `pread`, `pwrite`, `fdatasync`, through std and libc.
+//! The plain back end: `pread`, `pwrite` and the platform's sync.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Error, ErrorKind, Result};
-use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
+use crate::platform::{Os, Platform, is_unsupported};
 
 /// Largest single write of [`File::fill_zero`]: large enough to keep the device busy, small enough
 /// not to matter as memory.
@@ -93,9 +94,7 @@ impl Io for PosixIo {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
-        // fsync and not fdatasync: the names are the data of a directory, but which of the two
-        // covers them is for the file system to say, and all of them honour fsync.
-        can_sync(fs::File::open(or_current(dir))?.sync_all())
+        Os::sync_dir(&fs::File::open(or_current(dir))?)
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>> {
@@ -133,20 +132,6 @@ impl Io for PosixIo {
     }
 }
 
-/// Whether the file system has no such operation.
-fn is_unsupported(error: &Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS))
-}
-
-/// The outcome of syncing a directory. Some file systems (SMB, and some in user space) do not know that: their names are as
-/// lasting as they get when they have been made.
-fn can_sync(outcome: Result<()>) -> Result<()> {
-    match outcome {
-        Err(e) if is_unsupported(&e) || e.raw_os_error() == Some(libc::EINVAL) => Ok(()),
-        outcome => outcome,
-    }
-}
-
 /// Says what it means that a lock cannot be had at all.
 fn explain_lock(error: Error) -> Error {
     if !is_unsupported(&error) && error.raw_os_error() != Some(libc::ENOLCK) {
@@ -175,6 +160,7 @@ pub(super) struct PosixFile {
 
 impl PosixFile {
     /// The file behind it, for other ways to reach the same descriptor.
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     pub(super) fn as_std(&self) -> &fs::File {
         &self.file
     }
@@ -191,7 +177,7 @@ impl PosixFile {
         Ok(())
     }
 
-    /// Reserves the space of the first `len` bytes by `reserve`, which is [`fallocate`] but for
+    /// Reserves the space of the first `len` bytes by `reserve`, which is [`Os::allocate`] but for
     /// tests; where that is not supported, by writing zeros behind the present end.
     fn allocate_by(&self, len: u64, reserve: impl Fn(&fs::File, u64) -> Result<()>) -> Result<()> {
         check_range(0, len)?;
@@ -225,10 +211,7 @@ impl File for PosixFile {
 
     fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         check_range(buf.len(), offset)?;
-        // The file may have another name by now, or none, so it is found by its descriptor.
-        let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
-        let Ok(direct) = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path)
-        else {
+        let Some(direct) = Os::open_direct(&self.file) else {
             return self.read_exact_at(buf, offset);
         };
         let lead = (offset % DIRECT_BLOCK as u64) as usize;
@@ -257,7 +240,7 @@ impl File for PosixFile {
     }
 
     fn sync_data(&self) -> Result<()> {
-        self.file.sync_data()
+        Os::sync_data(&self.file)
     }
 
     fn fill_zero(&self, len: u64) -> Result<()> {
@@ -272,7 +255,7 @@ impl File for PosixFile {
         if len == 0 {
             return Ok(());
         }
-        self.allocate_by(len, fallocate)
+        self.allocate_by(len, Os::allocate)
     }
 
     fn map(&self, len: u64) -> Result<Mapping> {
@@ -281,18 +264,6 @@ impl File for PosixFile {
 
     fn descriptors(&self) -> Option<Descriptors<'_>> {
         Some(Descriptors { buffered: self.file.as_fd(), direct: None })
-    }
-}
-
-/// Reserves the space of the first `len` bytes of `file`, which gets at least that long.
-fn fallocate(file: &fs::File, len: u64) -> Result<()> {
-    let len = libc::off64_t::try_from(len)
-        .map_err(|_| Error::new(ErrorKind::InvalidInput, "file length out of range"))?;
-    // SAFETY: the call names no memory, and the descriptor is open for as long as `file` is
-    // borrowed.
-    match unsafe { libc::fallocate64(file.as_raw_fd(), 0, 0, len) } {
-        0 => Ok(()),
-        _ => Err(Error::last_os_error()),
     }
 }
 
@@ -452,14 +423,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_cannot_sync_names_or_lock_is_told_from_one_that_fails() {
+    fn a_file_system_that_cannot_lock_is_told_from_one_that_fails() {
         let error = Error::from_raw_os_error;
-        for errno in [libc::EINVAL, libc::EOPNOTSUPP, libc::ENOSYS] {
-            assert!(can_sync(Err(error(errno))).is_ok(), "{errno}");
-        }
-        for errno in [libc::EIO, libc::ENOSPC, libc::EDQUOT] {
-            assert!(can_sync(Err(error(errno))).is_err(), "{errno}");
-        }
         assert!(explain_lock(error(libc::ENOLCK)).to_string().contains("does not support locks"));
         assert_eq!(explain_lock(error(libc::EACCES)).raw_os_error(), Some(libc::EACCES));
     }

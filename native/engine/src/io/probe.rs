@@ -5,7 +5,8 @@ use std::io::Result;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::{Io, PosixIo, UringIo};
+use super::{Io, PosixIo};
+use crate::platform::{Os, Platform};
 
 /// The operator's choice of a back end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,9 +56,9 @@ pub struct UnknownBackend(String);
 pub fn open_backend(choice: Backend) -> Result<Arc<dyn Io>> {
     match choice {
         Backend::Posix => Ok(Arc::new(PosixIo)),
-        Backend::Uring => Ok(Arc::new(UringIo::new()?)),
-        Backend::Auto => match UringIo::new() {
-            Ok(uring) => Ok(Arc::new(uring)),
+        Backend::Uring => Os::open_uring(),
+        Backend::Auto => match Os::open_uring() {
+            Ok(uring) => Ok(uring),
             // What forbids io_uring (an old kernel, seccomp, a sysctl, a memory limit) leaves
             // ordinary system calls as they were.
             Err(_) => Ok(Arc::new(PosixIo)),

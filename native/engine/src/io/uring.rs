@@ -36,7 +36,7 @@ const DIRECT_ALIGNMENT: u64 = 4096;
 ///
 /// The ring serves one operation at a time and is meant for one committer thread. A thread that
 /// finds it in use does the same by ordinary system calls, so that nobody waits for another's sync.
-pub struct UringIo {
+pub(crate) struct UringIo {
     shared: Arc<Shared>,
 }
 
@@ -51,7 +51,7 @@ impl UringIo {
     /// # Errors
     /// The step that failed (creating the ring, asking for its operations, a missing operation, a
     /// no-op through the ring), with the error kind of its cause.
-    pub fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let shared = Shared { ring: Ring::open()?, unsynced: Unsynced::default() };
         Ok(Self { shared: Arc::new(shared) })
     }

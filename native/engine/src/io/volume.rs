@@ -3,14 +3,10 @@
 use std::ffi::CString;
 use std::io::{Error, Result};
 use std::mem::MaybeUninit;
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Values of `f_type` in statfs(2).
-const BTRFS: u32 = 0x9123_683e;
-const BCACHEFS: u32 = 0xca45_1a4e;
-const ZFS: u32 = 0x2fc1_2fc1;
+use crate::platform::{Os, Platform};
 
 /// The file system below a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,14 +42,7 @@ impl Volume {
             // It does not say how large it is: what does not fit will be refused.
             return Ok(Volume::with_free(u64::MAX));
         }
-        let block = if stat.f_frsize > 0 { stat.f_frsize } else { stat.f_bsize } as u64;
-        let kind = stat.f_type as u32;
-        Ok(Volume {
-            total: stat.f_blocks.saturating_mul(block),
-            free: stat.f_bavail.saturating_mul(block),
-            copy_on_write: [BTRFS, BCACHEFS, ZFS].contains(&kind),
-            preallocates: kind != ZFS,
-        })
+        Ok(Os::volume(&stat))
     }
 }
 
@@ -63,10 +52,5 @@ pub(super) fn settle_removals(dir: &Path) -> Result<()> {
     if !Volume::of(dir)?.copy_on_write {
         return Ok(());
     }
-    let dir = std::fs::File::open(dir)?;
-    // SAFETY: the call names no memory, and the descriptor is open until `dir` is dropped.
-    match unsafe { libc::syncfs(dir.as_raw_fd()) } {
-        0 => Ok(()),
-        _ => Err(Error::last_os_error()),
-    }
+    Os::settle_removals(&std::fs::File::open(dir)?)
 }

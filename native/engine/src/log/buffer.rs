@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
+use memmap2::{MmapOptions, MmapRaw};
+
+use crate::platform::{Os, Platform};
 
 /// Zeroed, page-aligned memory outside the allocator, written through raw pointers.
 ///
@@ -17,18 +19,18 @@ impl Buffer {
     /// # Errors
     /// The system has no memory or no address space left.
     pub(crate) fn new(len: usize) -> std::io::Result<Buffer> {
-        let map = MmapRaw::from(MmapOptions::new().len(len).map_anon()?);
+        let map = MmapOptions::new().len(len).map_anon()?;
         // All of it is written soon, one page after another. Without large pages the faults cost more than the writing; a
         // system that has none does without.
-        let _ = map.advise(Advice::HugePage);
-        Ok(Buffer { map })
+        Os::prefer_huge_pages(&map);
+        Ok(Buffer { map: map.into() })
     }
 
     pub(crate) fn base(&self) -> *mut u8 {
         self.map.as_mut_ptr()
     }
 
-    /// Returns the pages that lie entirely within `range` to the system; they are zero afterwards.
+    /// Returns the pages that lie entirely within `range` to the system.
     ///
     /// # Safety
     /// Nobody reads or writes the range any more.
@@ -38,9 +40,7 @@ impl Buffer {
             return;
         }
         // SAFETY: the memory is anonymous and private, and nobody relies on what is in it.
-        let advised = unsafe {
-            self.map.unchecked_advise_range(UncheckedAdvice::DontNeed, range.start, range.len())
-        };
+        let advised = unsafe { Os::discard_pages(&self.map, range) };
         // Where that cannot be done it is freed with the rest.
         drop(advised);
     }
@@ -57,7 +57,7 @@ pub(super) fn page_size() -> usize {
     usize::try_from(size).expect("every system has a page size")
 }
 
-/// The kernel would round the range outward, and so zero bytes that are still in use.
+/// The kernel would round the range outward, and so discard bytes that are still in use.
 fn whole_pages(range: Range<usize>, page: usize) -> Range<usize> {
     range.start.next_multiple_of(page)..range.end / page * page
 }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 use parking_lot::Mutex;
 
 use crate::address::{MERGED, Region, position, region};
 use crate::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
+use crate::platform::{Os, Platform};
 use crate::record::segment_header::SegmentHeader;
 
 /// A zero-filled file that waits to become the next segment.
@@ -208,7 +209,7 @@ impl Files {
                 self.remove_if_there(path)?;
                 let zeros = MmapMut::map_anon(size.min(SPARE_PIECE) as usize)?;
                 // A device takes few large pages much sooner than many small ones; a system that has none does without.
-                let _ = zeros.advise(Advice::HugePage);
+                Os::prefer_huge_pages(&zeros);
                 Unfinished { file: self.open(path, OpenMode::Create)?, filled: 0, zeros }
             }
         };

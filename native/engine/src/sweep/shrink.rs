@@ -2,8 +2,8 @@
 
 use parking_lot::RwLockWriteGuard;
 
-use crate::allocator::trim_memory;
 use crate::core::Core;
+use crate::platform::trim_memory;
 
 /// Tables that are shrunk in one round, over all shards: at most about 10 ms of work.
 const TABLES_PER_ROUND: usize = 512;

@@ -8,7 +8,7 @@ use crate::common::model::{Content, Model, SPACES, Step, execute_at, value};
 use crate::common::temp::TempDir;
 use crate::common::{NOW, config, key, options, rounds, wait, wait_room};
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::io::{Io, PosixIo, UringIo};
+use ferric_engine::io::{Backend, Io, PosixIo, open_backend};
 use ferric_engine::{Access, Durability, Engine, Entry, ManualClock, ReadError, WriteError};
 use proptest::prelude::*;
 
@@ -249,8 +249,8 @@ proptest! {
 
     #[test]
     fn the_store_is_a_map_on_io_uring(quorum: bool, actions in actions()) {
-        match UringIo::new() {
-            Ok(io) => run(Arc::new(io), TempDir::new().path(), quorum, &actions)?,
+        match open_backend(Backend::Uring) {
+            Ok(io) => run(io, TempDir::new().path(), quorum, &actions)?,
             Err(error) => eprintln!("not tested here: {error}"),
         }
     }

@@ -40,9 +40,8 @@ const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 /// A port on which TLS clients arrive. Changing or closing it ends no connection.
 pub struct TlsPort {
-    listener: Listener,
     /// `None` once the port is closed.
-    config: Mutex<Option<Arc<Configs>>>,
+    open: Mutex<Option<(Listener, Arc<Configs>)>>,
     threads: Arc<Shared>,
 }
 
@@ -53,7 +52,7 @@ impl TlsPort {
     /// They allow no version of TLS.
     pub fn configure(&self, options: TlsOptions) -> io::Result<()> {
         let config = options.into_config()?;
-        if let Some(current) = &mut *self.config.lock() {
+        if let Some((_, current)) = &mut *self.open.lock() {
             *current = config;
         }
         Ok(())
@@ -61,8 +60,9 @@ impl TlsPort {
 
     /// Stops listening. The port is free when this returns.
     pub fn close(&self) {
-        *self.config.lock() = None;
-        self.listener.shut_down();
+        if let Some((listener, _)) = self.open.lock().take() {
+            listener.close();
+        }
         self.threads.ports.lock().retain(|port| !std::ptr::eq(&**port, self));
     }
 }
@@ -116,12 +116,13 @@ impl Handshakes {
         listener: Listener,
         options: TlsOptions,
     ) -> io::Result<Arc<TlsPort>> {
-        let config = Mutex::new(Some(options.into_config()?));
-        let port = Arc::new(TlsPort { listener, config, threads: Arc::clone(&self.shared) });
+        let open = Mutex::new(Some((listener, options.into_config()?)));
+        let port = Arc::new(TlsPort { open, threads: Arc::clone(&self.shared) });
         self.shared.ports.lock().push(Arc::clone(&port));
-        for (registry, _) in &self.threads {
-            port.listener.register(registry, PORTS).inspect_err(|_| port.close())?;
-        }
+        let registered = port.open.lock().as_ref().map_or(Ok(()), |(listener, _)| {
+            self.threads.iter().try_for_each(|(registry, _)| listener.register(registry, PORTS))
+        });
+        registered.inspect_err(|_| port.close())?;
         Ok(port)
     }
 }
@@ -215,9 +216,9 @@ impl HandshakeThread {
 
     /// False if no client waits at this port.
     fn accept(&mut self, port: &TlsPort) -> io::Result<bool> {
-        let config = port.config.lock();
-        let Some(config) = &*config else { return Ok(false) };
-        let Some((socket, peer)) = port.listener.accept()? else { return Ok(false) };
+        let open = port.open.lock();
+        let Some((listener, config)) = &*open else { return Ok(false) };
+        let Some((socket, peer)) = listener.accept()? else { return Ok(false) };
         let (configs, acceptor) = (Arc::clone(config), Box::default());
         let (entry, deadline) = (self.pending.vacant_entry(), self.waited + TIMEOUT);
         let slot = entry.key();

@@ -9,11 +9,11 @@ use ferric_engine::Stats;
 use crate::administration::memory_use::MemoryUse;
 use crate::administration::module::{MODULES, Module};
 use crate::administration::persistence::last_sync_s;
-use crate::administration::process;
 use crate::clients::Client;
 use crate::clock::steady_ms;
 use crate::context::{Args, Context, Outcome, counted_by_others, engine_stats};
 use crate::options::REDIS_VERSION;
+use crate::platform::{Os, Platform};
 use crate::pubsub::Topic;
 
 /// A section: its name, whether INFO shows it unasked, and what writes its lines.
@@ -117,7 +117,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("redis_git_sha1", "00000000");
     text.field("redis_git_dirty", 0);
     text.field("redis_mode", "standalone");
-    text.field("os", process::system());
+    text.field("os", Os::system());
     text.field("arch_bits", usize::BITS);
     text.field("process_id", std::process::id());
     text.field("process_supervised", "no");
@@ -276,7 +276,7 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 fn cpu(text: &mut Text, _: &mut Context<'_, '_>) {
-    let Some(time) = process::cpu_time() else { return };
+    let Some(time) = Os::cpu_time() else { return };
     text.line(format_args!("used_cpu_sys:{:.6}", time.system));
     text.line(format_args!("used_cpu_user:{:.6}", time.user));
     text.line(format_args!("used_cpu_sys_children:{:.6}", time.children_system));

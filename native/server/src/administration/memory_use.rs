@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use ferric_engine::Stats;
 
-use super::process;
+use crate::platform::{Memory, Os, Platform};
 use crate::server::Server;
 
 /// The process's anonymous memory before it opened its first store: that of the runtime.
@@ -13,7 +13,7 @@ static RUNTIME: OnceLock<u64> = OnceLock::new();
 
 /// Measures the runtime's own memory. To be called before a store is opened.
 pub(crate) fn measure_runtime() {
-    RUNTIME.get_or_init(|| process::memory().anonymous);
+    RUNTIME.get_or_init(|| Os::memory().anonymous);
 }
 
 /// All sizes are in bytes.
@@ -27,7 +27,7 @@ pub(super) struct MemoryUse {
     pub clients: u64,
     /// Cached scripts and their interpreters.
     pub scripts: u64,
-    pub process: process::Memory,
+    pub process: Memory,
     /// Resident memory that neither the runtime, the store, clients nor scripts account for.
     pub lost: u64,
 }
@@ -39,7 +39,7 @@ impl MemoryUse {
         let clients = server.clients().list().iter().map(|client| client.memory() as u64).sum();
         let (_, sources, interpreters) = server.scripts().figures();
         let scripts = (sources + interpreters) as u64;
-        let process = process::memory();
+        let process = Os::memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
         // Mapped files are not anonymous memory.
         let store = stats.memory_bytes() - stats.mapped_bytes;

@@ -25,7 +25,6 @@ pub mod module;
 mod monitor;
 mod persistence;
 mod populate;
-mod process;
 mod replication;
 mod slowlog;
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::machine::control_groups::{Controller, Read, of_this_process};
+use crate::platform::{Os, Platform};
 
 /// The smallest budget, in bytes: room for the log's buffers and some data.
 pub const MIN: u64 = 16 << 20;
@@ -17,16 +18,17 @@ const PERCENT_OF_REST: u64 = 75;
 
 /// The default budget on this machine, in bytes.
 pub fn share_of_machine() -> u64 {
-    share(&read_file)
+    share(available_here())
 }
 
 /// A warning for the operator if a budget of so many bytes is likely to get the process killed.
 pub fn warning(budget: u64) -> Option<String> {
-    warning_under(available(&read_file)?, budget)
+    warning_under(available_here()?, budget)
 }
 
-fn read_file(path: &Path) -> Option<String> {
-    std::fs::read_to_string(path).ok()
+/// Without Linux's system files, only the machine's memory is known.
+fn available_here() -> Option<u64> {
+    available(&Os::read_system_file).or_else(|| Some(Os::memory().machine).filter(|it| *it > 0))
 }
 
 /// The memory of the machine, or the smallest limit that applies to this process.
@@ -34,8 +36,8 @@ fn available(read: Read<'_>) -> Option<u64> {
     of_this_process(read, &MEMORY, limit).into_iter().chain(machine_memory(read)).min()
 }
 
-fn share(read: Read<'_>) -> u64 {
-    share_of_limit(available(read).unwrap_or(0)).max(MIN)
+fn share(available: Option<u64>) -> u64 {
+    share_of_limit(available.unwrap_or(0)).max(MIN)
 }
 
 fn share_of_limit(limit: u64) -> u64 {
@@ -91,10 +93,10 @@ mod tests {
 
     /// The share of a system with these files.
     fn share_of(files: &[(&str, &str)]) -> u64 {
-        share(&|path| {
+        share(available(&|path| {
             let found = files.iter().find(|(name, _)| Path::new(name) == path);
             found.map(|(_, text)| (*text).to_owned())
-        })
+        }))
     }
 
     const MACHINE: (&str, &str) = ("/proc/meminfo", "MemTotal:  8388608 kB\nMemFree: 1 kB\n");
@@ -180,6 +182,11 @@ mod tests {
         assert!(text.contains("limit of 128 MiB is too small"), "{text}");
         let text = warning_under(256 << 20, GIB).expect("a warning");
         assert!(text.contains("budget of 1024 MiB") && text.contains("limit of 256 MiB"), "{text}");
+    }
+
+    #[test]
+    fn the_memory_of_this_machine_is_known_on_every_platform() {
+        assert!(share_of_machine() > MIN);
     }
 
     #[test]

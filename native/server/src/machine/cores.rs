@@ -3,6 +3,7 @@
 //! A bound scheduler that finds its core taken by somebody else waits for it, while another core may be free.
 
 use crate::machine::control_groups::{Controller, Read, of_this_process};
+use crate::platform::{Os, Platform};
 
 /// With as few as these the server shares them with its clients: that was measured to cost up to half of the throughput.
 const FEW: usize = 2;
@@ -10,14 +11,10 @@ const FEW: usize = 2;
 const CPU: Controller =
     Controller { name: "cpu", files: &["cpu.max"], files_of_v1: &["cpu.cfs_quota_us"] };
 
-/// Name of an Erlang virtual machine's process.
-const MACHINE: &str = "beam.smp";
-
 /// Whether nothing is known of anybody who shares the cores with a server that starts now.
 pub fn are_for_one_server() -> bool {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let is_limited = is_limited(&|path| std::fs::read_to_string(path).ok());
-    cores > FEW && !is_limited && !is_there_another()
+    cores > FEW && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
 }
 
 /// Whether processor time is measured out to the process's control groups. They then use any core, in turn.
@@ -25,16 +22,6 @@ pub fn is_limited(read: Read<'_>) -> bool {
     // "quota period", or the quota alone; "max" and -1 are none.
     let quota = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
     !of_this_process(read, &CPU, quota).is_empty()
-}
-
-/// Whether another Erlang virtual machine runs here: most likely another instance.
-fn is_there_another() -> bool {
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut names = processes.filter_map(|process| {
-        let is_process = process.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit);
-        if is_process { std::fs::read_to_string(process.path().join("comm")).ok() } else { None }
-    });
-    names.any(|name| name.trim_end() == MACHINE)
 }
 
 #[cfg(test)]

@@ -4,10 +4,11 @@ use std::io::Result;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ferric_engine::io::{Io, OpenMode, PosixIo, UringIo};
+use ferric_engine::io::{Backend, Io, OpenMode, PosixIo, open_backend};
 use ferric_load::Histogram;
 
 use super::finding::{Finding, Read};
+use crate::platform::{Os, Platform, kernel};
 use crate::show::size;
 
 const BLOCK: u64 = 4096;
@@ -22,7 +23,7 @@ const LITTLE_ROOM: u64 = 1 << 30;
 pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec<Finding> {
     // A start makes the directory if it is not there.
     let dir = data.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
-    let mounts = read(Path::new("/proc/self/mounts")).unwrap_or_default();
+    let mounts = kernel::mounts(&dir).unwrap_or_default();
     let room = ferric_engine::usable_space(&PosixIo, &dir).ok().map(|(usable, reserve)| {
         let found = format!("{} usable, besides a reserve of {}", size(usable), size(reserve));
         let finding = Finding::new("disk space", found);
@@ -41,12 +42,19 @@ pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec
 }
 
 fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
+    let is_required = backend.is_some_and(|name| name.ends_with("uring"));
+    if !Os::HAS_IO_URING {
+        let finding = Finding::new("io_uring", "not available on this platform");
+        return if is_required { finding.problem("Unset FERRICSTORE_IO.") } else { finding };
+    }
     // Some sandboxes kill the process that asks, which is what that setting is for.
     if backend == Some("posix") {
         return Finding::new("io_uring", "not tried")
             .advise("Unset FERRICSTORE_IO to use io_uring where the kernel allows it.");
     }
-    let Err(error) = UringIo::new() else { return Finding::new("io_uring", "allowed") };
+    let Err(error) = open_backend(Backend::Uring) else {
+        return Finding::new("io_uring", "allowed");
+    };
     let remedy = match read(Path::new("/proc/sys/kernel/io_uring_disabled")) {
         Some(switch) if switch.trim() != "0" => {
             "The kernel disables it. Run: sysctl kernel.io_uring_disabled=0"
@@ -56,11 +64,7 @@ fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
         }
     };
     let finding = Finding::new("io_uring", format!("refused: {error}"));
-    if backend.is_some_and(|name| name.ends_with("uring")) {
-        finding.problem(remedy)
-    } else {
-        finding.advise(remedy)
-    }
+    if is_required { finding.problem(remedy) } else { finding.advise(remedy) }
 }
 
 /// `mounts` is in the form of fstab(5); of several at one place the last one counts.

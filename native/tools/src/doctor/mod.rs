@@ -12,6 +12,8 @@ mod start;
 use std::ffi::OsString;
 use std::path::Path;
 
+use ferric_server::platform::{Os, Platform};
+
 pub(crate) use env_file::service_environment;
 use finding::{Finding, Verdict};
 
@@ -61,7 +63,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     let server = Server::find(&env, !arguments.is_empty()).map_err(start::refused)?;
     let env = running::choose(env, server, is_complete, findings);
     let (settings, effective) = start::examine(env, &notes, findings)?;
-    let read = |path: &Path| std::fs::read_to_string(path).ok();
+    let read = Os::read_system_file;
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     findings.extend(disk::examine(data, settings.get("io").text(), &read));

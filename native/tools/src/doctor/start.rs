@@ -9,6 +9,7 @@ use ferric_config::{Environment, Settings, Value};
 use ferric_server::config::startup::{self, Effective};
 
 use super::finding::Finding;
+use crate::platform::{Os, Platform};
 
 pub(super) fn refused(why: String) -> Finding {
     Finding::new("settings", why).problem("The server would not start. Correct the setting.")
@@ -70,16 +71,14 @@ fn files(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs `chgrp` as the server does for its socket, but on a pipe, which leaves nothing behind.
+/// Runs `chgrp` as the server does for its socket, but on a scratch file.
 fn group(settings: &Settings) -> Result<(), String> {
     let (Some(_), Some(group)) =
         (settings.get("unix-socket").text(), settings.get("unix-socket-group").text())
     else {
         return Ok(());
     };
-    let mut chgrp = Command::new("chgrp");
-    let output = chgrp.args(["--", group, "/proc/self/fd/0"]).stdin(Stdio::piped()).output();
-    match output {
+    match Os::run_on_scratch_file(Command::new("chgrp").args(["--", group])) {
         Ok(output) if output.status.success() => Ok(()),
         Ok(_) => {
             Err(format!("unix-socket-group: {group} is not a group that this user can assign"))

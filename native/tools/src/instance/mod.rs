@@ -12,6 +12,7 @@ use std::path::Path;
 
 use ferric_config::{Environment, PREFIX, Value, table};
 
+use crate::platform::{Os, Platform, kernel};
 use crate::start;
 use socket::Socket;
 
@@ -75,7 +76,7 @@ impl Server {
     }
 
     fn at(name: &str) -> Option<Server> {
-        let socket = Socket::connect(name).ok()?;
+        let socket = Socket::connect(name)?;
         let pid = socket.peer();
         Some(Server { pid, socket: Some(socket), env: pid.and_then(process::environment) })
     }
@@ -99,7 +100,7 @@ impl Server {
 
     /// The server that satisfies `test`, unless there are several.
     fn only(test: impl Fn(&Server) -> bool) -> Option<Server> {
-        let servers = socket::names().into_iter().filter_map(|name| Server::at(&name));
+        let servers = Os::socket_names().into_iter().filter_map(|name| Server::at(&name));
         let mut matches = servers.filter(test);
         matches.next().filter(|_| matches.next().is_none())
     }
@@ -109,7 +110,7 @@ impl Server {
         let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
         // The same path may be another directory in a container.
         let own = start::data_dir(&self.settings()?);
-        let own = inode(Path::new(&format!("/proc/{}/root{}", self.pid?, own.display())))?;
+        let own = inode(&kernel::path_in(self.pid?, &own))?;
         Some(inode(&start::data_dir(env)) == Some(own))
     }
 
@@ -179,8 +180,7 @@ pub(crate) fn missing(identity: &Identity) -> String {
             None => format!("FERRICSTORE_NODE_NAME={}", node.escape_debug()),
         }
     };
-    let names = socket::names();
-    let others: Vec<String> = names.iter().filter_map(|it| socket::node(it)).map(address).collect();
+    let others: Vec<String> = Os::socket_names().iter().map(|name| address(name)).collect();
     format!(
         "no server named {} runs here. Set FERRICSTORE_PORT, or FERRICSTORE_NODE_NAME if it has a \
          name, to the value that it was started with{}{}",

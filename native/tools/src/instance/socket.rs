@@ -1,47 +1,27 @@
 //! The client's side of the control socket. `FerricStore.Control.Session` describes the protocol.
-//!
-//! The socket is in Linux's abstract namespace. It therefore needs no writable directory, has no
-//! path that could be too long or lose its permissions, and disappears with its process.
 
-use std::collections::BTreeSet;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::os::fd::AsRawFd;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use socket2::{Domain, SockAddr, Type};
 
-const PREFIX: &str = "ferricstore/";
-/// An abstract name has at most 107 bytes; this leaves space for the prefix and a hash.
-const MAX_NODE_LEN: usize = 76;
+use crate::platform::{Os, Platform, kernel};
+
+/// Leaves space for a tilde and a hash.
+const MAX_NODE_LEN: usize = Os::MAX_SOCKET_NAME_LEN - 17;
 /// Connecting blocks only while the backlog of a frozen server is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// As in `FerricStore.Control`.
 const MAX_FRAME_LEN: usize = 1 << 20;
 const INPUT_CHUNK_LEN: usize = 64 << 10;
 
-/// The name of a node's control socket.
+/// The name of a node's control socket: the node's name, shortened if it is long.
 pub(crate) fn name(node: &str) -> String {
     match node.get(..MAX_NODE_LEN).filter(|start| start.len() < node.len()) {
-        Some(start) => {
-            format!("{PREFIX}{start}~{:016x}", xxhash_rust::xxh3::xxh3_64(node.as_bytes()))
-        }
-        None => format!("{PREFIX}{node}"),
+        Some(start) => format!("{start}~{:016x}", xxhash_rust::xxh3::xxh3_64(node.as_bytes())),
+        None => node.to_owned(),
     }
-}
-
-/// The node of a socket, shortened if it is long.
-pub(super) fn node(name: &str) -> Option<&str> {
-    name.strip_prefix(PREFIX)
-}
-
-/// The names of all control sockets in this network namespace.
-pub(super) fn names() -> BTreeSet<String> {
-    let Ok(table) = std::fs::File::open("/proc/self/net/unix") else { return BTreeSet::new() };
-    let name = |line: Vec<u8>| {
-        let (_, name) = str::from_utf8(&line).ok()?.rsplit_once(" @")?;
-        name.starts_with(PREFIX).then(|| name.to_owned())
-    };
-    BufReader::new(table).split(b'\n').map_while(Result::ok).filter_map(name).collect()
 }
 
 /// How a command has ended in the server.
@@ -56,10 +36,14 @@ pub(crate) struct Exit {
 pub(crate) struct Socket(socket2::Socket);
 
 impl Socket {
-    pub(super) fn connect(name: &str) -> io::Result<Socket> {
+    pub(super) fn connect(name: &str) -> Option<Socket> {
+        Os::socket_addresses(name).iter().find_map(|address| Socket::connect_to(address).ok())
+    }
+
+    fn connect_to(address: &str) -> io::Result<Socket> {
         let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_write_timeout(Some(CONNECT_TIMEOUT))?;
-        socket.connect(&SockAddr::unix(format!("\0{name}"))?)?;
+        socket.connect(&SockAddr::unix(address)?)?;
         socket.set_write_timeout(None)?;
         Ok(Socket(socket))
     }
@@ -67,13 +51,7 @@ impl Socket {
     /// The process that listens, according to the kernel. If the peer could name itself, an
     /// impostor would be sent the token of the real server.
     pub(super) fn peer(&self) -> Option<u32> {
-        let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
-        let mut len = size_of::<libc::ucred>() as libc::socklen_t;
-        let (fd, buffer) = (self.0.as_raw_fd(), (&raw mut peer).cast());
-        // SAFETY: the descriptor is open, and the kernel writes at most `len` bytes to `peer`.
-        let status =
-            unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, buffer, &mut len) };
-        u32::try_from(peer.pid).ok().filter(|pid| status == 0 && *pid != 0)
+        kernel::peer(self.0.as_fd())
     }
 
     /// Limits the wait for each frame.
@@ -147,10 +125,16 @@ mod tests {
         let node = |last| format!("{}@{}{last}", std::process::id(), "h".repeat(240));
         let (name, other) = (name(&node('a')), name(&node('b')));
         let listener = socket2::Socket::new(Domain::UNIX, Type::STREAM, None).expect("a socket");
-        listener.bind(&SockAddr::unix(format!("\0{name}")).expect("short")).expect("free");
-        listener.listen(1).expect("listening");
-        assert!(names().contains(&name) && Socket::connect(&other).is_err());
+        let place = Os::prepare_socket(&name).expect("prepared");
+        // As `FerricStore.Control` reads it.
+        let address = if place.starts_with('/') { place } else { format!("\0{place}") };
+        listener.bind(&SockAddr::unix(&address).expect("short")).expect("free");
+        listener.listen(8).expect("listening");
+        assert!(Os::socket_names().contains(&name) && Socket::connect(&other).is_none());
         assert_eq!(Socket::connect(&name).expect("connected").peer(), Some(std::process::id()));
+        if address.starts_with('/') {
+            std::fs::remove_file(address).expect("removed");
+        }
     }
 
     #[test]

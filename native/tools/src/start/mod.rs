@@ -18,6 +18,7 @@ use ferric_server::machine::cores;
 
 use crate::distribution;
 use crate::instance::{Identity, REPLACED, Server, TOKEN, process, socket};
+use crate::platform::{Os, Platform};
 
 const STARTING: &[&str] = &["start", "start_iex", "daemon", "daemon_iex"];
 
@@ -168,7 +169,8 @@ fn server_variables(
     }
     set("ELIXIR_ERL_OPTIONS", &options);
     set("RELEASE_TMP", &text(&tmp));
-    set("RELEASE_CONTROL_SOCKET", &socket::name(&identity.node));
+    let socket = Os::prepare_socket(&socket::name(&identity.node));
+    set("RELEASE_CONTROL_SOCKET", &socket.map_err(|why| format!("no control socket: {why}"))?);
     set(TOKEN, &random_secret().map_err(|why| format!("no random numbers: {why}"))?);
     Ok(variables)
 }

@@ -1,0 +1,58 @@
+//! What the operating system says about the machine and this process.
+//!
+//! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
+//! `Portable`. Test builds compile both.
+
+use std::path::Path;
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod linux;
+#[cfg(any(test, target_os = "macos"))]
+pub mod macos;
+#[cfg(any(test, not(target_os = "linux"), feature = "portable"))]
+mod portable;
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub use linux::Linux as Os;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+pub use portable::Portable as Os;
+
+/// The questions that each operating system answers in its own way.
+pub trait Platform {
+    /// The CPU time that this process has used.
+    fn cpu_time() -> Option<CpuTime>;
+
+    /// The memory of this process and of the machine. What is not known is 0.
+    fn memory() -> Memory;
+
+    /// The kernel and the processor, such as `Linux 6.1.0-18-amd64 x86_64`.
+    fn system() -> String;
+
+    /// A file of Linux's `/proc` or `/sys`; `None` if it cannot be read, and on other systems.
+    fn read_system_file(path: &Path) -> Option<String>;
+
+    /// Whether threads can be bound to cores, and no other Erlang virtual machine competes for them.
+    fn may_bind_schedulers() -> bool;
+}
+
+/// CPU time in seconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct CpuTime {
+    pub(crate) user: f64,
+    pub(crate) system: f64,
+    pub(crate) children_user: f64,
+    pub(crate) children_system: f64,
+}
+
+/// Memory in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// Resident set of the process.
+    pub(crate) resident: u64,
+    /// The part of it that belongs to no file.
+    pub(crate) anonymous: u64,
+    /// The largest the resident set has been.
+    pub(crate) resident_peak: u64,
+    /// Memory of the machine.
+    pub(crate) machine: u64,
+}
