@@ -325,6 +325,10 @@ defmodule FerricStore.Native do
   @spec end_wait(session()) :: :ok
   defnif end_wait(session)
 
+  @doc "The same before the command's own timeout is over."
+  @spec cancel_wait(session()) :: :ok
+  defnif cancel_wait(session)
+
   @doc "Forgets a client."
   @spec session_close(session()) :: :ok
   defnif session_close(session)

@@ -97,6 +97,14 @@ fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
     Ok(atoms::ok())
 }
 
+/// See [`Session::cancel_wait`].
+#[rustler::nif]
+fn cancel_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
+    working(&client)?.session.cancel_wait();
+    waiting::deliver_here(env);
+    Ok(atoms::ok())
+}
+
 /// Tells the scheduler how much of the process's time slice a call took.
 fn charge(env: Env<'_>, took: Duration) {
     let percent = took.as_micros() * 100 / SLICE_US;

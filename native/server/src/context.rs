@@ -119,6 +119,10 @@ pub(crate) fn run<'c>(
     if !around.in_script && (adds_data || !around.access.is_in_transaction()) {
         around.access.set_adds_data(adds_data);
     }
+    let (watches, session) = (caller.server.watches(), &*caller.session);
+    if watches.are_any() {
+        watches.before_command(session.db(), &caller.entry.full_name, args, session.watching());
+    }
     if let Some(handler) = caller.entry.command.handler {
         let about = About::of(caller);
         return handler(&mut around.context(about, caller), args);

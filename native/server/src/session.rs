@@ -12,7 +12,7 @@ use ferric_resp::{ArgSlices, Decoder, Protocol};
 
 use crate::acl::Acl;
 use crate::acl::account::Account;
-use crate::blocked::{Blocked, Waiter, Waiting};
+use crate::blocked::{Blocked, Waiter, Waiting, WakeReason};
 use crate::clients::pause::{Pause, Turn};
 use crate::clients::{Client, Clients, Identity, Peer, Transport};
 use crate::control::Control;
@@ -271,6 +271,13 @@ impl Session {
             self.waiters.time_has_passed(waiter);
         } else if let Some(turn) = &self.running.turn {
             turn.wake();
+        }
+    }
+
+    /// Ends the wait before its time, as CLIENT UNBLOCK does. A reply that is ready is kept.
+    pub fn cancel_wait(&self) {
+        if !self.waiters.end(self.id(), WakeReason::Timeout) {
+            self.end_wait();
         }
     }
 
@@ -626,7 +633,13 @@ impl Session {
 
     /// What is watched for the next transaction.
     pub(crate) fn watch(&mut self, registry: &Arc<Watches>) -> &mut Watch {
-        self.watch.get_or_insert_with(|| Watch::new(registry))
+        let strict = self.client.peer.transport == Transport::Embedded;
+        self.watch.get_or_insert_with(|| Watch::new(registry, strict))
+    }
+
+    /// The keys that it watches, if any.
+    pub(crate) fn watching(&self) -> Option<&Watch> {
+        self.watch.as_ref()
     }
 
     /// Watches nothing any more.

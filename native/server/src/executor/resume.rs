@@ -9,6 +9,7 @@ use ferric_engine::Missing;
 use super::{Batch, Next, Ran};
 use crate::acl::CallOrigin;
 use crate::blocked::{Waiter, WakeReason};
+use crate::clients::Transport;
 use crate::clock::steady_ms;
 use crate::control::Control;
 use crate::refusal::Refusal;
@@ -99,7 +100,11 @@ impl Batch<'_> {
     /// if there are more.
     #[inline]
     pub(super) fn take_mail(&mut self, limit: usize) -> bool {
-        self.session.client().mailbox().take(&mut self.reply, limit)
+        let client = self.session.client();
+        // An embedded call returns one term, so its messages stay until they are asked for.
+        client.mailbox().bytes() == 0
+            || client.peer.transport == Transport::Embedded
+            || client.mailbox().take(&mut self.reply, limit)
     }
 
     /// What a command that is run again after a wait needs from disk.

@@ -126,7 +126,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     let preamble = 1 + usize::from(!options.login.is_empty());
     let arrived: HashSet<&[u8]> = before.into_iter().flat_map(Migration::arrived).collect();
     let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::new());
-    let mut watch = Watch::new(ctx.caller.server.watches());
+    let mut watch = Watch::new(ctx.caller.server.watches(), false);
     for name in options.keys.iter().copied().filter(|name| seen.insert(*name)) {
         // First: from here on nothing is missed.
         watch.add_another(db, name);

@@ -4,10 +4,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use ferric_commands::Args;
 use parking_lot::Mutex;
 
+/// What the registry knows of a client that watches keys.
+struct Watcher {
+    changed: AtomicBool,
+    /// Deleting a key counts as a change even if it is missing. The embedded API watches a missing
+    /// key while it computes its value, which such a deletion invalidates.
+    strict: bool,
+}
+
 /// The keys of one database that are watched, each with the flags of those who do.
-type Watched = HashMap<Box<[u8]>, Vec<Arc<AtomicBool>>>;
+type Watched = HashMap<Box<[u8]>, Vec<Arc<Watcher>>>;
 
 /// All keys that clients watch. The engine tells it of every change under the lock of the key's shard, so
 /// whoever holds that lock knows whether a key has changed since it was watched.
@@ -21,7 +30,7 @@ pub struct Watches {
 /// The keys that one client watches. Dropping it ends that.
 pub struct Watch {
     registry: Arc<Watches>,
-    changed: Arc<AtomicBool>,
+    watcher: Arc<Watcher>,
     keys: Vec<WatchedKey>,
     bytes: usize,
 }
@@ -36,10 +45,10 @@ struct WatchedKey {
 
 impl Watch {
     /// Watches nothing yet.
-    pub(crate) fn new(registry: &Arc<Watches>) -> Watch {
+    pub(crate) fn new(registry: &Arc<Watches>, strict: bool) -> Watch {
         Watch {
             registry: Arc::clone(registry),
-            changed: Arc::default(),
+            watcher: Arc::new(Watcher { changed: AtomicBool::new(false), strict }),
             keys: Vec::new(),
             bytes: 0,
         }
@@ -54,7 +63,7 @@ impl Watch {
 
     /// The same for a key that is not watched yet.
     pub(crate) fn add_another(&mut self, db: u16, name: &[u8]) {
-        self.registry.add(db, name, &self.changed);
+        self.registry.add(db, name, &self.watcher);
         self.keys.push(WatchedKey { db, name: name.into(), expiry_ms: 0 });
         // Each name is here and in the registry.
         self.bytes += 2 * (name.len() + size_of::<WatchedKey>());
@@ -83,7 +92,7 @@ impl Watch {
     /// Whether a key has been changed, or has expired. Whoever asks holds the locks of [`Watch::keys`].
     pub(crate) fn is_broken(&self, now_ms: u64) -> bool {
         let expired = |key: &WatchedKey| key.expiry_ms != 0 && now_ms > key.expiry_ms;
-        self.changed.load(Ordering::Acquire) || self.keys.iter().any(expired)
+        self.watcher.changed.load(Ordering::Acquire) || self.keys.iter().any(expired)
     }
 
     /// The keys, with their databases.
@@ -94,18 +103,18 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        self.keys.iter().for_each(|key| self.registry.remove(key.db, &key.name, &self.changed));
+        self.keys.iter().for_each(|key| self.registry.remove(key.db, &key.name, &self.watcher));
     }
 }
 
 impl Watches {
-    fn add(&self, db: u16, name: &[u8], flag: &Arc<AtomicBool>) {
+    fn add(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
         let mut databases = self.databases.lock();
         databases.entry(db).or_default().entry(name.into()).or_default().push(Arc::clone(flag));
         self.active.fetch_add(1, Ordering::AcqRel);
     }
 
-    fn remove(&self, db: u16, name: &[u8], flag: &Arc<AtomicBool>) {
+    fn remove(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
         let mut databases = self.databases.lock();
         let Some(keys) = databases.get_mut(&db) else { return };
         let Some(flags) = keys.get_mut(name) else { return };
@@ -117,8 +126,8 @@ impl Watches {
     }
 }
 
-fn mark(flags: &[Arc<AtomicBool>]) {
-    flags.iter().for_each(|flag| flag.store(true, Ordering::Release));
+fn mark<'w>(watchers: impl IntoIterator<Item = &'w Arc<Watcher>>) {
+    watchers.into_iter().for_each(|watcher| watcher.changed.store(true, Ordering::Release));
 }
 
 impl Watches {
@@ -128,7 +137,32 @@ impl Watches {
         if self.active.load(Ordering::Acquire) > 0 {
             let databases = self.databases.lock();
             let flags = databases.get(&space).and_then(|keys| keys.get(key));
-            flags.into_iter().for_each(|flags| mark(flags));
+            mark(flags.into_iter().flatten());
+        }
+    }
+
+    /// Whether any key is watched.
+    #[inline]
+    pub(crate) fn are_any(&self) -> bool {
+        self.active.load(Ordering::Acquire) > 0
+    }
+
+    /// Breaks the strict watches on the keys that a command is about to delete. The client's `own`
+    /// is spared, because its EXEC may have to run again.
+    #[cold]
+    pub(crate) fn before_command(&self, db: u16, name: &str, args: Args<'_>, own: Option<&Watch>) {
+        if !matches!(name, "del" | "unlink" | "getdel" | "flushdb" | "flushall") {
+            return;
+        }
+        let applies = |watcher: &&Arc<Watcher>| {
+            watcher.strict && !own.is_some_and(|own| Arc::ptr_eq(&own.watcher, watcher))
+        };
+        let databases = self.databases.lock();
+        if name.starts_with("flush") {
+            let flushed = databases.iter().filter(|(of, _)| name == "flushall" || **of == db);
+            mark(flushed.flat_map(|(_, keys)| keys.values()).flatten().filter(applies));
+        } else if let Some(keys) = databases.get(&db) {
+            mark(args[1..].iter().filter_map(|key| keys.get(*key)).flatten().filter(applies));
         }
     }
 
