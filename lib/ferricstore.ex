@@ -38,6 +38,10 @@ defmodule FerricStore do
       iex> FerricStore.get("answer")
       "42"
 
+  An Erlang string is the same key as its binary. Where a function takes one key or several, such as
+  `del/2`, a flat list of integers from 32 to 255 is therefore one key. Where it takes several
+  elements or fields, such as `sadd/3`, a flat list is always a list of numbers: write `[~c"text"]`.
+
   Counters are atomic, so any number of processes can share one:
 
       iex> FerricStore.incr("visits")
@@ -94,6 +98,15 @@ defmodule FerricStore do
       ]
 
       FerricStore.incr("page:1", store: Views)
+
+  ## Timeouts
+
+  A call waits for as long as the store needs. Every function accepts `timeout: milliseconds`, after
+  which it returns `{:error, "TIMEOUT …"}`. A write that has timed out may still take effect. A
+  blocking command such as `blpop/3` ends as it does after its own timeout.
+
+      iex> FerricStore.set("greeting", "hello", timeout: 60_000)
+      :ok
 
   ## Elixir terms
 
@@ -186,7 +199,10 @@ defmodule FerricStore do
 
   @doc "Opens a store linked to the caller. See `FerricStore.Store.child_spec/1` for the options."
   @spec start_link(keyword()) :: GenServer.on_start()
-  defdelegate start_link(options), to: Store
+  def start_link(options) do
+    Embedded.Scope.refuse_in_transaction!("start_link")
+    Store.start_link(options)
+  end
 
   @doc """
   Executes a command, given as a list of its name and arguments. The first argument can name a store
@@ -200,6 +216,9 @@ defmodule FerricStore do
       0
 
   Connection commands such as `SELECT` do not apply here. Use the `:db` option instead.
+
+  The state that `MULTI`, `WATCH` and `CLIENT SETNAME` set up lasts between calls, but applies only to
+  the process's raw commands: this function and `pipeline/2` with a list. Prefer `transaction/2`.
   """
   @spec command([Argument.t()]) :: term() | Embedded.error()
   def command(arguments) when is_list(arguments), do: Embedded.command(arguments, [])

@@ -3,23 +3,21 @@ defmodule FerricStore.Embedded do
   Executes commands in the calling process, without a socket.
 
   This is the shared implementation of the functions in `FerricStore`.
-  `FerricStore.Embedded.Session` handles commands that have to wait.
+  `FerricStore.Embedded.Scope` routes a command to the enclosing transaction, pipeline or sandbox,
+  and `FerricStore.Embedded.Session` handles commands that have to wait.
   """
 
-  alias FerricStore.Embedded.{Argument, Session}
+  alias FerricStore.Embedded.{Argument, Deadline, Raw, Scope}
   alias FerricStore.Store
 
-  @typedoc "The name of a store, and the zero-based number of one of its databases."
-  @type target :: [store: Store.name(), db: non_neg_integer()]
+  @typedoc """
+  The options that every function accepts: the name of a store, the zero-based number of one of its
+  databases, and how many milliseconds the call may wait.
+  """
+  @type target :: [store: Store.name(), db: non_neg_integer(), timeout: timeout()]
 
   @typedoc "A failed command, with its Redis error message."
   @type error :: {:error, message :: String.t()}
-
-  # They change what a connection is: its database, its user, its protocol. Here no connection lasts from one call to
-  # the next, and a session that came out of another database would be a trap.
-  @of_connections ~w(AUTH HELLO QUIT RESET SELECT)
-  # What they want comes as messages, to a process that calls `FerricStore.subscribe/2`.
-  @of_subscribers ~w(SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR)
 
   @doc """
   Executes one command, a list of its name and arguments, and returns its reply as a term.
@@ -27,28 +25,22 @@ defmodule FerricStore.Embedded do
   A write returns once it has reached the store's configured durability.
   """
   @spec command([Argument.t()], target()) :: term() | error()
-  def command([name | _rest] = arguments, target) do
-    name = Argument.to_binary(name)
-    upper = String.upcase(name, :ascii)
-
-    cond do
-      upper in @of_connections ->
-        {:error, "ERR #{name} is for connections; use the store: and db: options instead"}
-
-      upper in @of_subscribers ->
-        {:error,
-         "ERR #{name} is for connections; use FerricStore.subscribe/2 to receive messages"}
-
-      true ->
-        execute(arguments, target)
-    end
-  end
+  def command(arguments, target), do: at(target, &Raw.run(&1, binaries(arguments)))
 
   @doc "Same as `command/2`, for a command that is known to be a data command."
   @spec execute([Argument.t()], target()) :: term() | error()
   def execute(arguments, target) do
-    {store, database} = place(target)
-    Session.run(store, Store.handle(store), database, binaries(arguments))
+    case resolve(target) do
+      {store, db, :infinity} -> Scope.run(store, Store.entry(store), db, binaries(arguments))
+      _with_timeout -> at(target, &Scope.run(&1, binaries(arguments)))
+    end
+  end
+
+  @doc "Calls `fun` with the database that the options select, under their timeout."
+  @spec at(target(), (Scope.site() -> result)) :: result when result: term()
+  def at(target, fun) do
+    {store, db, timeout} = resolve(target)
+    Deadline.within(timeout, fn -> fun.(Scope.site(store, db)) end)
   end
 
   @doc """
@@ -69,14 +61,27 @@ defmodule FerricStore.Embedded do
 
   @doc "Returns the store name and database number that the options select."
   @spec place(target()) :: {Store.name(), non_neg_integer()}
-  def place([]), do: {FerricStore, 0}
-
   def place(target) do
-    target = Keyword.validate!(target, store: FerricStore, db: 0)
-    {target[:store], target[:db]}
+    {store, db, _timeout} = resolve(target)
+    {store, db}
   end
 
-  defp binaries([argument | rest]) when is_binary(argument), do: [argument | binaries(rest)]
-  defp binaries([argument | rest]), do: [Argument.to_binary(argument) | binaries(rest)]
-  defp binaries([]), do: []
+  @doc "Returns the store name, database number and timeout that the options select."
+  @spec resolve(target()) :: {Store.name(), non_neg_integer(), timeout()}
+  def resolve([]), do: {FerricStore, 0, :infinity}
+  def resolve(store: store), do: {store, 0, :infinity}
+  def resolve(db: db), do: {FerricStore, db, :infinity}
+  def resolve(store: store, db: db), do: {store, db, :infinity}
+  def resolve(db: db, store: store), do: {store, db, :infinity}
+
+  def resolve(target) do
+    target = Keyword.validate!(target, store: FerricStore, db: 0, timeout: :infinity)
+    {target[:store], target[:db], Deadline.validate!(target[:timeout], :timeout)}
+  end
+
+  @doc "Converts the arguments of a command to binaries."
+  @spec binaries([Argument.t()]) :: [binary()]
+  def binaries([argument | rest]) when is_binary(argument), do: [argument | binaries(rest)]
+  def binaries([argument | rest]), do: [Argument.to_binary(argument) | binaries(rest)]
+  def binaries([]), do: []
 end

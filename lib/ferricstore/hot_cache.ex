@@ -9,16 +9,21 @@ defmodule FerricStore.HotCache do
   There are two tables, and new entries go to the young one. When it reaches half of the size limit,
   the old one is emptied and the two swap roles. A hit in the old table moves the entry to the young
   one. Entries in use therefore stay cached, and most reads write nothing.
+
+  Readers do this work themselves and can be killed at any step. An entry's bytes are therefore
+  counted before it is inserted, a full table takes no more, and an interrupted swap is taken over
+  by the next reader.
   """
 
-  alias FerricStore.Embedded.{Argument, Session}
+  alias FerricStore.Embedded.{Argument, Deadline, Scope}
   alias FerricStore.{Embedded, Native, Store}
 
-  @enforce_keys [:tables, :state, :reads, :half, :prefixes]
+  @enforce_keys [:tables, :lock, :state, :reads, :half, :prefixes]
   defstruct @enforce_keys
 
   @opaque t :: %__MODULE__{
             tables: {:ets.table(), :ets.table()},
+            lock: :ets.table(),
             state: :atomics.atomics_ref(),
             reads: :counters.counters_ref(),
             half: pos_integer(),
@@ -36,10 +41,9 @@ defmodule FerricStore.HotCache do
           bytes: non_neg_integer()
         }
 
-  # Places in `state`: which table is young, bytes of each, and whether somebody is exchanging them.
+  # Places in `state`: which table is young, and the bytes of each.
   @young 1
   @bytes {2, 3}
-  @turning 4
 
   # Places in `reads`.
   @hits 1
@@ -64,7 +68,8 @@ defmodule FerricStore.HotCache do
 
     %__MODULE__{
       tables: {table.(), table.()},
-      state: :atomics.new(4, signed: true),
+      lock: :ets.new(__MODULE__, [:set, :public]),
+      state: :atomics.new(3, signed: true),
       reads: :counters.new(2, [:write_concurrency]),
       half: div(options[:max_bytes], 2),
       prefixes: options[:prefixes]
@@ -78,38 +83,44 @@ defmodule FerricStore.HotCache do
   """
   @spec read(kind(), Argument.t(), keyword(), (term() -> term()), (term() -> boolean())) :: term()
   def read(kind, key, options, decode, stays? \\ fn _value -> true end) do
-    {wanted?, store, database} = wishes(options)
-    {handle, _owner, %{cache: cache}} = Store.entry(store)
-    key = Argument.to_binary(key)
+    case wishes(options) do
+      {wanted?, {store, database, :infinity}} ->
+        {handle, _owner, %{cache: cache}} = entry = Store.entry(store)
+        key = Argument.to_binary(key)
 
-    if cache != nil and wanted?(wanted?, cache, key) and not Session.within?() do
-      id = {key, kind, database}
+        # A transaction has to watch what it reads.
+        if cache != nil and wanted?(wanted?, cache, key) and Scope.current() == nil do
+          id = {key, kind, database}
 
-      with :miss <- find(cache, handle, id) do
-        :counters.add(cache.reads, @misses, 1)
-        fill(cache, handle, id, fn -> load(store, handle, id, decode) end, stays?)
-      end
-    else
-      load(store, handle, {key, kind, database}, decode)
+          with :miss <- find(cache, handle, id) do
+            :counters.add(cache.reads, @misses, 1)
+            load = fn -> decode.(Scope.run(store, entry, database, [command(kind), key])) end
+            fill(cache, handle, id, load, stays?)
+          end
+        else
+          decode.(Scope.run(store, entry, database, [command(kind), key]))
+        end
+
+      {_wanted?, {_store, _database, timeout}} ->
+        options = Keyword.delete(options, :timeout)
+        Deadline.within(timeout, fn -> read(kind, key, options, decode, stays?) end)
     end
   end
 
-  # Most calls have no options, or this one.
-  defp wishes([]), do: {nil, FerricStore, 0}
-  defp wishes(cache: wanted?), do: {wanted?, FerricStore, 0}
+  # Most calls have no options, or these.
+  defp wishes([]), do: {nil, {FerricStore, 0, :infinity}}
+  defp wishes(cache: wanted?), do: {wanted?, {FerricStore, 0, :infinity}}
+  defp wishes(store: store), do: {nil, {store, 0, :infinity}}
+  defp wishes(store: store, cache: wanted?), do: {wanted?, {store, 0, :infinity}}
 
   defp wishes(options) do
     {wanted?, target} = Keyword.pop(options, :cache)
-    {store, database} = Embedded.place(target)
-    {wanted?, store, database}
+    {wanted?, Embedded.resolve(target)}
   end
 
   defp wanted?(nil, %{prefixes: []}, _key), do: false
   defp wanted?(nil, %{prefixes: prefixes}, key), do: String.starts_with?(key, prefixes)
   defp wanted?(wanted?, _cache, _key), do: wanted?
-
-  defp load(store, handle, {key, kind, database}, decode),
-    do: decode.(Session.run(store, handle, database, [command(kind), key]))
 
   defp command(:hgetall), do: "HGETALL"
   defp command(_get_or_fetch), do: "GET"
@@ -172,6 +183,8 @@ defmodule FerricStore.HotCache do
          Native.version_of(handle, database, key) == version do
       bytes = bytes(value) + byte_size(key) + @overhead
       young = :atomics.get(cache.state, @young)
+      # A key that is part of a larger binary would keep all of that in memory.
+      id = put_elem(id, 0, :binary.copy(key))
       if bytes < div(cache.half, 4), do: insert(cache, young, {id, version, value, bytes})
     end
 
@@ -185,24 +198,48 @@ defmodule FerricStore.HotCache do
   # Its words, and long binaries, which are not among them.
   defp bytes(value), do: :erts_debug.flat_size(value) * 8 + :erlang.external_size(value)
 
-  defp insert(%{state: state} = cache, young, {_id, _version, _value, bytes} = entry) do
-    :ets.insert(elem(cache.tables, young), entry)
+  defp insert(cache, young, {_id, _version, _value, bytes} = entry) do
+    cond do
+      reserve(cache, young, bytes) ->
+        :ets.insert(elem(cache.tables, young), entry)
 
-    if :atomics.add_get(state, elem(@bytes, young), bytes) > cache.half and
-         :atomics.compare_exchange(state, @turning, 0, 1) == :ok do
-      turn(cache, young)
-      :atomics.put(state, @turning, 0)
+      swap(cache, young) and reserve(cache, 1 - young, bytes) ->
+        :ets.insert(elem(cache.tables, 1 - young), entry)
+
+      true ->
+        false
     end
   rescue
-    ArgumentError -> :ok
+    ArgumentError -> false
   end
 
-  defp turn(%{state: state} = cache, young) do
-    # Somebody else may have been quicker.
-    if :atomics.get(state, @young) == young do
-      :ets.delete_all_objects(elem(cache.tables, 1 - young))
-      :atomics.put(state, elem(@bytes, 1 - young), 0)
-      :atomics.put(state, @young, 1 - young)
+  defp reserve(%{state: state} = cache, table, bytes) do
+    used = :atomics.get(state, elem(@bytes, table))
+
+    used + bytes <= cache.half and
+      (:atomics.compare_exchange(state, elem(@bytes, table), used, used + bytes) == :ok or
+         reserve(cache, table, bytes))
+  end
+
+  # Each step can be repeated, so whoever takes the lock from a dead process starts over.
+  defp swap(%{state: state} = cache, young) do
+    with true <- lock(cache.lock) do
+      # Another reader may have been quicker.
+      if :atomics.get(state, @young) == young do
+        :ets.delete_all_objects(elem(cache.tables, 1 - young))
+        :atomics.put(state, elem(@bytes, 1 - young), 0)
+        :atomics.put(state, @young, 1 - young)
+      end
+
+      :ets.delete(cache.lock, :holder)
     end
+  end
+
+  defp lock(table) do
+    for {:holder, pid} = held <- :ets.lookup(table, :holder),
+        not Process.alive?(pid),
+        do: :ets.delete_object(table, held)
+
+    :ets.insert_new(table, {:holder, self()})
   end
 end

@@ -12,10 +12,13 @@ defmodule FerricStore.Sandbox do
 
       setup do: FerricStore.Sandbox.checkout()
 
-  An explicit `:db` option overrides the sandbox.
+  The test's database takes the place of database 0, also in `FerricStore.move/3`,
+  `FerricStore.copy/3`, `FerricStore.swapdb/3` and key events. `FerricStore.flushall/1` empties only
+  that database. Other database numbers are not isolated, and naming one that another test has
+  checked out raises. Pub/Sub channels, function libraries and settings belong to the whole store.
   """
 
-  alias FerricStore.Embedded.{Sandbox, Session}
+  alias FerricStore.Embedded.{Sandbox, Scope}
   alias FerricStore.Store
 
   # So many tests have one at the same time, unless the store was given another number of databases.
@@ -34,24 +37,24 @@ defmodule FerricStore.Sandbox do
     count =
       String.to_integer(FerricStore.command(store, ["CONFIG", "GET", "databases"])["databases"])
 
-    case Sandbox.claim(sandbox, 1..(count - 1)//1) do
+    # From the top, because applications name the low numbers themselves.
+    case Sandbox.claim(sandbox, (count - 1)..1//-1) do
       nil ->
         raise "all #{count - 1} databases of #{inspect(store)} are in use; raise its :databases option"
 
       _database ->
-        Session.forget()
         :ok = FerricStore.flushdb(store: store)
     end
   end
 
   @doc "Releases the calling process's database."
   @spec checkin(Store.name()) :: :ok
-  def checkin(store \\ FerricStore) do
-    :ok = Sandbox.release(sandbox(store))
-    Session.forget()
-  end
+  def checkin(store \\ FerricStore), do: Sandbox.release(sandbox(store))
 
   defp sandbox(store) do
+    if Scope.current(),
+      do: raise(ArgumentError, "the sandbox cannot change inside a transaction or pipeline")
+
     {_handle, _owner, parts} = Store.entry(store)
     parts.sandbox || raise ArgumentError, "#{inspect(store)} was started without sandbox: true"
   end

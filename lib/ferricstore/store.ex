@@ -15,12 +15,12 @@ defmodule FerricStore.Store do
   @type name :: atom()
 
   @typedoc """
-  A store's per-VM state: its cache and, if enabled, its test sandbox and a wrapper around commands.
+  A store's per-VM state: its cache, its test sandbox and whether it emits telemetry events.
   """
   @type parts :: %{
           cache: HotCache.t() | nil,
           sandbox: FerricStore.Embedded.Sandbox.t() | nil,
-          runner: FerricStore.Embedded.Session.runner() | nil
+          telemetry: boolean()
         }
 
   @typedoc """
@@ -374,7 +374,7 @@ defmodule FerricStore.Store do
       # Tests that share a store would share it, too.
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
       sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new()),
-      runner: if(state.telemetry, do: &Telemetry.run/2)
+      telemetry: !!state.telemetry
     }
   end
 

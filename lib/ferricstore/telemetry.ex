@@ -7,22 +7,39 @@ defmodule FerricStore.Telemetry do
   | `[:ferricstore, :command, :start]` | `system_time`, `monotonic_time` | `store`, `db`, `command` |
   | `[:ferricstore, :command, :stop]` | `duration`, `monotonic_time` | as for `:start`, plus `error`: a message or `nil` |
   | `[:ferricstore, :command, :exception]` | `duration`, `monotonic_time` | as for `:start`, plus `kind`, `reason`, `stacktrace` |
+  | `[:ferricstore, :transaction, …]` | as for commands | as for commands, without `command` |
+  | `[:ferricstore, :pipeline, …]` | as for commands | as for commands, without `command` |
   | `[:ferricstore, :store, :figures]` | the numbers in `FerricStore.stats/1` | `store` |
 
   Stores started with `telemetry: true` emit these events. Command events cover this application's
-  calls, but not those of Redis clients. Statistics are emitted once per second. Times are in native
-  units.
+  calls, but not those of Redis clients or hits in the ETS cache. Statistics are emitted once per
+  second. Times are in native units.
+
+  Commands inside a transaction or pipeline have their own events, once per attempt. The events of
+  the outermost transaction or pipeline include the commit, the retries and the wait for the disk.
+  After `FerricStore.rollback/1`, `error` is its reason.
   """
 
-  alias FerricStore.Embedded.Session
+  alias FerricStore.Embedded.Scope
 
-  @doc "Runs an embedded command and emits its events."
-  @spec run(Session.place(), [binary()]) :: term()
-  def run({store, database, _handle, _session} = place, [name | _rest] = arguments) do
-    metadata = %{store: store, db: database, command: String.upcase(name, :ascii)}
+  @doc "Runs `fun`, which executes this command, and emits its events."
+  @spec command(Scope.site(), [binary(), ...], (() -> result)) :: result when result: term()
+  def command(%{parts: %{telemetry: false}}, _arguments, fun), do: fun.()
 
-    :telemetry.span([:ferricstore, :command], metadata, fn ->
-      reply = Session.reply(place, arguments)
+  def command(site, [name | _rest], fun),
+    do: span(site, :command, %{command: String.upcase(name, :ascii)}, fun)
+
+  @doc "Runs `fun`, which executes a transaction or pipeline, and emits its events."
+  @spec batch(Scope.site(), :transaction | :pipeline, (() -> result)) :: result
+        when result: term()
+  def batch(%{parts: %{telemetry: false}}, _kind, fun), do: fun.()
+  def batch(site, kind, fun), do: span(site, kind, %{}, fun)
+
+  defp span(site, kind, metadata, fun) do
+    metadata = Map.merge(metadata, %{store: site.store, db: site.db})
+
+    :telemetry.span([:ferricstore, kind], metadata, fn ->
+      reply = fun.()
       {reply, Map.put(metadata, :error, refusal(reply))}
     end)
   end

@@ -1,6 +1,7 @@
 defmodule FerricStore.EmbeddedTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores
+  alias FerricStore.Embedded.{Deadline, Session}
 
   setup do
     %{store: start_store()}
@@ -61,6 +62,60 @@ defmodule FerricStore.EmbeddedTest do
     assert FerricStore.get("v", store: store) == "iodata"
     assert FerricStore.set(<<0, 255>>, 1.5, store: store) == :ok
     assert FerricStore.get(<<0, 255>>, store: store) == "1.5"
+  end
+
+  test "an Erlang string is one key wherever a key is expected", %{store: store} do
+    options = [store: store]
+
+    for {key, code} <- [{~c"k", "107"}, {~c"é", "233"}], delete <- [:del, :unlink] do
+      :ok = FerricStore.set(code, "other", options)
+      1 = FerricStore.rpush(key, "a", options)
+      assert {_key, "a"} = FerricStore.blpop(key, 1, options)
+      true = FerricStore.pfadd(key, ["a", "b"], options)
+      assert FerricStore.pfcount(key, options) == 2
+      assert apply(FerricStore, delete, [key, options]) == 1
+      assert FerricStore.exists(key, options) == 0
+      assert FerricStore.get(code, options) == "other"
+    end
+  end
+
+  test "lists of numbers stay numbers as elements and in mget", %{store: store} do
+    assert FerricStore.sadd("ids", [104, 105], store: store) == 2
+    assert FerricStore.mget([104, 105], store: store) == [nil, nil]
+  end
+
+  test "a call that times out has no later effect on the session", %{store: store} do
+    :ok = FerricStore.command(store, ~w(CLIENT PAUSE 600000 WRITE))
+    options = [store: store, timeout: 10]
+    write = fn -> FerricStore.set("a", 1, store: store) end
+    assert {:error, "TIMEOUT" <> _} = FerricStore.set("a", 1, options)
+
+    assert {:error, "TIMEOUT" <> _} =
+             FerricStore.pipeline(fn -> write.() && write.() end, options)
+
+    assert {:error, "TIMEOUT" <> _} = FerricStore.transaction(write, options)
+    assert {:error, "TIMEOUT" <> _} = FerricStore.fetch("a", 60, fn -> 1 end, options)
+    assert {:error, "TIMEOUT" <> _} = FerricStore.lock("a", fn -> flunk("locked") end, options)
+    :ok = FerricStore.command(store, ~w(CLIENT UNPAUSE))
+    assert FerricStore.get("a", store: store) == nil
+    assert write.() == :ok
+    refute_received _anything
+  end
+
+  test "a wait for the disk ends at the timeout", %{store: store} do
+    # No write will ever bring the log to this position.
+    wait = fn -> Session.await_durable(store, FerricStore.Store.handle(store), 2 ** 40) end
+    assert {:error, "TIMEOUT" <> _} = Deadline.within(10, wait)
+  end
+
+  test "the timeout option ends a blocking command, which then takes nothing", %{store: store} do
+    assert FerricStore.blpop("list", :infinity, store: store, timeout: 10) == nil
+    assert FerricStore.rpush("list", "a", store: store) == 1
+    assert FerricStore.llen("list", store: store) == 1
+
+    assert_raise ArgumentError, ~r/timeout:/, fn ->
+      FerricStore.get("a", store: store, timeout: -1)
+    end
   end
 
   test "a restarted store is found again by a process that used it before" do

@@ -69,6 +69,34 @@ defmodule FerricStore.HotCacheTest do
     assert HotCache.figures(store).hits == 1_999
   end
 
+  test "it keeps its bound, and keeps working, when a reader is stopped during a swap" do
+    store = start_store(data_dir: :memory, cache: [max_bytes: 100_000])
+    {_handle, _owner, %{cache: cache}} = FerricStore.Store.entry(store)
+    keys = for n <- 1..2_000, do: "key:#{n}"
+    :ok = FerricStore.mset(Enum.map(keys, &{&1, "value"}), store: store)
+    read = &FerricStore.get(&1, store: store, cache: true)
+
+    {swapper, monitor} = spawn_monitor(fn -> Process.sleep(:infinity) end)
+    :ets.insert(Map.fetch!(cache, :lock), {:holder, swapper})
+
+    wait_until(fn ->
+      Enum.each(keys, read)
+      HotCache.figures(store).bytes > 49_000
+    end)
+
+    assert HotCache.figures(store).bytes <= 50_000
+    Process.exit(swapper, :kill)
+    assert_receive {:DOWN, ^monitor, :process, _pid, :killed}
+
+    wait_until(fn ->
+      Enum.each(keys, read)
+      HotCache.figures(store).bytes > 50_000
+    end)
+
+    assert %{bytes: bytes, entries: entries} = HotCache.figures(store)
+    assert bytes <= 100_000 and entries <= div(100_000, 120)
+  end
+
   # The value of a register only ever grows. Whoever has seen a number, or has been told that it was written, must never
   # see a smaller one, however it is read.
   test "nobody reads what was there before something that is known" do

@@ -41,6 +41,43 @@ defmodule FerricStore.SandboxTest do
     assert Exception.message(error) =~ ":databases"
   end
 
+  test "key events and computations belong to the test's database" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    :ok = Sandbox.checkout(store)
+    :ok = FerricStore.subscribe_keys("*", store: store)
+
+    neighbour = fn ->
+      :ok = Sandbox.checkout(store)
+      FerricStore.fetch("key", :infinity, fn -> :theirs end, store: store)
+    end
+
+    compute = fn -> {:mine, Task.await(Task.async(neighbour))} end
+    assert FerricStore.fetch("key", :infinity, compute, store: store) == {:mine, :theirs}
+    :ok = FerricStore.set("last", 1, store: store)
+    assert_receive {:ferric_event, "last", "set"}
+    assert_received {:ferric_event, "key", "set"}
+    refute_received {:ferric_event, _key, _event}
+  end
+
+  test "a process follows its test's checkouts, and cannot name another test's database" do
+    store = start_store(data_dir: :memory, sandbox: true, databases: 3)
+    {:ok, agent} = Agent.start_link(fn -> FerricStore.set("key", "shared", store: store) end)
+    read = fn -> Agent.get(agent, fn _ -> FerricStore.get("key", store: store) end) end
+    :ok = Sandbox.checkout(store)
+    assert read.() == nil
+    :ok = Sandbox.checkin(store)
+    assert read.() == "shared"
+
+    :ok = Agent.get(agent, fn _ -> Sandbox.checkout(store) end)
+
+    for call <- [&FerricStore.swapdb(0, 2, &1), &FerricStore.get("key", [db: 2] ++ &1)],
+        do: assert_raise(ArgumentError, ~r/another test/, fn -> call.(store: store) end)
+
+    assert_raise ArgumentError, ~r/inside a transaction or pipeline/, fn ->
+      FerricStore.pipeline(fn -> Sandbox.checkout(store) end, store: store)
+    end
+  end
+
   test "the data of a store in memory end with it" do
     {:ok, _} = start_supervised({FerricStore, data_dir: :memory, name: Brief}, id: :first)
     :ok = FerricStore.set("a", 1, store: Brief)

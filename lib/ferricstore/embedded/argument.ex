@@ -6,6 +6,8 @@ defmodule FerricStore.Embedded.Argument do
   @typedoc "A key, value or other argument: a binary, or a term with an obvious text form."
   @type t :: iodata() | integer() | float() | atom()
 
+  @target [:store, :db, :timeout]
+
   @doc """
   Converts an argument to a binary.
 
@@ -32,6 +34,23 @@ defmodule FerricStore.Embedded.Argument do
   def to_binary(argument) when is_float(argument), do: Float.to_string(argument)
 
   @doc """
+  Returns the list for a parameter that takes one name or several, such as keys or channels. An
+  Erlang string is one name, as it is where only one is allowed.
+
+      iex> FerricStore.Embedded.Argument.names(~c"key")
+      [~c"key"]
+      iex> FerricStore.Embedded.Argument.names([~c"a", "b"])
+      [~c"a", "b"]
+      iex> FerricStore.Embedded.Argument.names([1, 2, 300])
+      [1, 2, 300]
+  """
+  @spec names(t() | [t()]) :: [t()]
+  def names([first | _rest] = list) when is_integer(first),
+    do: if(Enum.all?(list, &(&1 in 32..255)), do: [list], else: list)
+
+  def names(other), do: List.wrap(other)
+
+  @doc """
   Converts the timeout of a blocking command to Redis's form, in seconds.
 
       iex> FerricStore.Embedded.Argument.timeout(:infinity)
@@ -52,19 +71,23 @@ defmodule FerricStore.Embedded.Argument do
       iex> FerricStore.Embedded.Argument.options([ex: 10, nx: true, get: false, db: 2], [:ex, :nx, :get])
       {["EX", "10", "NX"], [db: 2]}
       iex> FerricStore.Embedded.Argument.options([exp: 10], [:ex])
-      ** (ArgumentError) unknown option :exp; valid options: :ex, :store, :db
+      ** (ArgumentError) unknown option :exp; valid options: :ex, :store, :db, :timeout
   """
   @spec options(keyword(), [atom()]) :: {[binary()], FerricStore.Embedded.target()}
   def options([], _allowed), do: {[], []}
 
   def options(options, allowed) do
-    {target, rest} = Keyword.split(options, [:store, :db])
+    {target, rest} = split(options)
     {Enum.flat_map(rest, &option(&1, allowed)), target}
   end
 
+  @doc "Separates the options that every function accepts from the others."
+  @spec split(keyword()) :: {FerricStore.Embedded.target(), keyword()}
+  def split(options), do: Keyword.split(options, @target)
+
   defp option({name, value}, allowed) do
     if name not in allowed do
-      others = Enum.map_join(allowed ++ [:store, :db], ", ", &inspect/1)
+      others = Enum.map_join(allowed ++ @target, ", ", &inspect/1)
       raise ArgumentError, "unknown option #{inspect(name)}; valid options: #{others}"
     end
 

@@ -90,7 +90,7 @@ defmodule FerricStore.Embedded.Bitmaps do
           non_neg_integer() | error()
   def bitop(operation, destination, keys, options \\ [])
       when operation in [:and, :or, :xor, :not],
-      do: Embedded.execute(["BITOP", operation, destination | List.wrap(keys)], options)
+      do: Embedded.execute(["BITOP", operation, destination | Argument.names(keys)], options)
 
   @doc """
   Runs operations on integers of any width in a bitmap, in order. Each returns the value read, the

@@ -1,21 +1,18 @@
 defmodule FerricStore.Embedded.Coordination do
   @moduledoc """
   Locks, rate limits and compare-and-swap, shared by this application's processes and the store's
-  Redis clients.
+  Redis clients. They also work with `scripting: false`.
   """
 
   use FerricStore.Embedded.Family, group: "Locks and limits"
   alias FerricStore.Embedded
-  alias FerricStore.Embedded.{Argument, Scripts, Strings}
+  alias FerricStore.Embedded.{Argument, Deadline, Locks, Optimistic, Scope}
 
   @type key :: Argument.t()
   @type error :: Embedded.error()
 
   # Milliseconds.
   @lock_defaults [ttl: 30_000, wait: 5_000]
-  @longest_pause 50
-
-  @release "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 
   @replace """
   if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
@@ -40,45 +37,59 @@ defmodule FerricStore.Embedded.Coordination do
       iex> FerricStore.lock("invoice:7", fn -> :sent end)
       {:ok, :sent}
 
-  `:wait` is how long to wait for the lock (default 5,000 ms). `:ttl` is when the lock expires even
-  if its holder is still running (default 30,000 ms), so `fun` should finish sooner. If the lock
-  does not become free in time:
+  The lock is released when `fun` returns or raises, or when the process dies. `:ttl` is when it
+  expires even if its holder is still running (default 30,000 ms); see `extend_lock/4`. `:wait` is
+  how long to wait for it: milliseconds (default 5,000) or `:infinity`. If the lock does not become
+  free in time:
 
       iex> FerricStore.set("invoice:8", "somebody")
       iex> FerricStore.lock("invoice:8", fn -> :sent end, wait: 0)
       {:error, "LOCKED somebody else has the lock"}
-  """
-  @spec lock(key(), (() -> result), keyword()) :: {:ok, result} | error() when result: term()
-  def lock(key, fun, options \\ []) when is_function(fun, 0) do
-    {target, own} = Keyword.split(options, [:store, :db])
-    own = Keyword.validate!(own, @lock_defaults)
-    token = Base.encode64(:crypto.strong_rand_bytes(18))
-    deadline = System.monotonic_time(:millisecond) + own[:wait]
 
-    with :ok <- acquire(key, token, [nx: true, px: own[:ttl]] ++ target, deadline, 1) do
+  If `fun` takes an argument, it gets a fencing token: an integer that is greater than that of every
+  earlier holder. Send it with each write to another system, which can then reject a holder whose
+  lock has expired. The last token is kept in the key `ferricstore:fencing-token`.
+
+      iex> {:ok, first} = FerricStore.lock("invoice:9", fn token -> token end)
+      iex> FerricStore.lock("invoice:9", fn token -> token > first end)
+      {:ok, true}
+
+  Locks are not reentrant. A lock can enclose a transaction, but raises inside one.
+  """
+  @spec lock(key(), (() -> result) | (pos_integer() -> result), keyword()) ::
+          {:ok, result} | error()
+        when result: term()
+  def lock(key, fun, options \\ []) when is_function(fun, 0) or is_function(fun, 1) do
+    Scope.refuse_in_transaction!("lock")
+    {target, own} = Argument.split(options)
+    own = Keyword.validate!(own, @lock_defaults)
+    {key, ttl} = {Argument.to_binary(key), positive!(own[:ttl], :ttl)}
+    wait = with wait when is_integer(wait) <- own[:wait], do: max(wait, 0)
+    wait = Deadline.validate!(wait, :wait)
+    kind = if is_function(fun, 1), do: :fenced, else: :plain
+
+    with {:ok, lock} <- Embedded.at(target, &Locks.acquire(&1, key, kind, ttl, wait)) do
       try do
-        {:ok, fun.()}
+        {:ok, if(kind == :fenced, do: fun.(String.to_integer(lock.value)), else: fun.())}
       after
-        Scripts.eval(@release, [key], [token], target)
+        Deadline.within(target[:timeout] || :infinity, fn -> Locks.release(lock) end)
       end
     end
   end
 
-  defp acquire(key, token, options, deadline, pause) do
-    left = deadline - System.monotonic_time(:millisecond)
+  @doc """
+  Makes a lock expire `ttl` milliseconds from now. Any process that has the holder's fencing token
+  can do this. Returns `false` if that holder has lost the lock.
 
-    case Strings.set(key, token, options) do
-      nil when left > 0 ->
-        # They do not all come back at the same moment.
-        Process.sleep(min(left, :rand.uniform(pause)))
-        acquire(key, token, options, deadline, min(2 * pause, @longest_pause))
-
-      nil ->
-        {:error, "LOCKED somebody else has the lock"}
-
-      other ->
-        other
-    end
+      iex> FerricStore.lock("report", fn token -> FerricStore.extend_lock("report", token, 60_000) end)
+      {:ok, true}
+      iex> FerricStore.extend_lock("report", 1, 60_000)
+      false
+  """
+  @spec extend_lock(key(), pos_integer(), pos_integer(), Embedded.target()) :: boolean() | error()
+  def extend_lock(key, token, ttl, options \\ []) do
+    [key, token, ttl] = Embedded.binaries([key, token, positive!(ttl, :ttl)])
+    Embedded.at(options, &Locks.if_held(&1, key, token, ["PEXPIRE", key, ttl]))
   end
 
   @doc """
@@ -94,10 +105,43 @@ defmodule FerricStore.Embedded.Coordination do
   @spec rate_limit(key(), pos_integer(), pos_integer(), Embedded.target()) ::
           {:ok, non_neg_integer()} | {:wait, pos_integer()} | error()
   def rate_limit(key, limit, window, options \\ []) do
-    case Scripts.eval(@limit, [key], [limit, window], options) do
-      [1, left] -> {:ok, left}
-      [0, milliseconds] -> {:wait, milliseconds}
-      error -> error
+    key = Argument.to_binary(key)
+    arguments = [positive!(limit, :limit, &is_number/1), positive!(window, :window, &is_number/1)]
+
+    Embedded.at(options, fn site ->
+      case script(site, @limit, key, arguments) do
+        [1, left] ->
+          {:ok, left}
+
+        [0, milliseconds] ->
+          {:wait, milliseconds}
+
+        :unavailable ->
+          Optimistic.update(site, ["GET", key], &permit(site, key, &1, limit, window))
+
+        error ->
+          error
+      end
+    end)
+  end
+
+  # The same calculation as in the script, on the same value.
+  defp permit(site, key, stored, limit, window) do
+    with [seconds, microseconds] <- Scope.run(site, ["TIME"]),
+         {stored, ""} <- Integer.parse(stored || "0") do
+      now = String.to_integer(seconds) * 1_000_000 + String.to_integer(microseconds)
+      window = window * 1000
+      full = max(stored, now) + window / limit
+
+      if full - now > window do
+        {{:wait, ceil((full - now - window) / 1000)}, []}
+      else
+        set = Embedded.binaries(["SET", key, round(full), "PX", ceil((full - now) / 1000)])
+        {{:ok, floor((now + window - full) * limit / window + 0.000001)}, [set]}
+      end
+    else
+      {:error, _message} = error -> {error, []}
+      _other -> {{:error, "ERR the value is not a rate limit"}, []}
     end
   end
 
@@ -114,9 +158,50 @@ defmodule FerricStore.Embedded.Coordination do
       true
   """
   @spec cas(key(), Argument.t() | nil, Argument.t(), Embedded.target()) :: boolean() | error()
-  def cas(key, expected, new, options \\ [])
-  def cas(key, nil, new, options), do: Strings.setnx(key, new, options)
+  def cas(key, expected, new, options \\ []) do
+    [key, new] = Embedded.binaries([key, new])
 
-  def cas(key, expected, new, options),
-    do: @replace |> Scripts.eval([key], [expected, new], options) |> Embedded.truth()
+    Embedded.at(
+      options,
+      &swap(&1, key, if(expected != nil, do: Argument.to_binary(expected)), new)
+    )
+  end
+
+  defp swap(site, key, nil, new) do
+    if Scope.transaction?(),
+      do: replace(site, ["EXISTS", key], 0, new),
+      else: site |> Scope.run(["SETNX", key, new]) |> Embedded.truth()
+  end
+
+  defp swap(site, key, expected, new) do
+    case script(site, @replace, key, [expected, new]) do
+      :unavailable -> replace(site, ["GET", key], expected, new)
+      reply -> Embedded.truth(reply)
+    end
+  end
+
+  defp replace(site, [_name, key] = read, expected, new) do
+    Optimistic.update(site, read, fn
+      ^expected -> {true, [["SET", key, new, "KEEPTTL"]]}
+      _other -> {false, []}
+    end)
+  end
+
+  # A script never has to retry, so it is preferred. A transaction would queue it, however, and its
+  # result is needed at once.
+  defp script(site, source, key, arguments) do
+    command = Embedded.binaries(["EVAL", source, 1, key | arguments])
+
+    case if(Scope.transaction?(), do: :unavailable, else: Scope.run(site, command)) do
+      {:error, "ERR scripts are turned off" <> _} -> :unavailable
+      {:error, "ERR unknown command" <> _} -> :unavailable
+      reply -> reply
+    end
+  end
+
+  defp positive!(value, name, type? \\ &is_integer/1) do
+    if type?.(value) and value > 0,
+      do: value,
+      else: raise(ArgumentError, "#{name} must be a positive integer, got: #{inspect(value)}")
+  end
 end

@@ -1,13 +1,19 @@
 defmodule FerricStore.Embedded.Flights do
   @moduledoc """
-  Lets one process do what several want done at the same time, while the others wait for it.
+  Lets one process compute what several want at the same time, while the others wait for it.
 
-  The first to come has the entry `{id, pid}`. The others note themselves behind it, see that it is still there, and hear of its end
-  from whoever removes it; if that process dies, from their monitor.
+  The first to come owns the entry `{id, pid}`. The others register behind it, check that it is
+  still there, and are told by whoever removes it. This only saves work: the store decides whether a
+  result is written.
   """
 
+  alias FerricStore.Embedded.{Deadline, Session}
+
   @typedoc "What the calling process does for the others."
-  @opaque flight :: id :: term()
+  @opaque flight :: {id :: term(), janitor :: pid()}
+
+  @typedoc "What the waiters are told: a result, or to look in the store again."
+  @type outcome :: {:result, term()} | :again
 
   @waiting Module.concat(__MODULE__, Waiting)
 
@@ -20,46 +26,78 @@ defmodule FerricStore.Embedded.Flights do
     :ok
   end
 
-  @doc "The calling process does it, or somebody else did meanwhile."
-  @spec enter(term()) :: {:ok, flight()} | :landed
+  @doc "Makes the calling process the one that computes, or waits for the one that does."
+  @spec enter(term()) :: {:ok, flight()} | outcome() | :timeout
   def enter(id) do
+    owner = self()
+
     cond do
-      :ets.insert_new(__MODULE__, {id, self()}) ->
-        {:ok, id}
+      :ets.insert_new(__MODULE__, {id, owner}) ->
+        {:ok, {id, spawn(fn -> clean_up_after(id, owner) end)}}
 
       # It would wait for itself.
-      :ets.lookup(__MODULE__, id) == [{id, self()}] ->
+      :ets.lookup(__MODULE__, id) == [{id, owner}] ->
         raise ArgumentError,
               "recursive fetch: the function that computes a key fetches the same key"
 
       true ->
         wait(id)
-        :landed
     end
   end
 
-  @doc "It is done: the others are told."
-  @spec leave(flight()) :: :ok
-  def leave(id) do
-    :ets.delete_object(__MODULE__, {id, self()})
-    for {_id, reference} <- :ets.take(@waiting, id), do: send(reference, {reference, :landed})
+  @doc "Ends a computation and tells those who wait for it."
+  @spec leave(flight(), outcome()) :: :ok
+  def leave({id, janitor}, outcome) do
+    # Taken first, so that a result never reaches those who wait for the next computation.
+    waiters = :ets.take(@waiting, id)
+    remove(id, self())
+    tell(waiters, outcome)
+    send(janitor, :done)
     :ok
   end
 
+  # Without this, a process that is killed while nobody waits would leave its entry for ever.
+  defp clean_up_after(id, owner) do
+    monitor = Process.monitor(owner)
+
+    receive do
+      :done -> :ok
+      {:DOWN, ^monitor, :process, _pid, _reason} -> remove(id, owner)
+    end
+  end
+
+  defp remove(id, owner) do
+    :ets.delete_object(__MODULE__, {id, owner})
+    tell(:ets.take(@waiting, id), :again)
+  end
+
+  defp tell(waiters, outcome),
+    do: Enum.each(waiters, fn {_id, reference} -> send(reference, {reference, outcome}) end)
+
   defp wait(id) do
-    with [{_id, pid} = entry] <- :ets.lookup(__MODULE__, id) do
-      reference = :erlang.monitor(:process, pid, alias: :demonitor)
-      :ets.insert(@waiting, {id, reference})
+    case :ets.lookup(__MODULE__, id) do
+      [entry] -> wait(id, entry, Deadline.limit(:infinity))
+      [] -> :again
+    end
+  end
 
-      if :ets.lookup(__MODULE__, id) == [entry] do
-        receive do
-          {^reference, :landed} -> :ok
-          {:DOWN, ^reference, _process, _pid, _reason} -> :ets.delete_object(__MODULE__, entry)
-        end
-      end
+  defp wait(id, {_id, owner} = entry, timeout) do
+    reference = :erlang.monitor(:process, owner, alias: :demonitor)
+    :ets.insert(@waiting, {id, reference})
+    running? = :ets.lookup(__MODULE__, id) == [entry]
+    outcome = Session.await(reference, if(running?, do: timeout, else: 0))
+    :ets.delete_object(@waiting, {id, reference})
 
-      :ets.delete_object(@waiting, {id, reference})
-      Process.demonitor(reference, [:flush])
+    case outcome do
+      :ended ->
+        remove(id, owner)
+        :again
+
+      :timeout when not running? ->
+        :again
+
+      outcome ->
+        outcome
     end
   end
 end

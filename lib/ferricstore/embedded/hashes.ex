@@ -86,9 +86,8 @@ defmodule FerricStore.Embedded.Hashes do
   def hgetall(key, options \\ []) do
     # A field that expires leaves without a trace that a copy of the hash could go by.
     stays? = fn fields ->
-      key
-      |> httl(Map.keys(fields), Keyword.delete(options, :cache))
-      |> Enum.all?(&(&1 == :infinity))
+      times = httl(key, Map.keys(fields), Keyword.delete(options, :cache))
+      is_list(times) and Enum.all?(times, &(&1 == :infinity))
     end
 
     HotCache.read(:hgetall, key, options, & &1, stays?)

@@ -36,7 +36,7 @@ defmodule FerricStore.Embedded.HyperLogLogs do
   """
   @spec pfcount(key() | [key()], options()) :: non_neg_integer() | error()
   def pfcount(keys, options \\ []),
-    do: Embedded.execute_each(["PFCOUNT"], List.wrap(keys), 0, options)
+    do: Embedded.execute_each(["PFCOUNT"], Argument.names(keys), 0, options)
 
   @doc """
   Merges several HyperLogLogs into the destination, keeping its own items.
@@ -50,5 +50,5 @@ defmodule FerricStore.Embedded.HyperLogLogs do
   """
   @spec pfmerge(key(), key() | [key()], options()) :: :ok | error()
   def pfmerge(destination, sources, options \\ []),
-    do: Embedded.execute(["PFMERGE", destination | List.wrap(sources)], options)
+    do: Embedded.execute(["PFMERGE", destination | Argument.names(sources)], options)
 end

@@ -24,7 +24,8 @@ defmodule FerricStore.Embedded.Keys do
       0
   """
   @spec del(key() | [key()], options()) :: non_neg_integer() | error()
-  def del(keys, options \\ []), do: Embedded.execute_each(["DEL"], List.wrap(keys), 0, options)
+  def del(keys, options \\ []),
+    do: Embedded.execute_each(["DEL"], Argument.names(keys), 0, options)
 
   @doc """
   Same as `del/2`, but frees the memory of large values in the background.
@@ -35,7 +36,7 @@ defmodule FerricStore.Embedded.Keys do
   """
   @spec unlink(key() | [key()], options()) :: non_neg_integer() | error()
   def unlink(keys, options \\ []),
-    do: Embedded.execute_each(["UNLINK"], List.wrap(keys), 0, options)
+    do: Embedded.execute_each(["UNLINK"], Argument.names(keys), 0, options)
 
   @doc """
   Returns how many of the keys exist. A repeated key is counted each time.
@@ -48,7 +49,7 @@ defmodule FerricStore.Embedded.Keys do
   """
   @spec exists(key() | [key()], options()) :: non_neg_integer() | error()
   def exists(keys, options \\ []),
-    do: Embedded.execute_each(["EXISTS"], List.wrap(keys), 0, options)
+    do: Embedded.execute_each(["EXISTS"], Argument.names(keys), 0, options)
 
   @doc """
   Marks keys as recently used and returns how many exist.
@@ -59,7 +60,7 @@ defmodule FerricStore.Embedded.Keys do
   """
   @spec touch(key() | [key()], options()) :: non_neg_integer() | error()
   def touch(keys, options \\ []),
-    do: Embedded.execute_each(["TOUCH"], List.wrap(keys), 0, options)
+    do: Embedded.execute_each(["TOUCH"], Argument.names(keys), 0, options)
 
   @doc """
   Returns the Redis type of `key`, or `nil` if it does not exist.

@@ -9,7 +9,7 @@ defmodule FerricStore.Embedded.Lists do
 
   use FerricStore.Embedded.Family, group: "Lists"
   alias FerricStore.Embedded
-  alias FerricStore.Embedded.Argument
+  alias FerricStore.Embedded.{Argument, Scope}
 
   @type key :: Argument.t()
   @type value :: Argument.t()
@@ -253,7 +253,10 @@ defmodule FerricStore.Embedded.Lists do
 
   defp wait_for(command, keys, timeout, options) do
     with [key, value] <-
-           Embedded.execute([command | List.wrap(keys)] ++ [Argument.timeout(timeout)], options),
+           Embedded.execute(
+             [command | Argument.names(keys)] ++ [Argument.timeout(timeout)],
+             options
+           ),
          do: {key, value}
   end
 
@@ -299,8 +302,10 @@ defmodule FerricStore.Embedded.Lists do
     {limit, options} = Keyword.pop(options, :limit)
     {destination, options} = Keyword.pop(options, :into)
     {words, target} = Argument.options(options, [:by, :alpha, :desc])
-    gets = Enum.flat_map(List.wrap(patterns), &["GET", &1])
-    Embedded.execute(["SORT", key | words ++ gets ++ limit(limit) ++ into(destination)], target)
+    gets = Enum.flat_map(Argument.names(patterns), &["GET", &1])
+    # SORT counts as a write, which a transaction would queue.
+    name = if destination == nil and Scope.transaction?(), do: "SORT_RO", else: "SORT"
+    Embedded.execute([name, key | words ++ gets ++ limit(limit) ++ into(destination)], target)
   end
 
   defp limit(nil), do: []

@@ -4,8 +4,8 @@ defmodule FerricStore.Embedded.Messages do
   """
 
   use FerricStore.Embedded.Family, group: "Messages"
-  alias FerricStore.Embedded
-  alias FerricStore.Embedded.{Argument, Subscriber}
+  alias FerricStore.{Embedded, Store}
+  alias FerricStore.Embedded.{Argument, Deadline, Sandbox, Scope, Subscriber}
 
   @type error :: Embedded.error()
 
@@ -30,13 +30,18 @@ defmodule FerricStore.Embedded.Messages do
       iex> receive do: (message -> message)
       {:ferric_message, "news", "hello"}
 
-  The subscription lasts until the process exits or calls `unsubscribe/1`. If the store restarts,
-  the subscription is renewed and the process receives `:ferric_resubscribed`. Messages published in
-  between are lost. For durable messages, use a stream: see `xadd/3`.
+  The subscription lasts until the process exits or calls `unsubscribe/1`. It is renewed
+  automatically after two kinds of interruption, in which messages are lost:
+
+    * The store restarts. The process then receives `:ferric_resubscribed`.
+    * A burst exceeds `client-output-buffer-limit pubsub`, 32 MiB by default. The process receives
+      `:ferric_overflow`, and then `:ferric_resubscribed`.
+
+  Subscribing to a channel again has no effect. For durable messages, use a stream: see `xadd/3`.
   """
   @spec subscribe(Argument.t() | [Argument.t()], Embedded.target()) :: :ok | error()
   def subscribe(channels, options \\ []),
-    do: Subscriber.add(options, "SUBSCRIBE", names(channels))
+    do: add("subscribe", options, fn _parts, _db -> named(:channel, channels) end)
 
   @doc """
   Subscribes to all channels that match a glob pattern, as in `keys/2`.
@@ -48,7 +53,7 @@ defmodule FerricStore.Embedded.Messages do
   """
   @spec psubscribe(Argument.t() | [Argument.t()], Embedded.target()) :: :ok | error()
   def psubscribe(patterns, options \\ []),
-    do: Subscriber.add(options, "PSUBSCRIBE", names(patterns))
+    do: add("psubscribe", options, fn _parts, _db -> named(:pattern, patterns) end)
 
   @doc """
   Subscribes the calling process to events on keys that match a pattern. It receives
@@ -60,16 +65,15 @@ defmodule FerricStore.Embedded.Messages do
       iex> receive do: (message -> message)
       {:ferric_event, "session:7", "set"}
 
-  The first subscription enables `notify-keyspace-events` for the store.
+  This enables `notify-keyspace-events` for the store, and does so again after a restart. See
+  `subscribe/2` for interruptions.
   """
   @spec subscribe_keys(Argument.t(), Embedded.target()) :: :ok | error()
   def subscribe_keys(pattern, options \\ []) do
-    {_store, database} = Embedded.place(options)
-
-    with :ok <- tell_events(options) do
-      pattern = "__keyspace@#{database}__:" <> Argument.to_binary(pattern)
-      Subscriber.add(options, "PSUBSCRIBE", [pattern])
-    end
+    add("subscribe_keys", options, fn parts, db ->
+      database = Sandbox.database(parts.sandbox, db)
+      [{:keys, "__keyspace@#{database}__:" <> Argument.to_binary(pattern)}]
+    end)
   end
 
   @doc """
@@ -82,24 +86,22 @@ defmodule FerricStore.Embedded.Messages do
       0
   """
   @spec unsubscribe(Embedded.target()) :: :ok
-  def unsubscribe(options \\ []), do: Subscriber.stop(options)
-
-  defp names(channels) when is_list(channels), do: Enum.map(channels, &Argument.to_binary/1)
-  defp names(channel), do: [Argument.to_binary(channel)]
-
-  defp tell_events(options) do
-    name = "notify-keyspace-events"
-
-    case Embedded.execute(["CONFIG", "GET", name], options) do
-      %{^name => told} -> tell_more(name, told, options)
-      [^name, told] -> tell_more(name, told, options)
-      error -> error
-    end
+  def unsubscribe(options \\ []) do
+    Scope.refuse_in_transaction!("unsubscribe")
+    {store, _db} = Embedded.place(options)
+    Subscriber.stop(store)
   end
 
-  defp tell_more(name, told, options) do
-    if told =~ "K" and told =~ "A",
-      do: :ok,
-      else: Embedded.execute(["CONFIG", "SET", name, told <> "KA"], options)
+  # Subscriptions have their own session, so a pipeline does not tie them to its database.
+  defp add(function, options, subscriptions) do
+    Scope.refuse_in_transaction!(function)
+    {store, db, timeout} = Embedded.resolve(options)
+    {_handle, _owner, parts} = Store.entry(store)
+    Deadline.within(timeout, fn -> Subscriber.add(store, subscriptions.(parts, db)) end)
   end
+
+  defp named(_kind, nil), do: raise(ArgumentError, "nil is not a valid channel")
+
+  defp named(kind, names),
+    do: for(name <- Argument.names(names), do: {kind, Argument.to_binary(name)})
 end

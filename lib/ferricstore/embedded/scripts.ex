@@ -17,6 +17,8 @@ defmodule FerricStore.Embedded.Scripts do
       5
       iex> FerricStore.eval("return {1, 'two'}")
       [1, "two"]
+
+  Inside `transaction/2`, a script returns `:queued` and runs once, at the commit.
   """
   @spec eval(String.t(), [key()], [Argument.t()], options()) :: term() | error()
   def eval(script, keys \\ [], arguments \\ [], options \\ []),

@@ -12,21 +12,18 @@ defmodule FerricStore.Embedded.Session do
   """
 
   alias FerricStore.{Native, Store}
-  alias FerricStore.Embedded.{Argument, Sandbox}
+  alias FerricStore.Embedded.{Argument, Deadline}
 
   @typedoc "Where a command runs."
   @type place :: {Store.name(), database :: non_neg_integer(), Native.store(), Native.session()}
 
-  @typedoc "Runs the commands of this process in its own way."
-  @type runner :: (place(), [binary()] -> term())
-
-  # The longest time that the emulator can wait, in milliseconds.
-  @longest_wait 4_294_967_295
+  @typedoc """
+  The `:shared` session holds no state between two calls of the application. The `:raw` one holds
+  what raw commands ask for; see `FerricStore.Embedded.Raw`.
+  """
+  @type kind :: :shared | :raw
 
   @ended "ERR the store has been stopped"
-
-  # All commands of a process are for this database, while there is such an entry.
-  @scope :ferric_scope
 
   # The process runs commands for the client at its socket, while there is such an entry.
   @socket :ferric_socket
@@ -37,20 +34,13 @@ defmodule FerricStore.Embedded.Session do
   """
   @spec run(Store.name(), Native.store(), non_neg_integer(), [binary()]) :: term()
   def run(store, handle, database, arguments) do
-    case Process.get(key(handle, database)) do
-      {__MODULE__, place, nil} ->
-        reply(place, arguments)
-
-      {__MODULE__, place, runner} ->
-        runner.(place, arguments)
-
-      nil ->
-        {handle, _session} = open(store, database)
-        run(store, handle, database, arguments)
+    case :erlang.get(key(handle, database, :shared)) do
+      {__MODULE__, place} -> reply(place, arguments)
+      :undefined -> reply(cached(store, handle, database, :shared), arguments)
     end
   end
 
-  @doc "The same in an open session, without the process's own way."
+  @doc "The same in an open session."
   @spec reply(place(), Native.command()) :: term()
   def reply(place, arguments) do
     case call(place, arguments) do
@@ -69,22 +59,24 @@ defmodule FerricStore.Embedded.Session do
 
   @doc "Waits until the log is durable up to a position."
   @spec await_durable(place(), Native.wait()) :: :ok | {:error, String.t()}
-  def await_durable({store, _database, handle, _session}, position) do
+  def await_durable({store, _database, handle, _session}, position),
+    do: await_durable(store, handle, position)
+
+  @doc "The same without a session."
+  @spec await_durable(Store.name(), Native.store(), Native.wait()) :: :ok | {:error, String.t()}
+  def await_durable(store, handle, position) do
+    timeout = Deadline.limit(:infinity)
     reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
 
     outcome =
       case Native.await_durable(handle, position, reference) do
         :waiting ->
-          receive do
-            {^reference, outcome} -> outcome
-            {:DOWN, ^reference, _process, _pid, _reason} -> :ended
-          end
+          await(reference, timeout)
 
         outcome ->
+          Process.demonitor(reference, [:flush])
           outcome
       end
-
-    Process.demonitor(reference, [:flush])
 
     case outcome do
       :done ->
@@ -93,6 +85,9 @@ defmodule FerricStore.Embedded.Session do
       :ended ->
         {:error, @ended <> ", what became of this write is unknown"}
 
+      :timeout ->
+        {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
+
       {:failed, reason} ->
         {:error,
          "ERR the log could not be synced, so the outcome of this write is unknown: #{reason}"}
@@ -100,39 +95,78 @@ defmodule FerricStore.Embedded.Session do
   end
 
   @doc """
-  Has `runner` run the commands that `fun` calls, which is given their place. All have to be for this database: what would go
-  elsewhere would not be part of what `fun` does as a whole.
+  Waits for `{reference, outcome}`, where `reference` is a monitor and an alias. Returns `:ended` if
+  the monitored process exits first. No message with this reference arrives afterwards.
   """
-  @spec within(Store.name(), non_neg_integer(), runner(), (place() -> result)) :: result
-        when result: term()
-  def within(store, database, runner, fun) do
-    if Process.get(@scope),
-      do: raise(ArgumentError, "transactions and pipelines cannot be nested in each other")
+  @spec await(reference(), timeout()) :: outcome :: term() | :ended | :timeout
+  def await(reference, timeout) do
+    receive do
+      {^reference, outcome} ->
+        Process.demonitor(reference, [:flush])
+        outcome
 
-    {handle, session} = open(store, database)
-    place = {store, database, handle, session}
-    own = key(handle, database)
-    entry = Process.get(own)
-
-    others =
-      for {key, {__MODULE__, _place, _runner}} = other <- Process.get(), key != own, do: other
-
-    Enum.each(others, fn {key, _session} -> Process.delete(key) end)
-    Process.put(own, {__MODULE__, place, runner})
-    Process.put(@scope, {store, database})
-
-    try do
-      fun.(place)
+      {:DOWN, ^reference, _process, _pid, _reason} ->
+        :ended
     after
-      Process.delete(@scope)
-      if Process.get(own), do: Process.put(own, entry)
-      Enum.each(others, fn {key, session} -> Process.put(key, session) end)
+      timeout ->
+        Process.demonitor(reference, [:flush])
+
+        receive do
+          {^reference, outcome} -> outcome
+        after
+          0 -> :timeout
+        end
     end
   end
 
-  @doc "Whether the calling process is within a transaction or a pipeline."
-  @spec within?() :: boolean()
-  def within?, do: Process.get(@scope) != nil
+  @doc "The error for a store that has stopped."
+  @spec stopped() :: {:error, String.t()}
+  def stopped, do: {:error, @ended}
+
+  @doc "Returns the calling process's session of this kind, and opens it if there is none."
+  @spec cached(Store.name(), Native.store(), non_neg_integer(), kind()) :: place()
+  def cached(store, handle, database, kind) do
+    case Process.get(key(handle, database, kind)) do
+      {__MODULE__, place} ->
+        place
+
+      nil ->
+        # A session with an earlier instance of the store would keep that instance in memory.
+        for {key, {__MODULE__, {^store, _database, old, _session}}} <- Process.get(),
+            old != handle,
+            do: Process.delete(key)
+
+        place = connect(store, handle, database)
+        Process.put(key(handle, database, kind), {__MODULE__, place})
+        place
+    end
+  end
+
+  @doc "Whether the calling process has a session of this kind."
+  @spec cached?(Native.store(), non_neg_integer(), kind()) :: boolean()
+  def cached?(handle, database, kind), do: Process.get(key(handle, database, kind)) != nil
+
+  @doc "Whether this is still one of the calling process's sessions."
+  @spec cached?(place()) :: boolean()
+  def cached?(place), do: keys_of(place) != []
+
+  @doc "Opens a session that the process does not keep for later calls."
+  @spec connect(Store.name(), Native.store(), non_neg_integer()) :: place()
+  def connect(store, handle, database) do
+    client = %{peer: "embedded", local: "embedded", transport: :embedded, loopback: true}
+
+    case Native.session(handle, client) do
+      {:ok, session} -> select({store, database, handle, session})
+      {:refused, reply} -> raise "cannot open a session in the store: #{reply}"
+    end
+  end
+
+  @doc "Closes a session, which ends its watches and whatever it waits for."
+  @spec close(place()) :: :ok
+  def close({_store, _database, _handle, session} = place) do
+    Enum.each(keys_of(place), &Process.delete/1)
+    Native.session_close(session)
+  end
 
   @doc "Has the calling process end when its socket is closed while a command waits: what that would take from a list would be lost."
   @spec watch_socket() :: :ok
@@ -141,16 +175,16 @@ defmodule FerricStore.Embedded.Session do
     :ok
   end
 
-  @doc "Forgets the sessions of the calling process."
-  @spec forget() :: :ok
-  def forget do
-    for {key, {__MODULE__, _place, _runner}} <- Process.get(), do: Process.delete(key)
-    :ok
-  end
-
   # The first database of a store is the one that is used most, and the shortest key to look for.
-  defp key(handle, 0), do: handle
-  defp key(handle, database), do: {handle, database}
+  defp key(handle, 0, :shared), do: handle
+  defp key(handle, database, kind), do: {handle, database, kind}
+
+  defp keys_of({_store, database, handle, _session} = place) do
+    for kind <- [:shared, :raw],
+        key = key(handle, database, kind),
+        Process.get(key) == {__MODULE__, place},
+        do: key
+  end
 
   defp settle({reply, position, :read}, _place, _arguments), do: {reply, position}
   defp settle({_reply, _position, :again}, place, arguments), do: call(place, arguments)
@@ -159,57 +193,76 @@ defmodule FerricStore.Embedded.Session do
     do: session |> Native.call_dirty(arguments) |> settle(place, arguments)
 
   defp settle({_reply, _position, next}, place, arguments) when next in [:busy, :cold, :waiting],
-    do: call_again(place, arguments, :infinity)
+    do: call_again(place, arguments, :work)
 
   defp settle({_reply, _position, {:block, timeout}}, place, arguments),
     do: call_again(place, arguments, timeout)
 
   defp settle({reply, position, {:sleep, milliseconds}}, _place, _arguments) do
-    Process.sleep(milliseconds)
+    Process.sleep(Deadline.limit(milliseconds))
     {reply, position}
   end
 
   defp settle({_reply, _position, {:shutdown, _save}}, _place, _arguments),
     do: {{:error, "ERR an embedded store can be stopped only by its supervisor"}, 0}
 
-  defp settle({reply, position, :close}, {_store, database, handle, _session}, _arguments) do
-    Process.delete(key(handle, database))
+  defp settle({reply, position, :close}, place, _arguments) do
+    Enum.each(keys_of(place), &Process.delete/1)
     # Without a reply nothing was run, which must not look like a key that is missing.
     {reply || {:error, "ERR the client has been disconnected"}, position}
   end
 
-  defp call_again({store, _database, handle, session} = place, arguments, timeout) do
-    reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
-
+  # `wait` is `:work` if the store has something to do first, or else how long the command blocks.
+  defp call_again({store, _database, handle, session} = place, arguments, wait) do
+    timeout = Deadline.limit(if wait == :work, do: :infinity, else: wait)
     watches? = Process.get(@socket, false)
+    reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
 
     outcome =
       case Native.await_news(session, reference) do
-        # Apart from the next one, which is quick only as long as it waits for nothing but the reference.
-        :waiting when watches? ->
-          await_or_hang_up(session, reference, longest(timeout))
-
-        :waiting ->
-          receive do
-            {^reference, outcome} -> outcome
-            {:DOWN, ^reference, _process, _pid, _reason} -> :ended
-          after
-            longest(timeout) ->
-              # The message comes, from whoever ends the wait first.
-              Native.end_wait(session)
-
-              receive do
-                {^reference, outcome} -> outcome
-                {:DOWN, ^reference, _process, _pid, _reason} -> :ended
-              end
-          end
-
-        outcome ->
-          outcome
+        # Apart from the others, which are quick only as long as they wait for nothing but the reference.
+        :waiting when watches? -> await_or_hang_up(session, reference, timeout)
+        :waiting when wait == :work -> await(reference, timeout)
+        :waiting -> await_unblocked(session, reference, timeout)
+        outcome -> outcome
       end
 
     Process.demonitor(reference, [:flush])
-    if outcome == :done, do: call(place, arguments), else: {{:error, @ended}, 0}
+
+    case outcome do
+      :done -> resume(place, arguments)
+      :timeout -> abandon(place)
+      _ended -> {stopped(), 0}
+    end
+  end
+
+  # A blocked command is called again even after the deadline, because it may have been handed an
+  # element. It is not allowed to block again.
+  defp resume({_store, _database, _handle, session} = place, arguments) do
+    case {Native.call(session, arguments), Deadline.passed?()} do
+      {{_reply, _position, {:block, _timeout}}, true} -> abandon(place)
+      {outcome, _passed?} -> settle(outcome, place, arguments)
+    end
+  end
+
+  # The session remembers its unfinished command, so it cannot be used for another one.
+  defp abandon(place) do
+    close(place)
+    {timed_out(), 0}
+  end
+
+  defp timed_out, do: {:error, "TIMEOUT the command did not finish in time"}
+
+  defp await_unblocked(session, reference, timeout) do
+    receive do
+      {^reference, outcome} -> outcome
+      {:DOWN, ^reference, _process, _pid, _reason} -> :ended
+    after
+      timeout ->
+        # The message comes, from whoever ends the wait first.
+        if Deadline.passed?(), do: Native.cancel_wait(session), else: Native.end_wait(session)
+        await(reference, :infinity)
+    end
   end
 
   defp await_or_hang_up(session, reference, timeout) do
@@ -235,57 +288,18 @@ defmodule FerricStore.Embedded.Session do
     end
   end
 
-  defp longest(:infinity), do: :infinity
-  defp longest(timeout), do: min(timeout, @longest_wait)
+  defp select({_store, 0, _handle, _session} = place), do: place
 
-  # The store's handle and a session with it.
-  defp open(store, database) do
-    {handle, _owner, parts} = Store.entry(store)
+  defp select({_store, database, _handle, _session} = place) do
+    case call(place, ["SELECT", Argument.to_binary(database)]) do
+      {:ok, _position} ->
+        place
 
-    case {Process.get(key(handle, database)), Process.get(@scope)} do
-      {{__MODULE__, {_store, _database, _handle, session}, _runner}, _scope} ->
-        {handle, session}
+      {{:error, "TIMEOUT" <> _ = message}, _position} ->
+        raise FerricStore.Error, message
 
-      {nil, nil} ->
-        # A store that was started anew is another one; what is left of the one before would keep it in memory.
-        for {key, {__MODULE__, {^store, _, old, _}, _}} <- Process.get(),
-            old != handle,
-            do: Process.delete(key)
-
-        session = connect(handle, database, parts)
-        place = {store, database, handle, session}
-        Process.put(key(handle, database), {__MODULE__, place, parts.runner})
-        {handle, session}
-
-      {nil, {store, database}} ->
-        refuse_elsewhere(store, database)
-    end
-  end
-
-  defp refuse_elsewhere(store, database) do
-    raise ArgumentError,
-          "this transaction or pipeline can use only database #{database} of #{inspect(store)}"
-  end
-
-  defp connect(handle, database, parts) do
-    client = %{peer: "embedded", local: "embedded", transport: :embedded, loopback: true}
-
-    case Native.session(handle, client) do
-      {:ok, session} ->
-        select(session, Sandbox.database(parts.sandbox, database))
-        session
-
-      {:refused, reply} ->
-        raise "cannot open a session in the store: #{reply}"
-    end
-  end
-
-  defp select(_session, 0), do: :ok
-
-  defp select(session, database) do
-    case Native.call(session, ["SELECT", Argument.to_binary(database)]) do
-      {:ok, 0, :read} -> :ok
-      {{:error, message}, 0, :read} -> raise ArgumentError, "db: #{inspect(database)}: #{message}"
+      {{:error, message}, _position} ->
+        raise ArgumentError, "db: #{inspect(database)}: #{message}"
     end
   end
 end

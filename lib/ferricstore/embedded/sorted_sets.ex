@@ -203,7 +203,7 @@ defmodule FerricStore.Embedded.SortedSets do
   def bzpopmax(keys, timeout, options \\ []), do: wait_for("BZPOPMAX", keys, timeout, options)
 
   defp wait_for(command, keys, timeout, options) do
-    words = [command | List.wrap(keys)] ++ [Argument.timeout(timeout)]
+    words = [command | Argument.names(keys)] ++ [Argument.timeout(timeout)]
     with [key, member, score] <- Embedded.execute(words, options), do: {key, member, score}
   end
 

@@ -10,7 +10,7 @@ defmodule FerricStore.Embedded.Streams do
 
   use FerricStore.Embedded.Family, group: "Streams"
   alias FerricStore.Embedded
-  alias FerricStore.Embedded.Argument
+  alias FerricStore.Embedded.{Argument, Scope}
 
   @type key :: Argument.t()
   @type id :: Argument.t()
@@ -112,7 +112,7 @@ defmodule FerricStore.Embedded.Streams do
   """
   @spec xdel(key(), id() | [id()], options()) :: non_neg_integer() | error()
   def xdel(key, ids, options \\ []),
-    do: Embedded.execute_each(["XDEL", key], List.wrap(ids), 0, options)
+    do: Embedded.execute_each(["XDEL", key], Argument.names(ids), 0, options)
 
   @doc """
   Reads the entries after an ID from each of several streams, given as a map or a list of
@@ -128,6 +128,11 @@ defmodule FerricStore.Embedded.Streams do
   @spec xread(Enumerable.t({key(), id()}), keyword()) :: %{binary() => [entry()]} | error()
   def xread(streams, options \\ []) do
     {words, target} = Argument.options(options, [:count, :block])
+
+    # The entry that ends the wait would be a conflict, and each retry would wait for another one.
+    if options[:block] && Enum.any?(streams, &(Argument.to_binary(elem(&1, 1)) == "$")),
+      do: Scope.refuse_in_transaction!(~s(a blocking xread from "$"))
+
     read(["XREAD" | words], streams, target)
   end
 
@@ -232,7 +237,7 @@ defmodule FerricStore.Embedded.Streams do
   """
   @spec xack(key(), Argument.t(), id() | [id()], options()) :: non_neg_integer() | error()
   def xack(key, group, ids, options \\ []),
-    do: Embedded.execute_each(["XACK", key, group], List.wrap(ids), 0, options)
+    do: Embedded.execute_each(["XACK", key, group], Argument.names(ids), 0, options)
 
   @doc """
   Summarizes a group's pending entries: their number, the first and last IDs, and the number per
@@ -270,7 +275,10 @@ defmodule FerricStore.Embedded.Streams do
   def xpending_range(key, group, first, last, count, options \\ []) do
     {consumer, options} = Keyword.pop(options, :consumer)
     {idle, target} = Argument.options(options, [:idle])
-    words = ["XPENDING", key, group] ++ idle ++ [first, last, count] ++ List.wrap(consumer)
+
+    words =
+      ["XPENDING", key, group] ++
+        idle ++ [first, last, count] ++ if(consumer, do: [consumer], else: [])
 
     with entries when is_list(entries) <- Embedded.execute(words, target),
          do: Enum.map(entries, &List.to_tuple/1)
@@ -305,7 +313,7 @@ defmodule FerricStore.Embedded.Streams do
     allowed = [:idle, :time, :retrycount, :force, :justid, :lastid]
     {words, target} = Argument.options(options, allowed)
 
-    ["XCLAIM", key, group, consumer, min_idle | List.wrap(ids) ++ words]
+    ["XCLAIM", key, group, consumer, min_idle | Argument.names(ids) ++ words]
     |> Embedded.execute(target)
     |> entries()
   end

@@ -1,28 +1,32 @@
 defmodule FerricStore.Embedded.Subscriber do
   @moduledoc """
-  The client by which a process has subscribed: it takes what is published out of its session, and sends it on.
+  Holds a process's subscriptions to one store, and forwards what is published to it.
 
-  There is one for each process and store. It ends with that process.
+  It lives as long as that process. When it loses its session, because the store has restarted or
+  has dropped it after an overflow, it opens another one and subscribes again.
   """
 
   use GenServer, restart: :temporary
-  alias FerricStore.{Embedded, Native, Store}
+  alias FerricStore.Embedded.{Deadline, Session}
+  alias FerricStore.{Native, Store}
 
-  # Milliseconds until it is looked again whether the store is back.
+  @type subscription :: {:channel | :pattern | :keys, binary()}
+
+  # Milliseconds between two attempts to subscribe again.
   @pause 50
 
-  @doc "Subscribes the calling process to more, by this command."
-  @spec add(Embedded.target(), String.t(), [binary()]) :: :ok | Embedded.error()
-  def add(target, command, names) do
-    {store, _database} = Embedded.place(target)
-    store |> of_caller() |> GenServer.call({:add, command, names}, :infinity)
+  @events "notify-keyspace-events"
+
+  @doc "Adds subscriptions for the calling process."
+  @spec add(Store.name(), [subscription()]) :: :ok | {:error, String.t()}
+  def add(store, subscriptions) do
+    request = {:add, subscriptions, Deadline.limit(:infinity)}
+    GenServer.call(of_caller(store), request, :infinity)
   end
 
   @doc "Ends the subscriptions of the calling process."
-  @spec stop(Embedded.target()) :: :ok
-  def stop(target) do
-    {store, _database} = Embedded.place(target)
-
+  @spec stop(Store.name()) :: :ok
+  def stop(store) do
     case Process.delete({__MODULE__, store}) do
       nil -> :ok
       pid -> GenServer.stop(pid)
@@ -32,8 +36,12 @@ defmodule FerricStore.Embedded.Subscriber do
   end
 
   defp of_caller(store) do
-    with nil <- Process.get({__MODULE__, store}) do
-      # Not linked: whoever traps exits would hear of its end.
+    pid = Process.get({__MODULE__, store})
+
+    if pid != nil and Process.alive?(pid) do
+      pid
+    else
+      # Not linked: a caller that traps exits would get a message when it ends.
       {:ok, pid} = GenServer.start(__MODULE__, {store, self()})
       Process.put({__MODULE__, store}, pid)
       pid
@@ -42,79 +50,146 @@ defmodule FerricStore.Embedded.Subscriber do
 
   @impl GenServer
   def init({store, subscriber}) do
+    # The store drops a subscriber that has overflowed with an exit signal.
+    Process.flag(:trap_exit, true)
     Process.monitor(subscriber)
-    {:ok, connect(%{store: store, subscriber: subscriber, session: nil, owner: nil, wanted: []})}
+    {:ok, %{store: store, subscriber: subscriber, place: nil, monitor: nil, wanted: []}}
   end
 
   @impl GenServer
-  def handle_call({:add, command, names}, _from, state) do
-    wanted = for name <- names, do: [command, name]
-    {:reply, ask(state.session, wanted), %{state | wanted: Enum.uniq(state.wanted ++ wanted)}}
+  def handle_call({:add, subscriptions, timeout}, _from, state) do
+    {reply, state} = Deadline.within(timeout, fn -> add_all(check(state), subscriptions) end)
+    {:reply, reply, state}
   end
 
   @impl GenServer
-  def handle_info(:ferric_mail, state) do
-    pass_on(state)
+  def handle_info(:ferric_mail, %{place: {_store, _database, _handle, session}} = state) do
+    forward(session, state)
     {:noreply, state}
   end
 
   def handle_info({:DOWN, _, :process, pid, _reason}, %{subscriber: pid} = state),
     do: {:stop, :normal, state}
 
-  def handle_info({:DOWN, _, :process, _store, _reason}, state), do: {:noreply, again(state)}
-  def handle_info(:again, state), do: {:noreply, again(state)}
+  def handle_info({:DOWN, monitor, :process, _owner, _reason}, %{monitor: monitor} = state),
+    do: {:noreply, state |> disconnect() |> resume()}
+
+  def handle_info({:EXIT, _from, {:shutdown, :disconnected}}, state),
+    do: {:noreply, state |> check() |> resume()}
+
+  def handle_info({:EXIT, _from, reason}, state), do: {:stop, reason, state}
+  def handle_info(:resume, state), do: {:noreply, resume(state)}
   def handle_info(_other, state), do: {:noreply, state}
 
-  # The store is back when another process has it open.
-  defp again(state) do
-    if Store.open?(state.store) and Store.owner(state.store) != state.owner do
-      state = connect(state)
-      ask(state.session, state.wanted)
-      send(state.subscriber, :ferric_resubscribed)
-      state
-    else
-      Process.send_after(self(), :again, @pause)
-      state
+  # Stops at the first error. What was subscribed to before it stays.
+  defp add_all(state, subscriptions) do
+    with {:ok, state} <- connect(state) do
+      Enum.reduce_while(subscriptions, {:ok, state}, fn subscription, {:ok, state} ->
+        case subscribe(state.place, subscription) do
+          :ok -> {:cont, {:ok, %{state | wanted: [subscription | state.wanted]}}}
+          # A timeout closes the session.
+          {:error, "TIMEOUT" <> _} = error -> {:halt, {error, disconnect(state)}}
+          error -> {:halt, {error, state}}
+        end
+      end)
+    end
+    |> then(fn {reply, state} -> {reply, schedule(%{state | wanted: Enum.uniq(state.wanted)})} end)
+  end
+
+  # Gives up a session that no longer works. The signal about an overflow can come late or twice, so
+  # it is the session that is asked.
+  defp check(%{place: nil} = state), do: state
+
+  defp check(%{place: {store, _database, handle, session}} = state) do
+    owner = Store.owner_of(store, handle)
+
+    cond do
+      not (is_pid(owner) and Process.alive?(owner)) ->
+        disconnect(state)
+
+      match?({_reply, _position, :close}, Native.call(session, ["PING"])) ->
+        send(state.subscriber, :ferric_overflow)
+        disconnect(state)
+
+      true ->
+        state
     end
   end
 
-  defp connect(state) do
-    {handle, owner, _parts} = Store.entry(state.store)
-    Process.monitor(owner)
-    client = %{peer: "embedded", local: "embedded", transport: :embedded, loopback: true}
-    {:ok, session} = Native.session(handle, client)
-    %{state | session: session, owner: owner}
+  defp disconnect(state) do
+    Process.demonitor(state.monitor, [:flush])
+    Session.close(state.place)
+    %{state | place: nil, monitor: nil}
   end
 
-  defp ask(session, wanted) do
-    Enum.find_value(wanted, :ok, fn command ->
-      with {{:error, _message} = error, _wait, _next} <- Native.call(session, command),
-           do: error,
-           else: (_subscribed -> nil)
-    end)
+  defp resume(state), do: state |> connect() |> elem(1) |> schedule()
+
+  defp schedule(state) do
+    if state.place == nil and state.wanted != [], do: Process.send_after(self(), :resume, @pause)
+    state
   end
 
-  # So much at a time as a reply may have.
-  defp pass_on(state) do
-    case Native.messages(state.session) do
-      [] ->
-        :ok
+  defp connect(%{place: nil} = state) do
+    with {handle, owner, _parts} <- Store.entry_or_nil(state.store),
+         true <- Process.alive?(owner) do
+      place = Session.connect(state.store, handle, 0)
+      renew(%{state | place: place, monitor: Process.monitor(owner)})
+    else
+      _closed -> {Session.stopped(), state}
+    end
+  end
 
-      messages ->
-        Enum.each(messages, &tell(&1, state.subscriber))
-        pass_on(state)
+  defp connect(state), do: {:ok, state}
+
+  defp renew(state) do
+    case Enum.find_value(state.wanted, &with(:ok <- subscribe(state.place, &1), do: nil)) do
+      nil ->
+        if state.wanted != [], do: send(state.subscriber, :ferric_resubscribed)
+        {:ok, state}
+
+      error ->
+        {error, disconnect(state)}
+    end
+  end
+
+  # A store that has restarted has forgotten the setting.
+  defp subscribe(place, {:keys, pattern}) do
+    with :ok <- enable_events(place), do: subscribe(place, {:pattern, pattern})
+  end
+
+  defp subscribe(place, {kind, name}) do
+    case Session.reply(place, [if(kind == :channel, do: "SUBSCRIBE", else: "PSUBSCRIBE"), name]) do
+      {:error, _message} = error -> error
+      _confirmation -> :ok
+    end
+  end
+
+  defp enable_events(place) do
+    with %{@events => classes} <- Session.reply(place, ["CONFIG", "GET", @events]) do
+      if classes =~ "K" and classes =~ "A",
+        do: :ok,
+        else: Session.reply(place, ["CONFIG", "SET", @events, classes <> "KA"])
+    end
+  end
+
+  # About 1 MiB at a time, so that a steady flow does not keep requests waiting.
+  defp forward(session, state) do
+    with [_ | _] = messages <- Native.messages(session) do
+      Enum.each(messages, &tell(&1, state.subscriber))
+      send(self(), :ferric_mail)
     end
   end
 
   defp tell(["message", channel, text], pid), do: send(pid, {:ferric_message, channel, text})
 
-  defp tell(["pmessage", _pattern, "__keyspace@" <> place, event], pid) do
-    [_database, key] = String.split(place, "__:", parts: 2)
-    send(pid, {:ferric_event, key, event})
+  defp tell(["pmessage", _pattern, channel, text], pid) do
+    with "__keyspace@" <> rest <- channel,
+         [_database, key] <- String.split(rest, "__:", parts: 2) do
+      send(pid, {:ferric_event, key, text})
+    else
+      _other -> send(pid, {:ferric_message, channel, text})
+    end
   end
-
-  defp tell(["pmessage", _pattern, channel, text], pid),
-    do: send(pid, {:ferric_message, channel, text})
 
   defp tell(_other, _pid), do: :ok
 end

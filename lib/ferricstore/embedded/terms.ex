@@ -7,8 +7,8 @@ defmodule FerricStore.Embedded.Terms do
   """
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
-  alias FerricStore.{Embedded, HotCache}
-  alias FerricStore.Embedded.{Argument, Flights, Strings}
+  alias FerricStore.{Embedded, HotCache, Telemetry}
+  alias FerricStore.Embedded.{Argument, Deadline, Flights, Optimistic, Scope, Session, Strings}
 
   @type key :: Argument.t()
   @type error :: Embedded.error()
@@ -65,15 +65,41 @@ defmodule FerricStore.Embedded.Terms do
       iex> FerricStore.fetch("answer", 60, fn -> raise "not called" end)
       42
 
-  `ttl` can also be `:infinity`, or options for `set/3` such as `[px: 500]`. The remaining options
-  are those of `fetch/2`.
+  If any client writes or deletes the key while `fun` runs, the result is returned but not stored. A
+  term that this VM cannot decode, such as one that an earlier version of the application stored,
+  counts as missing.
+
+  `ttl` can also be `:infinity`, or options for `set/3` such as `[px: 500]`. The options are those of
+  `fetch/2`, and:
+
+    * `:cache_if` - a function that is given the result and returns whether to store it
+    * `:timeout` - also limits the wait for another process's computation, but not `fun` itself
+
+  To keep a failure out of the store:
+
+      iex> FerricStore.fetch("rates", 60, fn -> {:error, :closed} end, cache_if: &match?({:ok, _}, &1))
+      {:error, :closed}
+      iex> FerricStore.fetch("rates")
+      :error
   """
   @spec fetch(key(), ttl(), (() -> term()), keyword()) :: term() | error()
   def fetch(key, ttl, fun, options) when is_function(fun, 0) do
+    {keep?, options} = Keyword.pop(options, :cache_if, fn _result -> true end)
+
+    unless is_function(keep?, 1),
+      do: raise(ArgumentError, "cache_if: must be a function of one argument")
+
     case lookup(key, options) do
-      {:ok, term} -> term
-      {:error, message} -> {:error, message}
-      :error -> compute(key, ttl, fun, options)
+      {:ok, term} ->
+        term
+
+      {:error, message} ->
+        {:error, message}
+
+      :error ->
+        target = Keyword.delete(options, :cache)
+        key = Argument.to_binary(key)
+        miss(%{key: key, expiry: expiry(ttl), fun: fun, keep?: keep?, target: target})
     end
   end
 
@@ -126,32 +152,107 @@ defmodule FerricStore.Embedded.Terms do
     end
   end
 
-  defp compute(key, ttl, fun, options) do
-    {store, database} = options |> Keyword.take([:store, :db]) |> Embedded.place()
-
-    case Flights.enter({store, database, Argument.to_binary(key)}) do
-      {:ok, flight} ->
-        try do
-          # Somebody may have been quicker.
-          case fetch(key, Keyword.delete(options, :cache)) do
-            {:ok, term} -> term
-            _nothing -> keep(key, ttl, fun.(), options)
-          end
-        after
-          Flights.leave(flight)
-        end
-
-      :landed ->
-        fetch(key, ttl, fun, options)
+  defp miss(request) do
+    if Scope.transaction?() do
+      compute_in_transaction(request)
+    else
+      case Embedded.at(request.target, &board(&1, request.key)) do
+        {:ok, site, flight} -> fly(site, flight, request)
+        {:result, result} -> result
+      end
     end
   end
 
-  defp keep(key, ttl, term, options) do
-    target = Keyword.take(options, [:store, :db])
-    with :ok <- put(key, term, expiry(ttl) ++ target), do: term
+  # The transaction has watched the key since it found it missing. A write that it has queued for
+  # the key is newer than what this call has seen.
+  defp compute_in_transaction(request) do
+    result = request.fun.()
+
+    Embedded.at(request.target, fn site ->
+      if request.keep?.(result) && not Optimistic.written?(site, request.key),
+        do: Scope.run(site, set(request, result))
+    end)
+
+    result
   end
 
+  # Waits until there is a result, or it is this process's turn to compute one.
+  defp board(site, key) do
+    case Flights.enter({site.store, site.database, key}) do
+      {:ok, flight} -> {:ok, site, flight}
+      {:result, result} -> {:result, result}
+      :timeout -> {:result, {:error, "TIMEOUT another process is still computing this key"}}
+      :again -> board_again(Scope.site(site.store, site.db), key)
+    end
+  end
+
+  defp board_again(site, key),
+    do: with(:error <- stored(Scope.run(site, ["GET", key])), do: board(site, key))
+
+  defp stored(reply) do
+    case decode(reply) do
+      {:ok, term} -> {:result, term}
+      missing when missing in [nil, {:error, @undecodable}] -> :error
+      error -> {:result, error}
+    end
+  end
+
+  defp fly(site, flight, request) do
+    compute(site, request)
+  catch
+    kind, reason ->
+      Flights.leave(flight, :again)
+      :erlang.raise(kind, reason, __STACKTRACE__)
+  else
+    # The waiters cannot find this one in the store, and would compute it one after the other.
+    {:declined, result} -> tap(result, &Flights.leave(flight, {:result, &1}))
+    outcome -> tap(unwrap(outcome), fn _result -> Flights.leave(flight, :again) end)
+  end
+
+  defp unwrap({:result, result}), do: result
+  defp unwrap({:error, _message} = error), do: error
+
+  # The key is watched from before the last look at it, so no write in between is overwritten.
+  defp compute(site, request) do
+    timeout = request.target[:timeout] || :infinity
+
+    Optimistic.watching(site, request.key, timeout, fn place ->
+      look = fn -> Session.reply(place, ["GET", request.key]) end
+
+      with :error <- stored(Deadline.within(timeout, look)) do
+        result = request.fun.()
+
+        if request.keep?.(result),
+          do: Deadline.within(timeout, fn -> keep(site, place, set(request, result), result) end),
+          else: {:declined, result}
+      end
+    end)
+  end
+
+  defp keep(site, place, set, result) do
+    commit = fn -> with [reply] <- Optimistic.commit(place, [set]), do: reply end
+
+    # A restart of the store ends the watch, so there may be a newer write.
+    with {:ok, _place} <- Scope.place(site, :shared),
+         {:error, _message} = error <- Telemetry.command(site, set, commit) do
+      error
+    else
+      _stored_or_overtaken -> {:result, result}
+    end
+  end
+
+  defp set(request, result), do: ["SET", request.key, encode(result) | request.expiry]
+
   defp expiry(:infinity), do: []
-  defp expiry(options) when is_list(options), do: options
-  defp expiry(seconds), do: [ex: seconds]
+  defp expiry(seconds) when not is_list(seconds), do: expiry(ex: seconds)
+
+  defp expiry(options) do
+    case Argument.options(options, [:ex, :px, :exat, :pxat, :keepttl, :nx, :xx]) do
+      {words, []} ->
+        words
+
+      {_words, [{name, _} | _]} ->
+        raise ArgumentError, "#{name}: belongs in the options, not the TTL"
+    end
+  end
 end

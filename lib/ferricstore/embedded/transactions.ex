@@ -5,27 +5,19 @@ defmodule FerricStore.Embedded.Transactions do
   """
 
   use FerricStore.Embedded.Family, group: "Transactions and pipelines"
-  alias FerricStore.Embedded
-  alias FerricStore.Embedded.{Argument, Session}
+  alias FerricStore.Embedded.{Argument, Optimistic, Raw, Scope}
+  alias FerricStore.{Embedded, Telemetry}
 
   @type error :: Embedded.error()
-
-  # Commands of the calling process, the last one first.
-  @queue {__MODULE__, :queue}
-  # Up to where the log has to be durable.
-  @position {__MODULE__, :position}
-
-  # So often a transaction is tried before it gives up.
-  @attempts 100
-
-  @queued :queued
 
   @doc """
   Runs `fun` and applies its writes atomically, both for other clients and in a crash.
 
-  Reads execute immediately. Writes return `:queued` and are not visible inside `fun`. If another
-  client changes a key that was read, nothing is written and `fun` runs again, so it should have no
-  side effects. Returns `{:ok, result}` with the result of `fun`.
+  Reads execute immediately. Writes, scripts and `publish/3` return `:queued`, take effect at the
+  commit and are not visible inside `fun`. If another client changes a key that was read, nothing is
+  written and `fun` runs again after a growing random pause, so it should have no side effects. After
+  100 attempts, or when the `:timeout` has passed, the transaction returns an error. Otherwise it
+  returns `{:ok, result}` with the result of `fun`.
 
       iex> FerricStore.mset(%{"ada" => 100, "grace" => 5})
       iex> FerricStore.transaction(fn ->
@@ -44,24 +36,39 @@ defmodule FerricStore.Embedded.Transactions do
   during execution, such as `incr/2` on a non-integer, also returns an error, but the other commands
   are applied, as in Redis.
 
-  All commands use the database selected by the `:store` and `:db` options.
+  Transactions nest. A rollback or exception in the inner one discards only its own writes, and the
+  rest are committed with the outermost:
+
+      iex> FerricStore.transaction(fn ->
+      ...>   FerricStore.set("outer", 1)
+      ...>   FerricStore.transaction(fn ->
+      ...>     FerricStore.set("inner", 1)
+      ...>     FerricStore.rollback(:no)
+      ...>   end)
+      ...> end)
+      {:ok, {:error, :no}}
+      iex> FerricStore.mget(["outer", "inner"])
+      ["1", nil]
+
+  `cas/4`, `rate_limit/4`, `extend_lock/4` and `fetch/3` return their usual results, and write at the
+  commit. `lock/3` and the functions that change subscriptions raise. Reads that name no key, such as
+  `keys/2` and `dbsize/1`, cause no retry.
+
+  All commands use the database selected by the `:store` and `:db` options. Calls from other
+  processes, including tasks that `fun` starts, are not part of the transaction.
   """
   @spec transaction((() -> result), Embedded.target()) :: {:ok, result} | {:error, term()}
         when result: term()
   def transaction(fun, options \\ []) when is_function(fun, 0) do
-    if Process.get(@queue) do
-      # Part of the one around it.
-      {:ok, fun.()}
-    else
-      {store, database} = Embedded.place(options)
-      Session.within(store, database, &queue/2, &attempt(&1, fun, @attempts))
-    end
-  catch
-    :throw, {__MODULE__, reason} -> {:error, reason}
+    Embedded.at(inherit(options), fn site ->
+      if Scope.transaction?(),
+        do: Optimistic.run(site, fun),
+        else: Telemetry.batch(site, :transaction, fn -> Optimistic.run(site, fun) end)
+    end)
   end
 
   @doc """
-  Aborts the enclosing transaction. Nothing is written, and `transaction/2` returns
+  Aborts the innermost transaction. Its writes are discarded, and `transaction/2` returns
   `{:error, reason}`.
 
       iex> FerricStore.transaction(fn ->
@@ -74,10 +81,8 @@ defmodule FerricStore.Embedded.Transactions do
   """
   @spec rollback(term()) :: no_return()
   def rollback(reason) do
-    if Process.get(@queue) == nil,
-      do: raise(ArgumentError, "there is no transaction to roll back")
-
-    throw({__MODULE__, reason})
+    unless Scope.transaction?(), do: raise(ArgumentError, "there is no transaction to roll back")
+    Optimistic.rollback(reason)
   end
 
   @doc """
@@ -97,6 +102,9 @@ defmodule FerricStore.Embedded.Transactions do
 
   Other clients can see some of the writes before the rest. With `atomic: true`, a list of commands
   runs as one `MULTI`/`EXEC` transaction. All commands use one database.
+
+  Inside a transaction, the commands of a pipeline are part of that transaction. A transaction inside
+  a pipeline commits as usual, and leaves the wait for the disk to the pipeline.
   """
   @spec pipeline([[Argument.t()]] | (() -> term()), keyword()) :: term() | error()
   def pipeline(commands, options \\ [])
@@ -105,114 +113,46 @@ defmodule FerricStore.Embedded.Transactions do
 
   def pipeline(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
+    commands = Enum.map(commands, &Embedded.binaries/1)
 
-    if atomic?,
-      do: together(commands, target),
-      else: pipeline(fn -> Enum.map(commands, &Embedded.command(&1, target)) end, target)
+    Embedded.at(inherit(target), fn site ->
+      if atomic?,
+        do: together(site, commands),
+        else: batch(site, fn -> Enum.map(commands, &Raw.run(site, &1)) end)
+    end)
   end
 
-  def pipeline(fun, options) when is_function(fun, 0) do
-    if Process.get(@position) do
+  def pipeline(fun, options) when is_function(fun, 0),
+    do: Embedded.at(inherit(options), &batch(&1, fun))
+
+  defp batch(site, fun) do
+    if Scope.current() do
       fun.()
     else
-      {store, database} = Embedded.place(options)
-      Session.within(store, database, &note/2, &run_noted(&1, fun))
+      Telemetry.batch(site, :pipeline, fn -> Scope.defer(site, fn -> Raw.enclose(fun) end) end)
     end
   end
 
-  defp run_noted(place, fun) do
-    Process.put(@position, 0)
-    result = fun.()
-
-    case Process.get(@position) do
-      0 -> result
-      position -> with :ok <- Session.await_durable(place, position), do: result
-    end
-  after
-    Process.delete(@position)
-  end
-
-  defp note(place, arguments) do
-    {reply, position} = Session.call(place, arguments)
-    Process.put(@position, max(position, Process.get(@position)))
-    reply
-  end
-
-  defp together(commands, target) do
-    {store, database} = Embedded.place(target)
-    commands = for command <- commands, do: Enum.map(command, &Argument.to_binary/1)
-    own = fn place, arguments -> Session.reply(place, arguments) end
-    Session.within(store, database, own, &execute(&1, commands))
-  end
-
-  defp attempt(place, fun, attempts) do
-    Process.put(@queue, [])
-    result = fun.()
-
-    case execute(place, Enum.reverse(Process.get(@queue))) do
-      nil when attempts > 1 ->
-        # Whoever has changed it may be about to change it again.
-        Process.sleep(:rand.uniform(1 + div(@attempts - attempts, 10)) - 1)
-        attempt(place, fun, attempts - 1)
-
-      nil ->
-        {:error, "ERR the transaction conflicted with other writes #{@attempts} times"}
-
-      {:error, _message} = error ->
-        error
-
-      replies ->
-        Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
-    end
-  after
-    if Process.delete(@queue), do: Session.call(place, ["UNWATCH"])
-  end
-
-  # What reads is run at once, and what it has read is watched from before that on.
-  defp queue(place, arguments) do
-    if writes?(place, hd(arguments)) do
-      Process.put(@queue, [arguments | Process.get(@queue)])
-      @queued
-    else
-      with {[_ | _] = keys, _} <- Session.call(place, ["COMMAND", "GETKEYS" | arguments]),
-           do: Session.call(place, ["WATCH" | keys])
-
-      Session.reply(place, arguments)
+  defp together(site, commands) do
+    with {:ok, confined} <- Raw.atomic(site, commands) do
+      if Scope.transaction?(),
+        do: Enum.map(commands, &Scope.run(site, &1)),
+        else: batch(site, fn -> commit(site, confined) end)
     end
   end
 
-  defp writes?(place, name) do
-    key = {__MODULE__, :writes, name}
-
-    with nil <- Process.get(key) do
-      flags =
-        case Session.call(place, ["COMMAND", "INFO", name]) do
-          {[[_name, _arity, flags | _rest]], _} -> flags
-          _unknown -> []
-        end
-
-      writes? = "write" in flags or ("may_replicate" in flags and "readonly" not in flags)
-
-      Process.put(key, writes?)
-      writes?
-    end
+  defp commit(site, commands) do
+    Telemetry.command(site, ["EXEC"], fn ->
+      with {:ok, place} <- Scope.place(site, Raw.kind(site)),
+           do: Optimistic.commit(place, commands)
+    end)
   end
 
-  # The replies; nil if a watched key has changed.
-  defp execute(place, commands) do
-    {:ok, _} = Session.call(place, ["MULTI"])
-
-    case Enum.find_value(commands, &refusal(place, &1)) do
-      nil ->
-        Session.reply(place, ["EXEC"])
-
-      error ->
-        Session.call(place, ["DISCARD"])
-        error
+  # A nested call that names no store or database uses those of the enclosing one.
+  defp inherit(options) do
+    case Scope.current() do
+      nil -> options
+      site -> Keyword.merge([store: site.store, db: site.db], options)
     end
-  end
-
-  defp refusal(place, command) do
-    with {"QUEUED", _} <- Session.call(place, command), do: nil, else: ({error, _} -> error)
   end
 end

@@ -36,6 +36,68 @@ defmodule FerricStore.Embedded.MessagesTest do
     assert_receive {:ferric_message, "b1", "2"}
   end
 
+  test "key events resume after a restart" do
+    store = start_store(data_dir: :memory)
+    :ok = FerricStore.subscribe_keys("user:*", store: store)
+    :ok = stop_supervised(store)
+    start_store(name: store, data_dir: :memory)
+    assert_receive :ferric_resubscribed
+    :ok = FerricStore.set("user:1", "Ada", store: store)
+    assert_receive {:ferric_event, "user:1", "set"}
+  end
+
+  test "a subscriber is told of an overflow and stays subscribed" do
+    limit = {"client-output-buffer-limit", "pubsub 100kb 0 0"}
+    store = start_store(data_dir: :memory, parameters: [limit])
+    :ok = FerricStore.subscribe("news", store: store)
+
+    for round <- ["first", "second"] do
+      FerricStore.publish("news", :binary.copy("x", 200_000), store: store)
+      assert FerricStore.subscribe("news", store: store) == :ok
+      assert_receive :ferric_overflow
+      assert_receive :ferric_resubscribed
+      assert FerricStore.publish("news", round, store: store) == 1
+      assert_receive {:ferric_message, "news", ^round}
+    end
+
+    FerricStore.publish("news", :binary.copy("x", 200_000), store: store)
+    assert_receive :ferric_overflow
+    assert_receive :ferric_resubscribed
+    assert FerricStore.publish("news", "last", store: store) == 1
+    assert_receive {:ferric_message, "news", "last"}
+    refute_received _anything
+  end
+
+  test "subscribing to more loses no message that is on its way" do
+    store = start_store(data_dir: :memory)
+    :ok = FerricStore.subscribe("a", store: store)
+    forwarder = Process.get({FerricStore.Embedded.Subscriber, store})
+
+    # The request is handled after the message has arrived in the store, but before it is taken.
+    :sys.suspend(forwarder)
+
+    publisher =
+      Task.async(fn ->
+        wait_until(fn ->
+          Process.info(forwarder, :message_queue_len) == {:message_queue_len, 1}
+        end)
+
+        FerricStore.publish("a", "pending", store: store)
+        :sys.resume(forwarder)
+      end)
+
+    :ok = FerricStore.subscribe("b", store: store)
+    Task.await(publisher)
+    assert_receive {:ferric_message, "a", "pending"}
+  end
+
+  test "a channel that only looks like a key event is an ordinary message" do
+    store = start_store(data_dir: :memory)
+    :ok = FerricStore.psubscribe(~c"*", store: store)
+    FerricStore.publish("__keyspace@odd", "text", store: store)
+    assert_receive {:ferric_message, "__keyspace@odd", "text"}
+  end
+
   test "events of keys are told for one database" do
     store = start_store(data_dir: :memory)
     :ok = FerricStore.subscribe_keys("user:*", store: store, db: 2)

@@ -1,6 +1,7 @@
 defmodule FerricStore.Embedded.TermsTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores
+  alias FerricStore.Test.Client
 
   setup do
     %{store: start_store(data_dir: :memory)}
@@ -104,6 +105,75 @@ defmodule FerricStore.Embedded.TermsTest do
       assert FerricStore.fetch("key", store: store) == {:ok, n}
       FerricStore.del("key", store: store)
     end
+  end
+
+  test "a computation does not overwrite what happened to its key meanwhile", %{store: store} do
+    client = store |> start_server() |> FerricStore.Server.port() |> Client.connect()
+
+    for {command, reply, left} <- [
+          {~w(SET key new), "+OK\r\n", {:ok, "new"}},
+          {~w(DEL other key), ":0\r\n", :error},
+          {~w(FLUSHDB), "+OK\r\n", :error},
+          {~w(DEL other), ":0\r\n", {:ok, :old}}
+        ] do
+      compute = fn ->
+        Client.assert_reply(client, command, reply)
+        # Its own transactions must not end the watch.
+        {:ok, _} = FerricStore.transaction(fn -> :ok end, store: store)
+        :old
+      end
+
+      assert FerricStore.fetch("key", 60, compute, store: store) == :old
+      assert {command, FerricStore.fetch("key", store: store)} == {command, left}
+      FerricStore.del("key", store: store)
+    end
+  end
+
+  test "in a transaction, a computation does not overwrite a queued write", %{store: store} do
+    body = fn ->
+      FerricStore.put("key", :new, store: store)
+      FerricStore.fetch("key", 60, fn -> :old end, store: store)
+    end
+
+    assert FerricStore.transaction(body, store: store) == {:ok, :old}
+    assert FerricStore.fetch("key", store: store) == {:ok, :new}
+  end
+
+  test "a result is returned but not stored if the store has restarted", %{store: store} do
+    compute = fn ->
+      :ok = stop_supervised(store)
+      start_store(name: store, data_dir: :memory) && :old
+    end
+
+    assert FerricStore.fetch("key", 60, compute, store: store) == :old
+    assert FerricStore.fetch("key", store: store) == :error
+  end
+
+  test "a declined result reaches those who wait, and is not stored", %{store: store} do
+    compute = fn -> wait_until(fn -> waiters() == 9 end) && {:error, self()} end
+    options = [store: store, cache_if: &match?({:ok, _}, &1)]
+
+    asking =
+      for _ <- 1..10, do: Task.async(fn -> FerricStore.fetch("key", 60, compute, options) end)
+
+    assert [{:error, _computer}] = asking |> Task.await_many(60_000) |> Enum.uniq()
+    assert FerricStore.fetch("key", store: store) == :error
+  end
+
+  test "a waiter gives up at its timeout, and a killed computation leaves nothing", %{
+    store: store
+  } do
+    test = self()
+    compute = fn -> send(test, :computing) && Process.sleep(:infinity) end
+    computer = spawn(fn -> FerricStore.fetch("key", 60, compute, store: store) end)
+    assert_receive :computing
+
+    assert {:error, "TIMEOUT" <> _} =
+             FerricStore.fetch("key", 60, compute, store: store, timeout: 10)
+
+    Process.exit(computer, :kill)
+    wait_until(fn -> :ets.match(FerricStore.Embedded.Flights, {:_, computer}) == [] end)
+    refute_received _anything
   end
 
   test "a function that asks for its own value is told so", %{store: store} do

@@ -79,10 +79,10 @@ defmodule FerricStore.Embedded.TransactionsTest do
       assert FerricStore.set("a", 1, target) == :ok
     end
 
-    assert_raise ArgumentError, ~r/cannot be nested/, fn ->
-      FerricStore.pipeline(fn -> FerricStore.transaction(fn -> :ok end, store: store) end,
-        store: store
-      )
+    elsewhere = fn -> FerricStore.transaction(fn -> :ok end, store: other) end
+
+    assert_raise ArgumentError, ~r/can use only database/, fn ->
+      FerricStore.transaction(elsewhere, store: store)
     end
 
     # One within another of its kind is a part of it.
@@ -117,7 +117,7 @@ defmodule FerricStore.Embedded.TransactionsTest do
 
   test "writes of a pipeline wait for the disk together" do
     store = start_store()
-    waits = {FerricStore.Embedded.Session, :await_durable, 2}
+    waits = {FerricStore.Embedded.Session, :await_durable, 3}
     tracer = spawn_link(fn -> count_traces(0) end)
     Code.ensure_loaded!(FerricStore.Embedded.Session)
     :erlang.trace_pattern(waits, true, [:local])
@@ -144,6 +144,123 @@ defmodule FerricStore.Embedded.TransactionsTest do
 
     assert [:ok, 2, {:error, "WRONGTYPE" <> _}] = FerricStore.pipeline(commands, store: store)
     assert FerricStore.pipeline([], store: store) == []
+  end
+
+  test "an exception that leaves a nested transaction discards its writes", %{store: store} do
+    inner = fn -> FerricStore.set("inner", 1, store: store) && raise("stop") end
+
+    outer = fn ->
+      FerricStore.set("outer", 1, store: store)
+      assert_raise RuntimeError, fn -> FerricStore.transaction(inner) end
+    end
+
+    assert {:ok, _error} = FerricStore.transaction(outer, store: store)
+    assert FerricStore.mget(["outer", "inner"], store: store) == ["1", nil]
+  end
+
+  test "fifty processes on one key all commit" do
+    store = start_store()
+    add = fn -> FerricStore.set("n", number(store, "n") + 1, store: store) end
+    work = fn _ -> for _ <- 1..10, do: FerricStore.transaction(add, store: store) end
+    results = Task.async_stream(1..50, work, max_concurrency: 50, timeout: :infinity)
+    assert results |> Enum.flat_map(&elem(&1, 1)) |> Enum.uniq() == [{:ok, :queued}]
+    assert number(store, "n") == 500
+  end
+
+  test "a transaction that keeps conflicting ends at its timeout", %{store: store} do
+    body = fn ->
+      FerricStore.get("a", store: store)
+      Task.await(Task.async(fn -> FerricStore.incr("a", store: store) end))
+      FerricStore.set("b", 1, store: store)
+    end
+
+    assert {:error, "TIMEOUT" <> _} = FerricStore.transaction(body, store: store, timeout: 20)
+    assert FerricStore.get("b", store: store) == nil
+  end
+
+  test "a command that is bound to fail keeps the others from being applied", %{store: store} do
+    for command <- [["NOSUCH"], ["EVALSHA", String.duplicate("0", 40), 0]] do
+      body = fn -> FerricStore.pipeline([["SET", "a", 1], command]) end
+      assert {:error, _message} = FerricStore.transaction(body, store: store)
+      assert FerricStore.get("a", store: store) == nil
+    end
+  end
+
+  test "a setting is not changed by a transaction that is rolled back", %{store: store} do
+    read = fn -> FerricStore.command(store, ~w(CONFIG GET timeout)) end
+
+    body = fn ->
+      FerricStore.command(store, ~w(CONFIG SET timeout 77))
+      FerricStore.rollback(read.())
+    end
+
+    assert FerricStore.transaction(body, store: store) == {:error, %{"timeout" => "0"}}
+    assert read.() == %{"timeout" => "0"}
+  end
+
+  test "a store that restarts during a transaction gets none of it", %{store: store} do
+    body = fn ->
+      FerricStore.set("a", 1, store: store)
+      :ok = stop_supervised(store)
+      start_store(name: store, data_dir: :memory)
+      FerricStore.get("a", store: store)
+    end
+
+    assert {:error, "ERR the store has been stopped"} =
+             FerricStore.transaction(body, store: store)
+
+    assert FerricStore.get("a", store: store) == nil
+  end
+
+  test "a blocking read of new stream entries is refused", %{store: store} do
+    read = fn -> FerricStore.xread(%{"s" => "$"}, block: 10, store: store) end
+    assert_raise ArgumentError, ~r/xread/, fn -> FerricStore.transaction(read, store: store) end
+  end
+
+  describe "session state" do
+    test "an atomic pipeline refuses commands that would change it", %{store: store} do
+      for command <- [~w(SELECT 1), ~w(HELLO 2), ~w(SUBSCRIBE a), ~w(CLIENT REPLY OFF), ~w(EXEC)] do
+        commands = [~w(SET a 1), command]
+        assert {:error, "ERR " <> _} = FerricStore.pipeline(commands, store: store, atomic: true)
+        assert FerricStore.dbsize(store: store) == 0
+      end
+    end
+
+    test "a script's SELECT ends with the script", %{store: store} do
+      script = fn -> FerricStore.eval("redis.call('SELECT', 1)", [], [], store: store) end
+      script.()
+      FerricStore.transaction(script, store: store)
+      :ok = FerricStore.set("a", 1, store: store)
+      assert FerricStore.dbsize(store: store, db: 1) == 0
+    end
+
+    test "raw MULTI and WATCH work, and affect only raw commands", %{store: store} do
+      assert FerricStore.command(store, ~w(WATCH a)) == :ok
+      assert FerricStore.command(store, ~w(MULTI)) == :ok
+      assert FerricStore.command(store, ~w(SET b 1)) == "QUEUED"
+      assert FerricStore.set("a", 1, store: store) == :ok
+      assert FerricStore.get("a", store: store, cache: true) == "1"
+      assert FerricStore.transaction(fn -> :fine end, store: store) == {:ok, :fine}
+      assert FerricStore.command(store, ~w(EXEC)) == nil
+      commands = [~w(MULTI), ~w(SET b 1), ~w(EXEC)]
+      assert FerricStore.pipeline(commands, store: store) == [:ok, "QUEUED", [:ok]]
+    end
+
+    test "a MULTI does not outlive its pipeline", %{store: store} do
+      assert_raise ArgumentError, ~r/MULTI without EXEC/, fn ->
+        FerricStore.pipeline([~w(MULTI), ~w(SET a 1)], store: store)
+      end
+
+      assert FerricStore.command(store, ~w(GET a)) == nil
+    end
+
+    test "a transaction refuses raw commands that would end it", %{store: store} do
+      for name <- ~w(MULTI EXEC DISCARD UNWATCH) do
+        assert_raise ArgumentError, "#{name} cannot be used inside a transaction", fn ->
+          FerricStore.transaction(fn -> FerricStore.command(store, [name]) end, store: store)
+        end
+      end
+    end
   end
 
   defp count_traces(count) do

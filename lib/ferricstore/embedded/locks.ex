@@ -1,0 +1,154 @@
+defmodule FerricStore.Embedded.Locks do
+  @moduledoc """
+  The implementation of `FerricStore.lock/3`.
+
+  A lock is a key with a TTL and a value that is unique to its holder, which is also how Redis
+  clients lock. Only the monitoring is local: each holder has a guard process, which deletes the key
+  when the holder is done or dies.
+  """
+
+  alias FerricStore.Embedded.{Deadline, Optimistic, Scope, Session}
+  alias FerricStore.{Store, Telemetry}
+
+  @type error :: {:error, String.t()}
+
+  @typedoc "A lock that the calling process holds."
+  @type t :: %{guard: pid(), value: binary()}
+
+  # A sorted set whose one score is the database's last fencing token.
+  @counter "ferricstore:fencing-token"
+
+  # Milliseconds between two attempts, at most.
+  @longest_pause 50
+
+  @doc """
+  Takes a lock for `ttl` milliseconds, waiting for at most `wait`. The value of a `:fenced` lock is
+  its fencing token.
+  """
+  @spec acquire(Scope.site(), binary(), :fenced | :plain, integer(), timeout()) ::
+          {:ok, t()} | error()
+  def acquire(site, key, kind, ttl, wait) do
+    until = if wait != :infinity, do: now() + wait
+    poll(fn -> try_once(site, key, kind, ttl) end, until, 1)
+  end
+
+  @doc "Releases a lock. If the store is unavailable, its guard keeps trying in the background."
+  @spec release(t()) :: :ok
+  def release(%{guard: guard}) do
+    timeout = Deadline.limit(:infinity)
+    reference = :erlang.monitor(:process, guard, alias: :demonitor)
+    send(guard, {:release, reference})
+    Session.await(reference, timeout)
+    :ok
+  end
+
+  @doc "Runs `command` if the lock still has this value, and returns whether it had."
+  @spec if_held(Scope.site(), binary(), binary(), Optimistic.command()) :: boolean() | error()
+  def if_held(site, key, value, command) do
+    Optimistic.update(site, ["GET", key], fn
+      ^value -> {true, [command]}
+      _other -> {false, []}
+    end)
+  end
+
+  defp poll(try_once, until, range) do
+    with nil <- try_once.() do
+      case Deadline.limit(if until, do: max(until - now(), 0), else: :infinity) do
+        0 ->
+          {:error, "LOCKED somebody else has the lock"}
+
+        left ->
+          # A random pause keeps the waiters from all trying at once.
+          Process.sleep(min(:rand.uniform(range), left))
+          poll(try_once, until, min(2 * range, @longest_pause))
+      end
+    end
+  end
+
+  # The token is drawn while the key is watched, so tokens are in the order of their holders.
+  defp try_once(site, key, kind, ttl) do
+    claim = fn place ->
+      with 0 <- Session.reply(place, ["EXISTS", key]),
+           {:ok, value} <- value(place, kind),
+           do: take(site, place, key, value, ttl)
+    end
+
+    # The first look spares waiters a session for each attempt.
+    outcome =
+      with 0 <- Scope.run(site, ["EXISTS", key]), do: Optimistic.watching(site, key, claim)
+
+    with 1 <- outcome, do: nil
+  end
+
+  # The guard starts first: the holder may be killed while it waits for the disk.
+  defp take(site, place, key, value, ttl) do
+    holder = self()
+    lock = %{guard: spawn(fn -> guard(holder, site, key, value, ttl) end), value: value}
+    set = ["SET", key, value, "PX", Integer.to_string(ttl)]
+
+    # Even in a pipeline, the holder may act only once the lock is durable.
+    commit = fn ->
+      with [reply] <- Optimistic.commit(place, [set], &Session.reply/2), do: reply
+    end
+
+    case Telemetry.command(site, set, commit) do
+      :ok ->
+        {:ok, lock}
+
+      nil ->
+        send(lock.guard, :cancel)
+        nil
+
+      # After a timeout, the write may still take effect.
+      error ->
+        release(lock)
+        error
+    end
+  end
+
+  defp value(_place, :plain), do: {:ok, Base.encode64(:crypto.strong_rand_bytes(18))}
+
+  # The counter never falls behind the store's clock in microseconds, so tokens keep growing even if
+  # it is flushed, evicted, or lost in a crash with `durability: :async`.
+  defp value(place, :fenced) do
+    with [seconds, microseconds] <- Session.reply(place, ["TIME"]),
+         time = seconds <> String.pad_leading(microseconds, 6, "0"),
+         {added, _} when is_integer(added) <-
+           Session.call(place, ["ZADD", @counter, "GT", time, "last"]),
+         {token, _} when is_float(token) <-
+           Session.call(place, ["ZINCRBY", @counter, "1", "last"]) do
+      {:ok, Integer.to_string(trunc(token))}
+    else
+      {{:error, _message} = error, _position} -> error
+      {:error, _message} = error -> error
+    end
+  end
+
+  defp guard(holder, site, key, value, ttl) do
+    monitor = Process.monitor(holder)
+    delete = fn -> delete(site, key, value) end
+
+    done? =
+      receive do
+        :cancel -> true
+        {:release, reference} -> tap(delete.(), fn _ -> send(reference, {reference, :done}) end)
+        {:DOWN, ^monitor, :process, _pid, _reason} -> delete.()
+      end
+
+    # The store may be restarting. After one more TTL, the lock is left to expire.
+    unless done?, do: poll(fn -> delete.() || nil end, now() + ttl, @longest_pause)
+  end
+
+  defp delete(site, key, value) do
+    case Store.entry_or_nil(site.store) do
+      {handle, _owner, parts} ->
+        site = %{site | handle: handle, parts: parts}
+        is_boolean(if_held(site, key, value, ["DEL", key]))
+
+      nil ->
+        false
+    end
+  end
+
+  defp now, do: System.monotonic_time(:millisecond)
+end

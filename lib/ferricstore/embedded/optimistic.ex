@@ -1,0 +1,217 @@
+defmodule FerricStore.Embedded.Optimistic do
+  @moduledoc """
+  Optimistic concurrency control with `WATCH`, `MULTI` and `EXEC`.
+
+  Transactions, locks and `FerricStore.fetch/3` are built on this. The store detects all conflicts,
+  so the guarantees hold against every client, not only against this VM's processes.
+  """
+
+  alias FerricStore.Embedded.{CommandKind, Deadline, Scope, Session}
+
+  @type error :: {:error, String.t()}
+  @type command :: [binary(), ...]
+
+  @typedoc "Given the reply to a read, returns a result and the commands that are to follow it."
+  @type decide :: (term() -> {result :: term(), [command()]})
+
+  # In the process dictionary: the current attempt's queued commands, last first, and the error
+  # that has doomed it.
+  @queue :ferric_queue
+  @failure :ferric_failure
+
+  @attempts 100
+
+  # Milliseconds. The range of the random pause before a retry doubles up to this.
+  @longest_pause 128
+
+  @doc "Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes."
+  @spec run(Scope.site(), (() -> result)) :: {:ok, result} | {:error, term()} when result: term()
+  def run(site, fun), do: if(Scope.transaction?(), do: savepoint(fun), else: retry(site, fun, 1))
+
+  @doc "Aborts the innermost transaction."
+  @spec rollback(term()) :: no_return()
+  def rollback(reason), do: throw({__MODULE__, reason})
+
+  @doc """
+  Reads a key and atomically runs the commands that `decide` derives from the reply, as part of the
+  enclosing transaction if there is one.
+  """
+  @spec update(Scope.site(), command(), decide()) :: term() | error()
+  def update(site, [_name, key] = read, decide) do
+    if written?(site, key) do
+      raise ArgumentError,
+            "this transaction has already written #{inspect(key)}, and cannot read its own writes"
+    end
+
+    step = fn ->
+      with reply when not is_tuple(reply) <- Scope.run(site, read) do
+        {result, commands} = decide.(reply)
+        Enum.each(commands, &Scope.run(site, &1))
+        result
+      end
+    end
+
+    with {:ok, result} <- run(site, step), do: result
+  end
+
+  @doc "Whether the enclosing transaction, if any, has queued a command that may change `key`."
+  @spec written?(Scope.site(), binary()) :: boolean()
+  def written?(site, key) do
+    Enum.any?(Process.get(@queue, []), fn [name | arguments] = command ->
+      String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) or
+        (key in arguments and names?(site, command, key))
+    end)
+  end
+
+  defp names?(site, command, key) do
+    keys = Scope.run(site, ["COMMAND", "GETKEYS" | command])
+    is_list(keys) and key in keys
+  end
+
+  @doc """
+  Runs `fun` with a session of its own that watches `key`. Other calls of the process, including
+  transactions, leave that watch alone. `timeout` applies only to starting the watch.
+  """
+  @spec watching(Scope.site(), binary(), timeout(), (Session.place() -> result)) ::
+          result | error()
+        when result: term()
+  def watching(site, key, timeout \\ :infinity, fun) do
+    place = Session.connect(site.store, site.handle, site.database)
+
+    try do
+      with :ok <- Deadline.within(timeout, fn -> call(place, ["WATCH", key]) end), do: fun.(place)
+    after
+      Session.close(place)
+    end
+  end
+
+  @doc """
+  Runs commands atomically and returns their replies, or `nil` if a watched key has changed. `reply`
+  executes `EXEC`, and so decides when the caller waits for the disk.
+  """
+  @spec commit(Session.place(), [command()], (Session.place(), command() -> term())) ::
+          [term()] | nil | error()
+  def commit(place, commands, reply \\ &Scope.reply/2) do
+    with :ok <- call(place, ["MULTI"]) do
+      case Enum.find_value(commands, &with("QUEUED" <- call(place, &1), do: nil)) do
+        nil ->
+          reply.(place, ["EXEC"])
+
+        # The session has been closed.
+        {:error, "TIMEOUT" <> _} = error ->
+          error
+
+        refusal ->
+          call(place, ["DISCARD"])
+          refusal
+      end
+    end
+  end
+
+  defp savepoint(fun) do
+    queue = Process.get(@queue)
+
+    try do
+      {:ok, fun.()}
+    catch
+      kind, reason ->
+        Process.put(@queue, queue)
+
+        case {kind, reason} do
+          {:throw, {__MODULE__, reason}} -> {:error, reason}
+          _other -> :erlang.raise(kind, reason, __STACKTRACE__)
+        end
+    end
+  end
+
+  defp retry(site, fun, number) do
+    case with({:ok, place} <- Scope.place(site, :shared), do: attempt(site, place, fun)) do
+      :conflict when number == @attempts ->
+        {:error, "ERR the transaction conflicted with other writes #{@attempts} times"}
+
+      :conflict ->
+        range = min(Bitwise.bsl(1, number - 1), @longest_pause)
+        Process.sleep(Deadline.limit(:rand.uniform(range) - 1))
+        if Deadline.passed?(), do: timed_out(), else: retry(site, fun, number + 1)
+
+      outcome ->
+        outcome
+    end
+  end
+
+  defp attempt(site, place, fun) do
+    Process.put(@queue, [])
+
+    with {:ok, result} <- Scope.intercept(site, &take(place, &1), fn -> savepoint(fun) end),
+         nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
+         {:ok, _place} <- Scope.place(site, :shared) do
+      case commit(place, Enum.reverse(Process.get(@queue))) do
+        nil -> :conflict
+        {:error, _message} = error -> error
+        replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
+      end
+    end
+  after
+    Process.delete(@queue)
+    Process.delete(@failure)
+    if Session.cached?(place), do: call(place, ["UNWATCH"])
+  end
+
+  defp timed_out,
+    do: {:error, "TIMEOUT the transaction did not commit in time; nothing was written"}
+
+  defp take(place, command) do
+    case Process.get(@failure) || CommandKind.of(place, command) do
+      :query -> read(place, command)
+      :read -> with :ok <- fail(watch(place, command)), do: read(place, command)
+      :write -> enqueue(command)
+      :script -> with :ok <- fail(check_script(place, command)), do: enqueue(command)
+      error -> fail(error)
+    end
+  end
+
+  defp enqueue(command) do
+    Process.put(@queue, [command | Process.get(@queue)])
+    :queued
+  end
+
+  defp fail(:ok), do: :ok
+  defp fail({:error, _message} = error), do: tap(error, &Process.put(@failure, &1))
+
+  defp watch(place, command) do
+    case call(place, ["COMMAND", "GETKEYS" | command]) do
+      [_ | _] = keys -> call(place, ["WATCH" | keys])
+      {:error, "ERR unknown" <> _} = disabled -> disabled
+      {:error, "TIMEOUT" <> _} = error -> error
+      # It has no keys, or it is malformed and will say so itself.
+      _none -> :ok
+    end
+  end
+
+  defp read(place, command) do
+    with {:error, "TIMEOUT" <> _} = error <- Scope.reply(place, command), do: fail(error)
+  end
+
+  # EXEC applies the other commands even if one fails, so what is bound to fail is found first.
+  defp check_script(place, [name | rest]) do
+    case {call(place, ["EVAL", "return 1", "0"]), String.upcase(name, :ascii), rest} do
+      {{:error, "ERR scripts are turned off" <> _} = error, _name, _rest} ->
+        error
+
+      {{:error, "TIMEOUT" <> _} = error, _name, _rest} ->
+        error
+
+      {_enabled, "EVALSHA", [digest | _]} ->
+        case call(place, ["SCRIPT", "EXISTS", digest]) do
+          [0] -> {:error, "NOSCRIPT No matching script. Please use EVAL."}
+          {:error, "TIMEOUT" <> _} = error -> error
+          _known -> :ok
+        end
+
+      _other ->
+        :ok
+    end
+  end
+
+  defp call(place, command), do: place |> Session.call(command) |> elem(0)
+end

@@ -1,0 +1,132 @@
+defmodule FerricStore.Embedded.Scope do
+  @moduledoc """
+  Routes a command according to where it is called: in a transaction, a pipeline or a test sandbox.
+
+  A transaction or pipeline ties the calling process to one database. A transaction also takes over
+  its commands, and a pipeline collects their waits for the disk. The two are independent, so each
+  can contain the other.
+  """
+
+  alias FerricStore.Embedded.{Sandbox, Session}
+  alias FerricStore.{Native, Store, Telemetry}
+
+  @typedoc """
+  One database of an open store. `db` is the number that the caller named, and `database` the one
+  that is used, which differs in a sandbox.
+  """
+  @type site :: %{
+          store: Store.name(),
+          handle: Native.store(),
+          parts: Store.parts(),
+          db: non_neg_integer(),
+          database: non_neg_integer()
+        }
+
+  # Keys of the process dictionary: the site of the enclosing transaction or pipeline, the function
+  # that takes a transaction's commands, and the log position that a pipeline has to wait for.
+  @site :ferric_site
+  @runner :ferric_runner
+  @position :ferric_position
+
+  @doc "Runs a command in the store that has this entry."
+  @spec run(Store.name(), {Native.store(), pid(), Store.parts()}, non_neg_integer(), [binary()]) ::
+          term()
+  def run(store, {handle, _owner, parts}, db, arguments) do
+    case {:erlang.get(@site), parts} do
+      {:undefined, %{sandbox: nil, telemetry: false}} -> Session.run(store, handle, db, arguments)
+      _other -> run(site(store, db), arguments)
+    end
+  end
+
+  @doc "Runs a command at a site: as part of the transaction if there is one, else in a session."
+  @spec run(site(), [binary()], Session.kind()) :: term()
+  def run(site, arguments, kind \\ :shared) do
+    Telemetry.command(site, arguments, fn ->
+      arguments = Sandbox.confine(site, arguments)
+
+      case Process.get(@runner) do
+        nil -> with {:ok, place} <- place(site, kind), do: reply(place, arguments)
+        runner -> runner.(arguments)
+      end
+    end)
+  end
+
+  @doc "Resolves a store and database. Raises if the enclosing scope is tied to another one."
+  @spec site(Store.name(), non_neg_integer()) :: site()
+  def site(store, db) do
+    case Process.get(@site) do
+      nil ->
+        {handle, _owner, parts} = Store.entry(store)
+        database = Sandbox.database(parts.sandbox, db)
+        %{store: store, handle: handle, parts: parts, db: db, database: database}
+
+      %{store: ^store, db: ^db} = site ->
+        site
+
+      site ->
+        raise ArgumentError,
+              "this transaction or pipeline can use only database #{site.db} of " <>
+                inspect(site.store)
+    end
+  end
+
+  @doc "The site of the enclosing transaction or pipeline, if there is one."
+  @spec current() :: site() | nil
+  def current, do: Process.get(@site)
+
+  @doc "Whether the calling process is inside a transaction."
+  @spec transaction?() :: boolean()
+  def transaction?, do: Process.get(@runner) != nil
+
+  @doc "Raises inside a transaction. For functions whose effects could not be rolled back."
+  @spec refuse_in_transaction!(String.t()) :: :ok
+  def refuse_in_transaction!(what) do
+    if transaction?(), do: raise(ArgumentError, "#{what} cannot be used inside a transaction")
+    :ok
+  end
+
+  @doc "The calling process's session at a site, unless the store has stopped since."
+  @spec place(site(), Session.kind()) :: {:ok, Session.place()} | {:error, String.t()}
+  def place(%{store: store, handle: handle} = site, kind) do
+    case Store.entry_or_nil(store) do
+      {^handle, _owner, _parts} -> {:ok, Session.cached(store, handle, site.database, kind)}
+      _another_or_none -> Session.stopped()
+    end
+  end
+
+  @doc "Runs a command in a session and waits for the disk, unless a pipeline will."
+  @spec reply(Session.place(), [binary()]) :: term()
+  def reply(place, arguments) do
+    if Process.get(@position) do
+      {reply, position} = Session.call(place, arguments)
+      Process.put(@position, max(position, Process.get(@position)))
+      reply
+    else
+      Session.reply(place, arguments)
+    end
+  end
+
+  @doc "Hands the commands that `fun` calls to `runner`."
+  @spec intercept(site(), ([binary()] -> term()), (() -> result)) :: result when result: term()
+  def intercept(site, runner, fun), do: tie(site, fn -> put(@runner, runner, fun) end)
+
+  @doc "Runs `fun` and then waits for the disk once, for all of its commands."
+  @spec defer(site(), (() -> result)) :: result | {:error, String.t()} when result: term()
+  def defer(site, fun) do
+    deferring = fn -> {fun.(), Process.get(@position)} end
+
+    case tie(site, fn -> put(@position, 0, deferring) end) do
+      {result, 0} -> result
+      {result, at} -> with :ok <- Session.await_durable(site.store, site.handle, at), do: result
+    end
+  end
+
+  defp tie(site, fun), do: if(Process.get(@site), do: fun.(), else: put(@site, site, fun))
+
+  defp put(key, value, fun) do
+    Process.put(key, value)
+    fun.()
+  after
+    Process.delete(key)
+  end
+end
