@@ -295,10 +295,8 @@ defmodule FerricStore.Embedded.Session do
       {:ok, _position} ->
         place
 
-      {{:error, "TIMEOUT" <> _ = message}, _position} ->
-        raise FerricStore.Error, message
-
       {{:error, message}, _position} ->
+        if String.starts_with?(message, "TIMEOUT"), do: raise(FerricStore.Error, message)
         raise ArgumentError, "db: #{inspect(database)}: #{message}"
     end
   end

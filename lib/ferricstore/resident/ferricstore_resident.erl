@@ -35,9 +35,9 @@ undefined_lambda(Module, Fun, Arguments) ->
 breakpoint(Module, Function, Arguments) -> error_handler:breakpoint(Module, Function, Arguments).
 
 await(Module) ->
-    case atom_to_binary(Module) of
-        <<"Elixir.FerricStore.", _/binary>> -> await(Module, ?MAX_POLLS);
-        _ -> ok
+    case lists:prefix("Elixir.FerricStore.", atom_to_list(Module)) of
+        true -> await(Module, ?MAX_POLLS);
+        false -> ok
     end.
 
 await(Module, Polls) ->
