@@ -9,15 +9,17 @@ defmodule FerricStore.MixProject do
   # The product crates. Cargo.toml names each of them, so the package must contain them all.
   @crates ~w(cluster commands config consensus engine load lua net nif rdb resp server tools values volumes)
 
-  # Who serves HTTP needs the first two. For the others there are adapters in lib/ferricstore/adapters.
+  # Serving HTTP needs the first two. The others have adapters in lib/ferricstore/adapters, which
+  # check the version themselves: a requirement here would also bind applications that use the
+  # library but not its adapter.
   @optional [
     ranch: "~> 1.8 or ~> 2.0",
     cowboy: "~> 2.9",
-    telemetry: "~> 1.0",
-    plug: "~> 1.12",
-    phoenix_pubsub: "~> 2.1",
-    nebulex: "~> 2.4",
-    hammer: "~> 7.0"
+    telemetry: ">= 0.0.0",
+    plug: ">= 0.0.0",
+    phoenix_pubsub: ">= 0.0.0",
+    nebulex: ">= 0.0.0",
+    hammer: ">= 0.0.0"
   ]
 
   def project do
@@ -71,11 +73,30 @@ defmodule FerricStore.MixProject do
         for name <- [:ranch, :cowlib, :cowboy],
             do: {name, path: "#{folder}/#{name}", compile: "true"}
 
-      Code.ensure_loaded?(Hex) ->
-        for {name, versions} <- @optional, do: {name, versions, optional: true}
-
       true ->
-        []
+        Enum.flat_map(@optional, &optional/1)
+    end
+  end
+
+  # Mix compiles an adapter after its library only if that is declared here. A declaration needs a
+  # source, which is Hex unless the application takes the library from elsewhere.
+  defp optional({name, versions}) do
+    listed = if dependency?(), do: List.keyfind(Mix.Project.config()[:deps] || [], name, 0)
+    options = if listed, do: listed |> Tuple.to_list() |> Enum.find([], &is_list/1), else: []
+    elsewhere? = Enum.any?([:path, :git, :github], &Keyword.has_key?(options, &1))
+
+    cond do
+      Code.ensure_loaded?(Hex) and not elsewhere? -> [{name, versions, optional: true}]
+      listed -> [{name, ">= 0.0.0", [optional: true] ++ same_source(options)}]
+      true -> []
+    end
+  end
+
+  defp same_source(options) do
+    root = Path.dirname(Mix.Project.project_file())
+
+    for {key, value} <- options, key not in [:only, :targets, :optional, :override] do
+      if key == :path, do: {key, Path.expand(value, root)}, else: {key, value}
     end
   end
 
