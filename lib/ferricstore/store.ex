@@ -146,7 +146,7 @@ defmodule FerricStore.Store do
 
     state = own |> Map.new() |> Map.put(:engine, engine_options(engine))
 
-    if state.telemetry and not Code.ensure_loaded?(:telemetry),
+    if state.telemetry and not Telemetry.available?(),
       do:
         raise(
           ArgumentError,

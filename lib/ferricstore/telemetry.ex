@@ -22,6 +22,10 @@ defmodule FerricStore.Telemetry do
 
   alias FerricStore.Embedded.Scope
 
+  @doc "Whether the library is installed, in a version that has spans."
+  @spec available?() :: boolean()
+  def available?, do: Code.ensure_loaded?(:telemetry) and function_exported?(:telemetry, :span, 3)
+
   @doc "Runs `fun`, which executes this command, and emits its events."
   @spec command(Scope.site(), [binary(), ...], (() -> result)) :: result when result: term()
   def command(%{parts: %{telemetry: false}}, _arguments, fun), do: fun.()

@@ -1,5 +1,6 @@
-# What the adapters in lib/ferricstore/adapters ask of the libraries that they are for, which tests cannot fetch: behaviours, and what
-# the adapters call. They have been tried with the libraries themselves: Plug 1.14, Nebulex 2.6, Phoenix.PubSub 2.2 and Hammer 7.3.
+# Stand-ins for the optional libraries, which `mix test` does not fetch. They let the adapters
+# compile, so that their use of the store can be tested. They prove nothing about the libraries:
+# `scripts/check adapters` runs the real ones.
 
 defmodule Plug.Session.Store do
   @moduledoc false
@@ -48,6 +49,7 @@ defmodule Nebulex.Adapter do
   @moduledoc false
   @macrocallback __before_compile__(Macro.Env.t()) :: Macro.t()
   @callback init(keyword()) :: {:ok, Supervisor.child_spec(), map()}
+  defmacro defspan(head, body), do: quote(do: def(unquote(head), unquote(body)))
 end
 
 defmodule Nebulex.Adapter.Entry do
@@ -76,6 +78,28 @@ for module <- [Nebulex.Adapter.Persistence, Nebulex.Adapter.Transaction] do
     @moduledoc false
     defmacro __using__(_options), do: nil
   end
+end
+
+defmodule Nebulex.Adapter.Stats do
+  @moduledoc false
+  defmacro __using__(_options), do: nil
+  def init(options), do: options[:stats_counter]
+end
+
+defmodule Nebulex.Telemetry do
+  @moduledoc false
+  def attach_many(_id, _events, _handler, _config), do: :ok
+  def detach(_id), do: :ok
+end
+
+defmodule Nebulex.Telemetry.StatsHandler do
+  @moduledoc false
+  def handle_event(_event, _measurements, _metadata, _config), do: :ok
+end
+
+defmodule Nebulex.Entry do
+  @moduledoc false
+  defstruct [:key, :value, :touched, :ttl, :time_unit]
 end
 
 defmodule Nebulex.QueryError do

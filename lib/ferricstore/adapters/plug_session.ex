@@ -1,49 +1,75 @@
-if match?({:module, _}, Code.ensure_compiled(Plug.Session.Store)) do
-  defmodule FerricStore.PlugSession do
-    @moduledoc """
-    A `Plug.Session` store whose sessions survive restarts and can be revoked. The cookie holds only
-    a session ID.
+alias FerricStore.Adapters.Library
 
-        plug Plug.Session, store: FerricStore.PlugSession, key: "_shop", ttl: 14 * 24 * 3600
+cond do
+  not Library.has?(Plug.Session.Store) ->
+    :ok
 
-    The options are:
+  not Library.matches?(:plug, "~> 1.0") ->
+    Library.refuse(FerricStore.PlugSession, :plug, "~> 1.0", behaviour: Plug.Session.Store)
 
-      * `:ttl` - seconds after its last write until a session expires. Defaults to 30 days
-      * `:prefix` - the key prefix. Defaults to `"session:"`
-      * `:target` - the store and database
+  true ->
+    defmodule FerricStore.PlugSession do
+      @moduledoc """
+      A `Plug.Session` store whose sessions survive restarts and can be revoked. The cookie holds
+      only a session ID.
 
-    To list or delete sessions, use their keys: `FerricStore.scan_stream(match: "session:*")`.
-    """
+          plug Plug.Session, store: FerricStore.PlugSession, key: "_shop", ttl: 14 * 24 * 3600
 
-    @behaviour Plug.Session.Store
+      The options are:
 
-    @defaults %{ttl: 30 * 24 * 3600, prefix: "session:", target: []}
+        * `:ttl` - seconds after its last write until a session expires. Defaults to 30 days
+        * `:prefix` - the key prefix. Defaults to `"session:"`
+        * `:target` - the store and database
 
-    @impl Plug.Session.Store
-    def init(options),
-      do: Map.merge(@defaults, options |> Map.new() |> Map.take(Map.keys(@defaults)))
+      A session that this VM cannot decode, such as one with an atom that a deploy removed, is
+      replaced by a new one.
 
-    @impl Plug.Session.Store
-    def get(_conn, id, options) do
-      case FerricStore.fetch!(options.prefix <> id, [cache: true] ++ options.target) do
-        {:ok, session} when is_map(session) -> {id, session}
-        _none -> {nil, %{}}
+      To list or delete sessions, use their keys: `FerricStore.scan_stream(match: "session:*")`.
+      """
+
+      @behaviour Plug.Session.Store
+
+      alias FerricStore.Adapters.Commands
+      alias FerricStore.Embedded.Terms
+
+      # Other options are not rejected: Phoenix generates some that only its cookie store reads.
+      @impl Plug.Session.Store
+      def init(options) do
+        options = Enum.to_list(options)
+        ttl = Keyword.get(options, :ttl, 30 * 24 * 3600)
+        prefix = Keyword.get(options, :prefix, "session:")
+
+        if not (is_integer(ttl) and ttl > 0),
+          do: raise(ArgumentError, ":ttl must be a positive integer, got: #{inspect(ttl)}")
+
+        if not is_binary(prefix),
+          do: raise(ArgumentError, ":prefix must be a string, got: #{inspect(prefix)}")
+
+        %{ttl: ttl, prefix: prefix, target: Commands.target!(options)}
+      end
+
+      @impl Plug.Session.Store
+      def get(_conn, id, options) do
+        case Terms.lookup(options.prefix <> id, [cache: true] ++ options.target) do
+          {:ok, session} when is_map(session) -> {id, session}
+          {:error, message} -> raise FerricStore.Error, message
+          _none -> {nil, %{}}
+        end
+      end
+
+      @impl Plug.Session.Store
+      def put(conn, nil, session, options),
+        do: put(conn, Base.url_encode64(:crypto.strong_rand_bytes(36)), session, options)
+
+      def put(_conn, id, session, options) do
+        FerricStore.put!(options.prefix <> id, session, [ex: options.ttl] ++ options.target)
+        id
+      end
+
+      @impl Plug.Session.Store
+      def delete(_conn, id, options) do
+        FerricStore.del!(options.prefix <> id, options.target)
+        :ok
       end
     end
-
-    @impl Plug.Session.Store
-    def put(conn, nil, session, options),
-      do: put(conn, Base.url_encode64(:crypto.strong_rand_bytes(36)), session, options)
-
-    def put(_conn, id, session, options) do
-      FerricStore.put!(options.prefix <> id, session, [ex: options.ttl] ++ options.target)
-      id
-    end
-
-    @impl Plug.Session.Store
-    def delete(_conn, id, options) do
-      FerricStore.del!(options.prefix <> id, options.target)
-      :ok
-    end
-  end
 end

@@ -1,0 +1,169 @@
+defmodule FerricStore.Adapters.Limiter do
+  @moduledoc false
+  # The algorithms of `FerricStore.HammerBackend`. Each function takes the current Unix time in
+  # microseconds. Expiry only reclaims space: no result depends on when the store removes a key.
+
+  alias FerricStore.Adapters.Commands
+  alias FerricStore.Embedded.TermKey
+
+  @type t :: %{name: module(), target: keyword()}
+  @type bucket :: :token_bucket | :leaky_bucket
+  @type decision :: {:allow, integer()} | {:deny, non_neg_integer()}
+
+  # How long a window's key outlives it, in milliseconds. A hit that reaches the store just after
+  # its window has ended must still find the earlier hits.
+  @linger 1_000
+
+  # Buckets change once a second, so that is how long a denied caller should wait.
+  @bucket_retry 1_000
+
+  @bucket """
+  local second, rate = tonumber(ARGV[2]), tonumber(ARGV[3])
+  local capacity, cost = tonumber(ARGV[4]), tonumber(ARGV[5])
+  local stored = redis.call('HMGET', KEYS[1], 'level', 'second')
+  local level, last = tonumber(stored[1]), tonumber(stored[2]) or second
+  second = math.max(second, last)
+  local recovered = math.floor((second - last) * rate)
+  local allowed
+  if ARGV[1] == 'token_bucket' then
+    level = math.min(capacity, (level or capacity) + recovered)
+    allowed = level >= cost
+    if allowed then level = level - cost end
+  else
+    level = math.max(0, (level or 0) - recovered)
+    allowed = level < capacity
+    if allowed then level = level + cost end
+  end
+  if allowed or not stored[1] then
+    redis.call('HSET', KEYS[1], 'level', string.format('%.0f', level), 'second', second)
+    redis.call('PEXPIRE', KEYS[1], ARGV[6])
+  end
+  return {allowed and 1 or 0, level}
+  """
+
+  defguardp is_scale(scale) when is_integer(scale) and scale > 0
+
+  @spec fixed_hit(t(), integer(), term(), pos_integer(), number(), integer()) :: decision()
+  def fixed_hit(limiter, now, key, scale, limit, increment) when is_number(limit) do
+    case fixed_inc(limiter, now, key, scale, increment) do
+      count when count <= limit -> {:allow, count}
+      _above -> {:deny, window_end(now, scale) - div(now, 1000)}
+    end
+  end
+
+  @spec fixed_inc(t(), integer(), term(), pos_integer(), integer()) :: integer()
+  def fixed_inc(limiter, now, key, scale, increment) when is_scale(scale) do
+    Commands.outside_transaction!("a rate limiter")
+    name = window(limiter, now, key, scale)
+    expire = ["PEXPIREAT", name, window_end(now, scale) + @linger]
+    [count, _expires] = Commands.atomic!([["INCRBY", name, increment], expire], limiter.target)
+    count + count(limiter, legacy_window(limiter, now, key, scale))
+  end
+
+  @spec fixed_set(t(), integer(), term(), pos_integer(), integer()) :: integer()
+  def fixed_set(limiter, now, key, scale, count) when is_scale(scale) and is_integer(count) do
+    if legacy = legacy_window(limiter, now, key, scale),
+      do: FerricStore.del!(legacy, limiter.target)
+
+    options = [pxat: window_end(now, scale) + @linger] ++ limiter.target
+    FerricStore.set!(window(limiter, now, key, scale), count, options)
+    count
+  end
+
+  @spec fixed_get(t(), integer(), term(), pos_integer()) :: integer()
+  def fixed_get(limiter, now, key, scale) when is_scale(scale) do
+    count(limiter, window(limiter, now, key, scale)) +
+      count(limiter, legacy_window(limiter, now, key, scale))
+  end
+
+  @spec fixed_expires_at(t(), integer(), term(), pos_integer()) :: non_neg_integer()
+  def fixed_expires_at(limiter, now, key, scale) when is_scale(scale) do
+    if FerricStore.exists!(window(limiter, now, key, scale), limiter.target) > 0 or
+         legacy_window(limiter, now, key, scale) != nil,
+       do: window_end(now, scale),
+       else: 0
+  end
+
+  @doc "Keeps one member per hit, scored by when it leaves the window. Denied hits count too."
+  @spec sliding_hit(t(), integer(), term(), pos_integer(), number()) :: decision()
+  def sliding_hit(limiter, now, key, scale, limit) when is_scale(scale) and is_number(limit) do
+    Commands.outside_transaction!("a rate limiter")
+    name = name(limiter, :sliding_window, key)
+    leaves = now + scale * 1000
+    expires = div(leaves, 1000) + @linger
+
+    commands = [
+      ["ZREMRANGEBYSCORE", name, "-inf", now],
+      ["ZADD", name, leaves, [<<leaves::64>>, :crypto.strong_rand_bytes(8)]],
+      ["PEXPIREAT", name, expires, "NX"],
+      ["PEXPIREAT", name, expires, "GT"],
+      ["ZCARD", name],
+      ["ZRANGE", name, 0, 0]
+    ]
+
+    case commands |> Commands.atomic!(limiter.target) |> Enum.take(-2) do
+      [count, _oldest] when count <= limit -> {:allow, count}
+      [_above, [oldest]] -> {:deny, round((leaving_time(oldest) - now) / 1000)}
+    end
+  end
+
+  @spec sliding_get(t(), integer(), term()) :: non_neg_integer()
+  def sliding_get(limiter, now, key) do
+    name = name(limiter, :sliding_window, key)
+    FerricStore.command!(["ZCOUNT", name, "(#{now}", "+inf"], limiter.target)
+  end
+
+  @doc "The bucket is deleted `ttl` milliseconds after its last change."
+  @spec bucket_hit(t(), integer(), bucket(), term(), {number(), integer(), integer()}, integer()) ::
+          decision()
+  def bucket_hit(limiter, now, kind, key, {rate, capacity, cost}, ttl)
+      when is_number(rate) and is_integer(capacity) and is_integer(cost) do
+    Commands.outside_transaction!("a rate limiter")
+    arguments = [kind, div(now, 1_000_000), rate, capacity, cost, ttl]
+
+    case FerricStore.eval(@bucket, [name(limiter, kind, key)], arguments, limiter.target) do
+      [1, level] -> {:allow, level}
+      [0, _level] -> {:deny, @bucket_retry}
+      {:error, message} -> raise FerricStore.Error, explain(message, kind)
+    end
+  end
+
+  @doc "Returns the level after the last allowed hit."
+  @spec bucket_get(t(), bucket(), term()) :: integer()
+  def bucket_get(limiter, kind, key),
+    do:
+      String.to_integer(
+        FerricStore.hget!(name(limiter, kind, key), "level", limiter.target) || "0"
+      )
+
+  defp explain(message, kind) do
+    if message =~ "scripts are turned off",
+      do: "ERR the #{inspect(kind)} algorithm needs a store with scripting: true",
+      else: message
+  end
+
+  defp leaving_time(member), do: :binary.decode_unsigned(binary_part(member, 0, 8))
+
+  defp count(_limiter, nil), do: 0
+  defp count(limiter, name), do: String.to_integer(FerricStore.get!(name, limiter.target) || "0")
+
+  defp window(limiter, now, key, scale),
+    do: name(limiter, "#{scale}:#{div(now, scale * 1000)}", key)
+
+  defp window_end(now, scale), do: (div(now, scale * 1000) + 1) * scale
+
+  # Earlier releases counted a term under its inspected text, which can differ between Elixir
+  # versions and can equal a string key. Their counters are those that do not linger.
+  defp legacy_window(_limiter, _now, key, _scale) when is_binary(key), do: nil
+
+  defp legacy_window(limiter, now, key, scale) do
+    name = window(limiter, now, inspect(key, limit: :infinity), scale)
+    if FerricStore.pexpiretime!(name, limiter.target) == window_end(now, scale), do: name
+  end
+
+  defp name(limiter, scope, key) when is_binary(key),
+    do: "hammer:#{inspect(limiter.name)}:#{scope}:#{key}"
+
+  defp name(limiter, scope, key),
+    do: "hammer:#{inspect(limiter.name)}:term:#{scope}:#{TermKey.encode(key)}"
+end
