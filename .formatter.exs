@@ -3,6 +3,7 @@
   inputs: [
     "{mix,cargo_compiler,.formatter}.exs",
     "{bench,config,lib,test}/**/*.{ex,exs}",
+    "scripts/lib/adapters/**/*.exs",
     "examples/embedding/{mix,.formatter}.exs",
     "examples/embedding/{config,lib,test}/**/*.{ex,exs}"
   ]
