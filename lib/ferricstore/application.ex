@@ -17,6 +17,7 @@ defmodule FerricStore.Application do
   @impl Application
   def start(_type, _arguments) do
     :ok = FerricStore.Embedded.Flights.prepare()
+    :ok = FerricStore.Embedded.Turns.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
     children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
 

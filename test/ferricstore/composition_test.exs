@@ -8,11 +8,14 @@ defmodule FerricStore.CompositionTest do
 
   @moduletag timeout: 300_000
 
+  # Thousands of waits for the log would take most of the time.
+  @options [name: FerricStore, data_dir: :memory, durability: :async]
+
   # It never returns, so it has a test of its own below.
   @apart [rollback: 1]
 
   setup_all do
-    {:ok, store} = FerricStore.start_link(data_dir: :memory)
+    {:ok, store} = FerricStore.start_link(@options)
     calls = calls()
     setups = Enum.uniq_by(calls, & &1.fixture)
     untouched = Map.new(setups, &{&1.fixture, observe(&1, fn -> nil end).state})
@@ -27,7 +30,7 @@ defmodule FerricStore.CompositionTest do
   end
 
   setup context do
-    start_store([name: FerricStore, data_dir: :memory] ++ Map.get(context, :store, []))
+    start_store(@options ++ Map.get(context, :store, []))
     :ok
   end
 
@@ -235,7 +238,7 @@ defmodule FerricStore.CompositionTest do
   defp observe(call, fun) do
     task =
       Task.async(fn ->
-        for db <- 0..1, do: :ok = FerricStore.flushdb(db: db)
+        for db <- 0..1, FerricStore.dbsize(db: db) > 0, do: :ok = FerricStore.flushdb(db: db)
         replies = FerricStore.pipeline(call.fixture)
         assert Enum.filter(replies, &match?({:error, _}, &1)) == []
         :ok = FerricStore.subscribe("news")

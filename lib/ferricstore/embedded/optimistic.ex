@@ -6,7 +6,7 @@ defmodule FerricStore.Embedded.Optimistic do
   so the guarantees hold against every client, not only against this VM's processes.
   """
 
-  alias FerricStore.Embedded.{CommandKind, Deadline, Scope, Session}
+  alias FerricStore.Embedded.{CommandKind, Deadline, Scope, Session, Turns}
 
   @type error :: {:error, String.t()}
   @type command :: [binary(), ...]
@@ -14,19 +14,30 @@ defmodule FerricStore.Embedded.Optimistic do
   @typedoc "Given the reply to a read, returns a result and the commands that are to follow it."
   @type decide :: (term() -> {result :: term(), [command()]})
 
-  # In the process dictionary: the current attempt's queued commands, last first, and the error
-  # that has doomed it.
+  # In the process dictionary: the current attempt's queued commands, last first, the keys that it
+  # has read, and the error that has doomed it.
   @queue :ferric_queue
+  @read :ferric_read
   @failure :ferric_failure
 
   @attempts 100
 
-  # Milliseconds. The range of the random pause before a retry doubles up to this.
-  @longest_pause 128
+  # After so many conflicts, a transaction claims its keys.
+  @claim_after 3
 
   @doc "Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes."
   @spec run(Scope.site(), (() -> result)) :: {:ok, result} | {:error, term()} when result: term()
-  def run(site, fun), do: if(Scope.transaction?(), do: savepoint(fun), else: retry(site, fun, 1))
+  def run(site, fun) do
+    if Scope.transaction?() do
+      savepoint(fun)
+    else
+      try do
+        retry(site, fun, 1)
+      after
+        Turns.release()
+      end
+    end
+  end
 
   @doc "Aborts the innermost transaction."
   @spec rollback(term()) :: no_return()
@@ -126,12 +137,13 @@ defmodule FerricStore.Embedded.Optimistic do
 
   defp retry(site, fun, number) do
     case with({:ok, place} <- Scope.place(site, :shared), do: attempt(site, place, fun)) do
-      :conflict when number == @attempts ->
+      {:conflict, _keys} when number == @attempts ->
         {:error, "ERR the transaction conflicted with other writes #{@attempts} times"}
 
-      :conflict ->
-        range = min(Bitwise.bsl(1, number - 1), @longest_pause)
-        Process.sleep(Deadline.limit(:rand.uniform(range) - 1))
+      {:conflict, keys} ->
+        Turns.release()
+        Turns.back_off(number)
+        if number >= @claim_after, do: Turns.claim(site, keys)
         if Deadline.passed?(), do: timed_out(), else: retry(site, fun, number + 1)
 
       outcome ->
@@ -142,17 +154,18 @@ defmodule FerricStore.Embedded.Optimistic do
   defp attempt(site, place, fun) do
     Process.put(@queue, [])
 
-    with {:ok, result} <- Scope.intercept(site, &take(place, &1), fn -> savepoint(fun) end),
+    with {:ok, result} <- Scope.intercept(site, &take(site, place, &1), fn -> savepoint(fun) end),
          nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
          {:ok, _place} <- Scope.place(site, :shared) do
       case commit(place, Enum.reverse(Process.get(@queue))) do
-        nil -> :conflict
+        nil -> {:conflict, Process.get(@read, [])}
         {:error, _message} = error -> error
         replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
       end
     end
   after
     Process.delete(@queue)
+    Process.delete(@read)
     Process.delete(@failure)
     if Session.cached?(place), do: call(place, ["UNWATCH"])
   end
@@ -160,10 +173,10 @@ defmodule FerricStore.Embedded.Optimistic do
   defp timed_out,
     do: {:error, "TIMEOUT the transaction did not commit in time; nothing was written"}
 
-  defp take(place, command) do
+  defp take(site, place, command) do
     case Process.get(@failure) || CommandKind.of(place, command) do
       :query -> read(place, command)
-      :read -> with :ok <- fail(watch(place, command)), do: read(place, command)
+      :read -> with :ok <- fail(watch(site, place, command)), do: read(place, command)
       :write -> enqueue(command)
       :script -> with :ok <- fail(check_script(place, command)), do: enqueue(command)
       error -> fail(error)
@@ -178,13 +191,22 @@ defmodule FerricStore.Embedded.Optimistic do
   defp fail(:ok), do: :ok
   defp fail({:error, _message} = error), do: tap(error, &Process.put(@failure, &1))
 
-  defp watch(place, command) do
+  defp watch(site, place, command) do
     case call(place, ["COMMAND", "GETKEYS" | command]) do
-      [_ | _] = keys -> call(place, ["WATCH" | keys])
-      {:error, "ERR unknown" <> _} = disabled -> disabled
-      {:error, "TIMEOUT" <> _} = error -> error
+      [_ | _] = keys ->
+        Turns.yield(site, keys)
+        Process.put(@read, keys ++ Process.get(@read, []))
+        call(place, ["WATCH" | keys])
+
+      {:error, "ERR unknown" <> _} = disabled ->
+        disabled
+
+      {:error, "TIMEOUT" <> _} = error ->
+        error
+
       # It has no keys, or it is malformed and will say so itself.
-      _none -> :ok
+      _none ->
+        :ok
     end
   end
 
