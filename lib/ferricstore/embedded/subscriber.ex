@@ -53,6 +53,7 @@ defmodule FerricStore.Embedded.Subscriber do
     # The store drops a subscriber that has overflowed with an exit signal.
     Process.flag(:trap_exit, true)
     Process.monitor(subscriber)
+    FerricStore.Resident.await_reloads()
     {:ok, %{store: store, subscriber: subscriber, place: nil, monitor: nil, wanted: []}}
   end
 
