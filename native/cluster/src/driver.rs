@@ -118,7 +118,7 @@ impl Environment for Driver {
     fn remove_old_store(&mut self) {
         // Whatever stays is removed before the next snapshot is received.
         self.spawn("ferric-trash", |shared| {
-            if let Err(error) = shared.snapshots.remove_old_store(&shared.store) {
+            if let Err(error) = shared.snapshots.remove_old_store(shared) {
                 shared.warnings.warn(&format!("cannot remove the replaced store: {error}"));
             }
         });

@@ -85,6 +85,21 @@ pub enum Command {
     Recover,
 }
 
+impl std::fmt::Display for Command {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Command::Add(name, address) => write!(f, "add {name} at {address}"),
+            Command::Replace(name) => write!(f, "replace {name}"),
+            Command::Promote(name) => write!(f, "promote {name} to voter"),
+            Command::Remove(name) => write!(f, "remove {name}"),
+            Command::Transfer(Some(name)) => write!(f, "transfer leadership to {name}"),
+            Command::Transfer(None) => f.write_str("transfer leadership"),
+            Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
+            Command::Recover => f.write_str("recover"),
+        }
+    }
+}
+
 /// Why a command was not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {

@@ -104,6 +104,8 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
         if let Err(error) = &connected
             && purpose == Purpose::Control
             && (!is_blank || error.kind() == ErrorKind::PermissionDenied)
+            // With a roster, the state machine tells a peer that is joining from one that is lost.
+            && (error.kind() != ErrorKind::NotConnected || node.own.read().ids.is_empty())
         {
             let Peer { name, address } = peer;
             node.warnings.warn(&format!("cannot connect to peer {name} at {address}: {error}"));
@@ -189,7 +191,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     } else if greeting.cluster == own.cluster || purpose.admits(greeting.cluster) {
         Ok(handshake.finish())
     } else if greeting.cluster == 0 || own.cluster == 0 {
-        Err(Error::other("it has not joined this cluster"))
+        Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))
     } else {
         Err(refused("it belongs to another cluster"))
     };

@@ -33,6 +33,8 @@ pub struct Board {
     pub own: RwLock<Greeting>,
     /// The name of the store's directory.
     pub store: RwLock<String>,
+    /// A write that was to make the other directory the store has failed, but may be on disk.
+    pub(crate) is_store_uncertain: AtomicBool,
     /// How the store is to be opened.
     pub opening: Mutex<Opening>,
     /// Notified when the node has joined a cluster, and when its store is no longer withheld.
@@ -66,6 +68,12 @@ impl Board {
     /// Whether no member can be a node of release 1eb4713.
     pub fn is_finalized(&self) -> bool {
         self.is_finalized.load(Ordering::Acquire)
+    }
+
+    /// Whether the directory that is not in use may be changed. If a restart could take it for the
+    /// store, it must keep the frames that belong to the configuration in MEMBER.
+    pub fn is_spare_store_free(&self) -> bool {
+        !self.is_store_uncertain.load(Ordering::Acquire)
     }
 
     /// Reports how much of a snapshot the peer `name` has.

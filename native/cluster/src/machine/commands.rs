@@ -61,7 +61,7 @@ impl<E: Environment> Machine<E> {
         if let Some(Err(reason)) = self.leading().map(|open| open.set.can_change(&change)) {
             return not_yet(reason.to_string());
         }
-        log::info!("starting a membership change: {command:?}");
+        log::info!("starting a membership change: {command}");
         self.propose(change);
         Ok(())
     }
@@ -254,7 +254,9 @@ impl<E: Environment> Machine<E> {
         let membership = Membership::new(identity, Roster { version: VERSION, nodes });
         let extension = Membership { is_seeding: true, ..membership }.encode();
         let members = Members::voting(&[own.node]);
-        if let Err(error) = self.write_member(Member { cluster, members, extension, ..member }) {
+        // The operator accepts what the store lacks now, but not what it may lose before it reopens.
+        let member = Member { cluster, members, extension, end: None, ..member };
+        if let Err(error) = self.write_member(member) {
             self.suspend(&error);
             return invalid(error.to_string());
         }

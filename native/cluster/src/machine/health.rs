@@ -23,6 +23,8 @@ const FRAME_ALIGNMENT: u64 = 4096;
 pub(super) struct Shortage {
     free_bytes: u64,
     at: u64,
+    /// It led at the time. A follower's shortage ends when its store takes frames again.
+    has_led: bool,
 }
 
 /// What has been logged about the node's health, so that only changes are.
@@ -40,11 +42,13 @@ impl<E: Environment> Machine<E> {
         self.shortage = if open.store.is_full() {
             // The store goes on refusing for a moment after space has been freed.
             let least = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
-            Some(Shortage { free_bytes: free_bytes().min(least), at: now })
+            let has_led = leads || self.shortage.is_some_and(|last| last.has_led);
+            Some(Shortage { free_bytes: free_bytes().min(least), at: now, has_led })
         } else {
             let segment = 1 << self.settings.segment_shift;
             self.shortage.filter(|last| {
-                !leads && now < last.at + FULL_MS && free_bytes() < last.free_bytes + segment
+                let is_recent = last.has_led && now < last.at + FULL_MS;
+                !leads && is_recent && free_bytes() < last.free_bytes + segment
             })
         };
         let disk = match (open.store.failure(), self.shortage) {

@@ -74,6 +74,7 @@ impl<E: Environment> Machine<E> {
             known: BTreeMap::new(),
             peers: Vec::new(),
             removed_at: None,
+            needed_until: 0,
             open: None,
             sending: Vec::new(),
             repair: super::repair::Repair::default(),

@@ -124,7 +124,7 @@ impl<E: Environment> Machine<E> {
         let last = log.frames.last().map_or(log.before, |(frame, _)| frame.id);
         if std::mem::take(&mut membership.is_seeding) {
             // The whole log counts as committed, and other nodes get it only as a snapshot.
-            (member.members_of, member.end, membership.horizon) = (last, None, last.number);
+            (member.members_of, membership.horizon) = (last, last.number);
         }
         // The others belong to frames that were truncated, or never reached the disk. They must be
         // gone from MEMBER before other frames take those numbers.

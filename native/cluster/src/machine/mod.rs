@@ -52,6 +52,8 @@ pub struct Machine<E: Environment> {
     peers: Vec<Peer>,
     /// The frame of a configuration that is later than its own and does not include this node.
     removed_at: Option<u64>,
+    /// Until when it takes part in elections even if it has been removed.
+    needed_until: u64,
     open: Option<Open<E::Store>>,
     sending: Vec<snapshots::Sending>,
     suspension: Option<hard_state::Suspension>,
@@ -107,9 +109,10 @@ impl<E: Environment> Machine<E> {
     pub fn tick(&mut self) {
         let now = self.env.now_ms();
         self.report_disk(now);
-        self.reopen_failed_follower();
+        self.reopen_failed_store();
+        self.settle_store_name();
         self.watch_store();
-        if !self.is_removed() {
+        if !self.is_removed() || now < self.needed_until {
             self.step(|set| Some(set.tick(now)));
         }
         self.lower_promise(now);

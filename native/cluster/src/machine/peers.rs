@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ferric_consensus::Message;
+
 use super::{Environment, Machine, Peer};
 use crate::configuration::{Entry, Roster};
 use crate::greeting::Greeting;
@@ -10,6 +12,8 @@ use crate::greeting::Greeting;
 const BLANK_MS: u64 = 3000;
 /// A node that is no peer is forgotten after this long without contact.
 const FORGOTTEN_MS: u64 = 30_000;
+/// For how many election timeouts a request for its vote keeps a removed node in the elections.
+const NEEDED_ELECTIONS: u64 = 10;
 
 /// A node that has completed a handshake.
 pub(super) struct Known {
@@ -57,6 +61,14 @@ impl<E: Environment> Machine<E> {
         let member = self.member.member();
         let is_back = |at| member.members_of.number > at && member.members.contains(member.node);
         self.removed_at.is_some_and(|at| !is_back(at))
+    }
+
+    /// A node that asks for this one's vote may not know of its removal, and may be unable to win
+    /// against its longer log. This node then has to lead until the removal is committed again.
+    pub(super) fn note_election(&mut self, message: &Message, now: u64) {
+        if message.is_vote_request() {
+            self.needed_until = now + NEEDED_ELECTIONS * self.election_ms();
+        }
     }
 
     pub(super) fn known_by_id(&self, id: u64) -> Option<&Known> {

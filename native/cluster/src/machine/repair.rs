@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ferric_consensus::Message;
 
-use super::{Environment, Machine, Store};
+use super::{Environment, Machine, Open, Store};
 use crate::status::Standing;
 use crate::{ownership, quarantine};
 
@@ -105,10 +105,13 @@ impl<E: Environment> Machine<E> {
 
     /// The leader's part, at every tick.
     pub(super) fn continue_repair(&mut self, now: u64) {
-        let is_free = self.leading().is_some_and(|open| {
-            open.set.serves_until().is_some() && open.handing_over.is_none() && !open.closing
+        // Corruption can keep a new leader from committing the frame that lets it serve.
+        let is_corrupt = self.repair.corruption.is_some();
+        let is_free = self.leading().is_some_and(|Open { set, handing_over, closing, .. }| {
+            let is_settled = set.serves_until().is_some() || is_corrupt && !set.is_handing_over();
+            is_settled && handing_over.is_none() && !closing
         });
-        if !is_free || self.repair.corruption.is_none() {
+        if !is_free || !is_corrupt {
             self.repair.ends.clear();
         }
         match (is_free, &self.repair.corruption) {

@@ -70,6 +70,7 @@ impl<E: Environment> Machine<E> {
         let now = self.env.now_ms();
         if is_current {
             self.note_message(&message, now);
+            self.note_election(&message, now);
         }
         let Some(open) = self.open.as_mut().filter(|_| is_current) else { return };
         if let Some(sender) = self.known.values_mut().find(|it| it.greeting.node == message.from())
@@ -142,10 +143,12 @@ impl<E: Environment> Machine<E> {
     }
 
     /// A follower whose log has failed may get no further frames to reject: its leader may be
-    /// waiting for those that it already has.
-    pub(super) fn reopen_failed_follower(&mut self) {
-        let follower = self.open.as_ref().filter(|open| open.standing != Standing::Leader);
-        if let Some(reason) = follower.and_then(|open| open.store.failure()) {
+    /// waiting for those that it already has. A leader keeps a failed log only to serve reads.
+    pub(super) fn reopen_failed_store(&mut self) {
+        let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_handing_over();
+        let idle =
+            self.open.as_ref().filter(|it| it.standing != Standing::Leader || is_idle(&it.set));
+        if let Some(reason) = idle.and_then(|open| open.store.failure()) {
             self.lost(reason);
         }
     }

@@ -1,5 +1,7 @@
 //! Decides when a snapshot is sent, and whether one that has arrived replaces the store.
 
+use std::sync::atomic::Ordering;
+
 use ferric_consensus::member::Member;
 use ferric_consensus::{Frame, FrameId};
 
@@ -113,6 +115,7 @@ impl<E: Environment> Machine<E> {
         let member = if is_blank { self.joined(last, sent) } else { self.updated(last, sent) };
         let Some(member) = member else { return false };
         if let Err(error) = self.write_member(Member { store: store.into(), stamp: 0, ..member }) {
+            self.board.is_store_uncertain.store(true, Ordering::Release);
             if is_blank {
                 self.board.warnings.warn(&format!("cannot install a snapshot: {error}"));
             } else {
@@ -128,6 +131,14 @@ impl<E: Environment> Machine<E> {
             self.reopen(None);
         }
         true
+    }
+
+    /// Overwrites what a failed installation may have left in MEMBER.
+    pub(super) fn settle_store_name(&mut self) {
+        let (io, dir) = (&*self.settings.io, &self.settings.dir);
+        if !self.board.is_spare_store_free() && self.member.repair(io, dir).is_ok() {
+            self.board.is_store_uncertain.store(false, Ordering::Release);
+        }
     }
 
     /// MEMBER for a blank node that joins with a snapshot.

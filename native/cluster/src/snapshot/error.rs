@@ -23,6 +23,8 @@ pub(crate) enum Error {
     InvalidName,
     #[error("another snapshot transfer is in progress")]
     Busy,
+    #[error("the node cannot write its MEMBER file")]
+    MemberUnwritten,
     #[error("the previous attempt failed too recently")]
     BackingOff,
     #[error("cannot start a thread: {0}")]

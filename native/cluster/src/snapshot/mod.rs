@@ -25,9 +25,10 @@ use std::time::Duration;
 use ferric_consensus::FrameId;
 use ferric_engine::Engine;
 use ferric_engine::io::Io;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
 use crate::event::Snapshot;
+use crate::machine::Board;
 use crate::platform::now_ms;
 use crate::stream::Stream;
 use error::{Error, Result};
@@ -143,17 +144,17 @@ impl Snapshots {
         sent
     }
 
-    /// Receives a snapshot beside the store named `store`. `install` says whether the node has
+    /// Receives a snapshot beside the store of `node`. `install` says whether the node has
     /// switched to it.
     fn receive(
         &self,
         stream: &mut Stream,
-        store: &RwLock<String>,
+        node: &Board,
         install: impl FnOnce(Snapshot) -> bool,
     ) -> Result<()> {
         let socket = stream.socket().try_clone()?;
         let mut channel = Channel::new(stream)?;
-        let received = self.receiving(socket, store, |partial, store| {
+        let received = self.receiving(socket, node, |partial, store| {
             channel.send(Kind::Ready, &[])?;
             let header = channel.expect(Kind::Header)?.split_first_chunk();
             let (last, header) = header.ok_or(Error::Malformed)?;
@@ -169,10 +170,10 @@ impl Snapshots {
     fn receive_legacy(
         &self,
         stream: &mut Stream,
-        store: &RwLock<String>,
+        node: &Board,
         install: impl FnOnce(Snapshot) -> bool,
     ) -> Result<()> {
-        self.receiving(stream.socket().try_clone()?, store, |partial, store| {
+        self.receiving(stream.socket().try_clone()?, node, |partial, store| {
             // The next attempt begins from scratch.
             let last = legacy::receive(stream, partial).inspect_err(|_| drop(partial.remove()))?;
             let snapshot = Snapshot { last, store, header: Vec::new() };
@@ -184,7 +185,7 @@ impl Snapshots {
     fn receiving(
         &self,
         socket: TcpStream,
-        store: &RwLock<String>,
+        node: &Board,
         receive: impl FnOnce(&Partial, &'static str) -> Result<()>,
     ) -> Result<()> {
         // The previous sender has given up or no longer leads, and may be unable to say so.
@@ -194,7 +195,7 @@ impl Snapshots {
             let _ = previous.shutdown(Shutdown::Both);
         }
         let mut ended_at = self.incoming.try_lock_for(TAKEOVER).ok_or(Error::Busy)?;
-        let (partial, name) = self.unused(store)?;
+        let (partial, name) = self.unused(node)?;
         let received = receive(&partial, name);
         if received.is_ok() {
             // `unused` tries again.
@@ -208,32 +209,35 @@ impl Snapshots {
     }
 
     /// The store directory that is not in use. Requires the lock `incoming`.
-    fn unused(&self, store: &RwLock<String>) -> Result<(Partial, &'static str)> {
-        let current = store.read().clone();
+    fn unused(&self, node: &Board) -> Result<(Partial, &'static str)> {
+        if !node.is_spare_store_free() {
+            return Err(Error::MemberUnwritten);
+        }
+        let current = node.store.read().clone();
         // After a crash during its installation, it must not pass for a partial snapshot later.
         Partial::at(&self.io, self.dir.join(&current)).unmark()?;
         let name = STORES[usize::from(current == STORES[0])];
         Ok((Partial::at(&self.io, self.dir.join(name)), name))
     }
 
-    /// Removes the store that the one named `store` has replaced, now that this one has opened.
-    pub(crate) fn remove_old_store(&self, store: &RwLock<String>) -> Result<()> {
-        let opened = store.read().clone();
+    /// Removes the store that the current one has replaced, now that this one has opened.
+    pub(crate) fn remove_old_store(&self, node: &Board) -> Result<()> {
+        let opened = node.store.read().clone();
         // A transfer that holds the lock for longer removes it too.
         let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
-        let (unused, name) = self.unused(store)?;
+        let (unused, name) = self.unused(node)?;
         if name == opened || unused.exists()? { Ok(()) } else { unused.remove() }
     }
 
     /// Removes what interrupted transfers have left: the outgoing backup, and a partial snapshot
     /// that has been abandoned or whose space is needed.
-    fn clean_up(&self, store: &RwLock<String>, is_full: bool, now: u64) -> Result<()> {
+    fn clean_up(&self, node: &Board, is_full: bool, now: u64) -> Result<()> {
         if let Some(_idle) = self.outgoing.try_lock() {
             let dir = self.dir.join(OUTGOING);
             remove_dir(&*self.io, &dir).map_err(Error::disk(&dir))?;
         }
         let Some(ended_at) = self.incoming.try_lock() else { return Ok(()) };
-        let (partial, _) = self.unused(store)?;
+        let (partial, _) = self.unused(node)?;
         if (is_full || now >= *ended_at + KEEP_PARTIAL_MS) && partial.exists()? {
             log::info!("removing a partial snapshot");
             partial.remove()?;

@@ -61,8 +61,8 @@ pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, na
         answer.recv().unwrap_or(false)
     };
     let received = match purpose {
-        Purpose::Copy => shared.snapshots.receive_legacy(stream, &shared.store, install),
-        _ => shared.snapshots.receive(stream, &shared.store, install),
+        Purpose::Copy => shared.snapshots.receive_legacy(stream, shared, install),
+        _ => shared.snapshots.receive(stream, shared, install),
     };
     if let Err(error) = received {
         shared.warnings.warn(&format!("receiving a snapshot from {name} failed: {error}"));
@@ -75,7 +75,7 @@ pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
         std::thread::sleep(CLEANUP_INTERVAL);
         let Some(shared) = shared.upgrade() else { return };
         let is_full = shared.status.lock().disk == Disk::Full;
-        if let Err(error) = shared.snapshots.clean_up(&shared.store, is_full, now_ms()) {
+        if let Err(error) = shared.snapshots.clean_up(&shared, is_full, now_ms()) {
             shared.warnings.warn(&format!("cannot remove the remains of a snapshot: {error}"));
         }
     }

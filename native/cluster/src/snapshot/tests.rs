@@ -74,8 +74,14 @@ fn snapshots(io: &SimIo) -> Snapshots {
     Snapshots::new(&dynamic(io), Path::new("/node"))
 }
 
-fn store() -> RwLock<String> {
-    RwLock::new(FIRST_STORE.into())
+fn node_with(store: &str) -> Board {
+    let board = Board::default();
+    *board.store.write() = store.into();
+    board
+}
+
+fn store() -> Board {
+    node_with(FIRST_STORE)
 }
 
 /// Runs `send` against a receiver with the disk `io`.
@@ -122,6 +128,15 @@ fn assert_has_keys(io: &SimIo, count: u64) {
 
 fn files(io: &SimIo, dir: &str) -> Vec<PathBuf> {
     io.file_names().into_iter().filter(|path| path.starts_with(dir)).collect()
+}
+
+#[test]
+fn a_directory_that_member_may_name_is_not_overwritten() {
+    let (io, node) = (SimIo::new(), store());
+    node.is_store_uncertain.store(true, std::sync::atomic::Ordering::Release);
+    let (_near, far) = sockets();
+    let received = snapshots(&io).receive(&mut Stream::Plain(far), &node, |_| true);
+    assert!(matches!(received, Err(Error::MemberUnwritten)));
 }
 
 #[test]
@@ -265,7 +280,7 @@ fn a_snapshot_that_the_node_declined_is_not_sent_again() {
         leader.send(&mut Stream::Plain(near), u64::MAX).expect_err("declined");
     });
     // As after a crash between the write to MEMBER and the removal of the marker.
-    let (installed, switched) = (io.snapshot(), RwLock::new("store-2".into()));
+    let (installed, switched) = (io.snapshot(), node_with("store-2"));
     snapshots(&installed).remove_old_store(&switched).expect("nothing to remove");
     assert_has_keys(&installed, KEYS);
     assert_eq!(transfer(&leader, &io).transferred, 0);

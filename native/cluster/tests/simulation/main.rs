@@ -114,6 +114,36 @@ fn a_store_that_does_not_open_is_restored_by_a_leader_that_joined_later() {
 }
 
 #[test]
+fn a_removed_node_leads_if_the_others_cannot_be_elected_without_it() {
+    hold_invariants(Kind::Model, 14447..14448);
+}
+
+#[test]
+fn a_store_that_is_lost_right_after_a_forced_recovery_does_not_count() {
+    hold_invariants(Kind::Model, 7077..7078);
+}
+
+#[test]
+fn a_leader_whose_log_fails_before_it_serves_reopens_it() {
+    hold_invariants(Kind::Model, 22423..22424);
+}
+
+#[test]
+fn a_corrupt_leader_resigns_before_it_serves() {
+    hold_invariants(Kind::Model, 18080..18081);
+}
+
+#[test]
+fn a_snapshot_is_not_received_into_a_directory_that_member_may_name() {
+    hold_invariants(Kind::Model, 20750..20751);
+}
+
+#[test]
+fn a_follower_is_not_full_after_a_brief_shortage() {
+    hold_invariants(Kind::Model, 24924..24925);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let summary = |seed| {
         let mut summary = Summary::default();

@@ -407,6 +407,10 @@ impl World {
             None => (0, Members::voting(&own.members), Roster::default()),
         };
         drop((own, header));
+        // After a power cut, the new cluster has not reached the disk, and nobody hears of it.
+        if self.nodes[at].disk.is_off() && self.histories.iter().all(|it| it.cluster != cluster) {
+            return Ok(());
+        }
         if is_finalized && self.nodes[at].is_old {
             return Err("cluster version exceeded: an old node has a new MEMBER".into());
         }

@@ -149,7 +149,8 @@ impl World {
         let Some((cluster, own)) = statuses else { return Ok(false) };
         let name = name_of(at);
         let is_member = cluster.members.iter().any(|member| member.id == own.id);
-        if cluster.version < VERSION {
+        let is_foreign = ![0, cluster.cluster].contains(&own.cluster) && !self.is_troubled;
+        if cluster.version < VERSION && !is_foreign {
             self.command(leader, Command::Finalize)?;
         } else if cluster.is_changing {
             // One change at a time.

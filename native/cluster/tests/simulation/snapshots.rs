@@ -131,6 +131,9 @@ impl World {
         let Some(process) = self.nodes[at].process.as_ref().filter(|it| it.inbox.is_empty()) else {
             return Ok(Stage::Ended(false));
         };
+        if !process.board.is_spare_store_free() {
+            return Ok(Stage::Ended(false));
+        }
         let store = process.spare_store();
         if let Err(error) = self.nodes[at].disk.write(&store_dir(store), image) {
             log::debug!("n{at} cannot store a snapshot: {error}");
