@@ -9,7 +9,7 @@ defmodule FerricStore.Signals do
 
   use GenServer
   require Logger
-  alias FerricStore.Native
+  alias FerricStore.{Native, Store}
 
   # Milliseconds.
   @pause 10
@@ -45,6 +45,7 @@ defmodule FerricStore.Signals do
 
   @impl GenServer
   def handle_info({:ferric_signal, name}, :running) do
+    if store = Store.whereis(FerricStore), do: Process.monitor(store)
     :persistent_term.put({__MODULE__, :stopping}, true)
     Logger.notice("#{name} received - shutting down")
     {:noreply, :stopping, {:continue, :stop}}
@@ -53,6 +54,21 @@ defmodule FerricStore.Signals do
   # It stops already.
   def handle_info({:ferric_signal, _name}, :stopping), do: {:noreply, :stopping}
   def handle_info(:stop, :stopping), do: {:noreply, :stopping, {:continue, :stop}}
+
+  # Its supervisor has given up waiting, and the exit status must not report a graceful shutdown.
+  def handle_info({:DOWN, _monitor, :process, _store, :killed}, :stopping) do
+    seconds = div(Store.Supervisor.shutdown_timeout(), 1000)
+
+    Logger.error(
+      "the store did not close within #{seconds} s; its disk may be hung. " <>
+        "The next start recovers as after a crash"
+    )
+
+    Logger.flush()
+    System.halt(1)
+  end
+
+  def handle_info({:DOWN, _monitor, :process, _store, _reason}, state), do: {:noreply, state}
 
   @impl GenServer
   def handle_continue(:stop, :stopping) do

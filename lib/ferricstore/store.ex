@@ -211,6 +211,10 @@ defmodule FerricStore.Store do
   @spec await(name(), timeout()) :: :ok
   def await(name, timeout \\ :infinity), do: GenServer.call(process_name(name), :await, timeout)
 
+  @doc false
+  @spec whereis(name()) :: pid() | nil
+  def whereis(name), do: Process.whereis(process_name(name))
+
   @doc "Returns the current state of the store."
   @spec status(name()) :: status()
   def status(name), do: name |> health() |> elem(0)

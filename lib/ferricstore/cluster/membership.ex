@@ -162,6 +162,9 @@ defmodule FerricStore.Cluster.Membership do
 
   defp join(%{name: name}, %{name: name}, _operation), do: {:done, "#{name} is the leader"}
 
+  # The leader refuses this and says why, whether or not the node can be reached.
+  defp join(%{finalized: false}, peer, operation), do: run(operation, "adding #{peer.name}")
+
   defp join(leader, peer, operation) do
     with {:ok, node} <- probe(peer) do
       case Enum.find(leader.members, &(&1.id == node.id)) do
