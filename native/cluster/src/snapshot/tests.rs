@@ -134,7 +134,8 @@ fn files(io: &SimIo, dir: &str) -> Vec<PathBuf> {
 fn a_directory_that_member_may_name_is_not_overwritten() {
     let (io, node) = (SimIo::new(), store());
     node.is_store_uncertain.store(true, std::sync::atomic::Ordering::Release);
-    let (_near, far) = sockets();
+    let (near, far) = sockets();
+    near.shutdown(Shutdown::Write).expect("shut down");
     let received = snapshots(&io).receive(&mut Stream::Plain(far), &node, |_| true);
     assert!(matches!(received, Err(Error::MemberUnwritten)));
 }
