@@ -76,6 +76,8 @@ defmodule FerricStore.ControlTest do
     assert :gen_tcp.recv(socket, 0, @timeout) == {:ok, "ohalf way"}
     assert_receive {:running, worker}, @timeout
     monitor = Process.monitor(worker)
+    # Monitoring is asynchronous. This call returns once the worker has handled the request.
+    assert Process.alive?(worker)
     assert run(name, ["secret", "cluster", "a b", ""]) == {1, "", ~S(["a b", ""])}
     :gen_tcp.close(socket)
     assert_receive {:DOWN, ^monitor, :process, _worker, :killed}, @timeout
