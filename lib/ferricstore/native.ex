@@ -400,8 +400,6 @@ defmodule FerricStore.Native do
     case module.load_nif(path) do
       # This module was reloaded, and the library has stayed.
       {:error, {:reload, _text}} -> :ok
-      # An older prebuilt library is bound to this module, and does not survive its reloading.
-      {:error, {:bad_lib, ~c"Library module name" ++ _}} -> :erlang.load_nif(path, 0)
       result -> result
     end
   end
