@@ -36,6 +36,12 @@ pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<
         for batch in of_shard.chunks(BATCH) {
             let guard = epoch::pin();
             let mut shard = core.shards[usize::from(of_shard[0].shard)].write();
+            // Each entry is a cache miss in a large index; these overlap.
+            for moved in batch {
+                if let Some(space) = shard.spaces.iter().find(|space| space.id == moved.space) {
+                    space.index.prefetch(moved.hash);
+                }
+            }
             let fold = |moved: &Move| repoint(core, &mut shard, moved, &guard);
             folds.extend(batch.iter().filter_map(fold));
         }
