@@ -105,6 +105,10 @@ defmodule FerricStore do
   which it returns `{:error, "TIMEOUT …"}`. A write that has timed out may still take effect. A
   blocking command such as `blpop/3` ends as it does after its own timeout.
 
+  A result that you could not get again is never dropped. Once a write that returns more than `:ok`,
+  such as `lpop/2` or `incr/2`, has taken effect, the call waits for the disk even past its timeout.
+  So do a pipeline and a transaction that has committed.
+
       iex> FerricStore.set("greeting", "hello", timeout: 60_000)
       :ok
 

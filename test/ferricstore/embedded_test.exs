@@ -108,6 +108,30 @@ defmodule FerricStore.EmbeddedTest do
     assert {:error, "TIMEOUT" <> _} = Deadline.within(10, wait)
   end
 
+  test "the timeout does not drop what a command has removed" do
+    options = [store: start_store(), timeout: 0]
+
+    for pop <- [
+          fn -> FerricStore.lpop("list", options) end,
+          fn -> elem(FerricStore.blpop("list", 5, options), 1) end,
+          fn -> FerricStore.command(~w(RPOP list), options) end,
+          fn -> hd(FerricStore.pipeline([~w(LPOP list)], options)) end,
+          fn -> hd(FerricStore.pipeline([~w(LPOP list)], [atomic: true] ++ options)) end
+        ] do
+      1 = FerricStore.rpush("list", "job", store: options[:store])
+      assert pop.() == "job"
+    end
+  end
+
+  test "an acknowledgement or a read does not wait for the disk past the timeout", %{store: store} do
+    place = Session.connect(store, FerricStore.Store.handle(store), 0)
+
+    for {command, reply} <- [{~w(SET a 1), :ok}, {~w(GET a), "1"}] do
+      wait = fn -> Session.await_reply(place, command, reply, 2 ** 40) end
+      assert {:error, "TIMEOUT" <> _} = Deadline.within(0, wait)
+    end
+  end
+
   test "the timeout option ends a blocking command, which then takes nothing", %{store: store} do
     assert FerricStore.blpop("list", :infinity, store: store, timeout: 10) == nil
     assert FerricStore.rpush("list", "a", store: store) == 1

@@ -27,6 +27,18 @@ defmodule FerricStore.Embedded.Deadline do
     end
   end
 
+  @doc "Runs `fun` without the deadline that is in force."
+  @spec without((() -> result)) :: result when result: term()
+  def without(fun) do
+    outer = Process.delete(@key)
+
+    try do
+      fun.()
+    after
+      if outer, do: Process.put(@key, outer)
+    end
+  end
+
   @doc "Shortens a wait, in milliseconds, so that it ends at the deadline."
   @spec limit(timeout()) :: timeout()
   def limit(wait) do

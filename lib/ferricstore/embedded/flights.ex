@@ -45,13 +45,20 @@ defmodule FerricStore.Embedded.Flights do
     end
   end
 
-  @doc "Ends a computation and tells those who wait for it."
-  @spec leave(flight(), outcome()) :: :ok
-  def leave({id, janitor}, outcome) do
-    # Taken first, so that a result never reaches those who wait for the next computation.
+  @doc """
+  Tells those who wait now what `decide` returns. It is called once they are known, so that what it
+  finds out is not older than any of their calls.
+  """
+  @spec share(flight(), (() -> outcome())) :: :ok
+  def share({id, _janitor}, decide) do
     waiters = :ets.take(@waiting, id)
+    if waiters == [], do: :ok, else: tell(waiters, decide.())
+  end
+
+  @doc "Ends a computation, and has those who still wait look in the store again."
+  @spec leave(flight()) :: :ok
+  def leave({id, janitor}) do
     remove(id, self())
-    tell(waiters, outcome)
     send(janitor, :done)
     :ok
   end

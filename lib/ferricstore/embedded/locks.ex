@@ -87,9 +87,7 @@ defmodule FerricStore.Embedded.Locks do
     set = ["SET", key, value, "PX", Integer.to_string(ttl)]
 
     # Even in a pipeline, the holder may act only once the lock is durable.
-    commit = fn ->
-      with [reply] <- Optimistic.commit(place, [set], &Session.reply/2), do: reply
-    end
+    commit = fn -> with [reply] <- Optimistic.commit(place, [set], &durably/2), do: reply end
 
     case Telemetry.command(site, set, commit) do
       :ok ->
@@ -104,6 +102,14 @@ defmodule FerricStore.Embedded.Locks do
         release(lock)
         error
     end
+  end
+
+  # The deadline may end this wait, because the guard undoes the write.
+  defp durably(place, command) do
+    {reply, position} = Session.call(place, command)
+
+    with :ok <- if(position == 0, do: :ok, else: Session.await_durable(place, position)),
+         do: reply
   end
 
   defp value(_place, :plain), do: {:ok, Base.encode64(:crypto.strong_rand_bytes(18))}

@@ -119,6 +119,16 @@ defmodule FerricStore.Embedded.Optimistic do
     end
   end
 
+  @doc "Ends a session's watches, and tells whether a watched key had changed."
+  @spec watches(Scope.site(), Session.place()) :: :intact | :broken | :unknown
+  def watches(site, place) do
+    case with({:ok, _place} <- Scope.place(site, :shared), do: commit(place, [], &call/2)) do
+      [] -> :intact
+      nil -> :broken
+      {:error, _message} -> :unknown
+    end
+  end
+
   defp savepoint(fun) do
     queue = Process.get(@queue)
 
@@ -154,8 +164,23 @@ defmodule FerricStore.Embedded.Optimistic do
   defp attempt(site, place, fun) do
     Process.put(@queue, [])
 
-    with {:ok, result} <- Scope.intercept(site, &take(site, place, &1), fn -> savepoint(fun) end),
-         nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
+    try do
+      Scope.intercept(site, &take(site, place, &1), fn -> savepoint(fun) end)
+    catch
+      kind, reason -> conflict(site, place) || :erlang.raise(kind, reason, __STACKTRACE__)
+    else
+      {:ok, result} -> finish(site, place, result)
+      rollback -> conflict(site, place) || rollback
+    end
+  after
+    Process.delete(@queue)
+    Process.delete(@read)
+    Process.delete(@failure)
+    if Session.cached?(place), do: call(place, ["UNWATCH"])
+  end
+
+  defp finish(site, place, result) do
+    with nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
          {:ok, _place} <- Scope.place(site, :shared) do
       case commit(place, Enum.reverse(Process.get(@queue))) do
         nil -> {:conflict, Process.get(@read, [])}
@@ -163,11 +188,12 @@ defmodule FerricStore.Embedded.Optimistic do
         replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
       end
     end
-  after
-    Process.delete(@queue)
-    Process.delete(@read)
-    Process.delete(@failure)
-    if Session.cached?(place), do: call(place, ["UNWATCH"])
+  end
+
+  # A function that gives up may have done so because it read a state that never existed.
+  defp conflict(site, place) do
+    if Session.cached?(place) and watches(site, place) == :broken,
+      do: {:conflict, Process.get(@read, [])}
   end
 
   defp timed_out,

@@ -7,7 +7,7 @@ defmodule FerricStore.Embedded.Scope do
   can contain the other.
   """
 
-  alias FerricStore.Embedded.{Sandbox, Session}
+  alias FerricStore.Embedded.{Deadline, Sandbox, Session}
   alias FerricStore.{Native, Store, Telemetry}
 
   @typedoc """
@@ -110,14 +110,21 @@ defmodule FerricStore.Embedded.Scope do
   @spec intercept(site(), ([binary()] -> term()), (() -> result)) :: result when result: term()
   def intercept(site, runner, fun), do: tie(site, fn -> put(@runner, runner, fun) end)
 
-  @doc "Runs `fun` and then waits for the disk once, for all of its commands."
+  @doc """
+  Runs `fun` and then waits for the disk once, for all of its commands. The deadline does not end
+  that wait, because the result may hold what the commands have removed.
+  """
   @spec defer(site(), (() -> result)) :: result | {:error, String.t()} when result: term()
   def defer(site, fun) do
     deferring = fn -> {fun.(), Process.get(@position)} end
 
     case tie(site, fn -> put(@position, 0, deferring) end) do
-      {result, 0} -> result
-      {result, at} -> with :ok <- Session.await_durable(site.store, site.handle, at), do: result
+      {result, 0} ->
+        result
+
+      {result, at} ->
+        wait = fn -> Session.await_durable(site.store, site.handle, at) end
+        with :ok <- Deadline.without(wait), do: result
     end
   end
 

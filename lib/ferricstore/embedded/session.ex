@@ -12,7 +12,7 @@ defmodule FerricStore.Embedded.Session do
   """
 
   alias FerricStore.{Native, Store}
-  alias FerricStore.Embedded.{Argument, Deadline}
+  alias FerricStore.Embedded.{Argument, CommandKind, Deadline}
 
   @typedoc "Where a command runs."
   @type place :: {Store.name(), database :: non_neg_integer(), Native.store(), Native.session()}
@@ -48,7 +48,24 @@ defmodule FerricStore.Embedded.Session do
         reply
 
       {reply, position} ->
-        with :ok <- await_durable(place, position), do: reply
+        with :ok <- await_reply(place, arguments, reply, position), do: reply
+    end
+  end
+
+  @doc """
+  Waits until the reply to a command is durable. The deadline ends the wait only if the caller loses
+  nothing by it: for a plain acknowledgement or a read. Any other reply, such as a popped element,
+  may be the only copy.
+  """
+  @spec await_reply(place(), Native.command(), term(), Native.wait()) ::
+          :ok | {:error, String.t()}
+  def await_reply(place, arguments, reply, position) do
+    with {:error, "TIMEOUT" <> _} = error <- await_durable(place, position) do
+      Deadline.without(fn ->
+        if reply == :ok or CommandKind.of(place, arguments) in [:read, :query],
+          do: error,
+          else: await_durable(place, position)
+      end)
     end
   end
 

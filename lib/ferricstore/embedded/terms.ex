@@ -198,22 +198,16 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   defp fly(site, flight, request) do
-    compute(site, request)
-  catch
-    kind, reason ->
-      Flights.leave(flight, :again)
-      :erlang.raise(kind, reason, __STACKTRACE__)
-  else
-    # The waiters cannot find this one in the store, and would compute it one after the other.
-    {:declined, result} -> tap(result, &Flights.leave(flight, {:result, &1}))
-    outcome -> tap(unwrap(outcome), fn _result -> Flights.leave(flight, :again) end)
+    unwrap(compute(site, flight, request))
+  after
+    Flights.leave(flight)
   end
 
   defp unwrap({:result, result}), do: result
   defp unwrap({:error, _message} = error), do: error
 
   # The key is watched from before the last look at it, so no write in between is overwritten.
-  defp compute(site, request) do
+  defp compute(site, flight, request) do
     timeout = request.target[:timeout] || :infinity
 
     Optimistic.watching(site, request.key, timeout, fn place ->
@@ -222,11 +216,25 @@ defmodule FerricStore.Embedded.Terms do
       with :error <- stored(Deadline.within(timeout, look)) do
         result = request.fun.()
 
-        if request.keep?.(result),
-          do: Deadline.within(timeout, fn -> keep(site, place, set(request, result), result) end),
-          else: {:declined, result}
+        keep? = request.keep?.(result)
+
+        Deadline.within(timeout, fn ->
+          if keep?,
+            do: keep(site, place, set(request, result), result),
+            else: decline(site, place, flight, result)
+        end)
       end
     end)
+  end
+
+  # The waiters cannot find this result in the store, and would compute it one after the other. If
+  # the key has been written or deleted, however, some of them may have asked for a newer one.
+  defp decline(site, place, flight, result) do
+    Flights.share(flight, fn ->
+      if Optimistic.watches(site, place) == :intact, do: {:result, result}, else: :again
+    end)
+
+    {:result, result}
   end
 
   defp keep(site, place, set, result) do

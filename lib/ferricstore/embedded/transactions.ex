@@ -32,9 +32,11 @@ defmodule FerricStore.Embedded.Transactions do
       ["70", "35"]
 
   If `fun` raises, nothing is written and the exception propagates. `rollback/1` aborts with
-  `{:error, reason}`, as does a command that is rejected while being queued. A command that fails
-  during execution, such as `incr/2` on a non-integer, also returns an error, but the other commands
-  are applied, as in Redis.
+  `{:error, reason}`. In both cases `fun` runs again instead if a key that it read has changed.
+
+  A command that is rejected while being queued aborts with its error. A command that fails during
+  execution, such as `incr/2` on a non-integer, also returns an error, but the other commands are
+  applied, as in Redis.
 
   Transactions nest. A rollback or exception in the inner one discards only its own writes, and the
   rest are committed with the outermost:

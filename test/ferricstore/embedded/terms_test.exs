@@ -160,6 +160,18 @@ defmodule FerricStore.Embedded.TermsTest do
     assert FerricStore.fetch("key", store: store) == :error
   end
 
+  test "a declined result does not reach a fetch that began after a del", %{store: store} do
+    later = fn -> FerricStore.fetch("key", 60, fn -> :new end, store: store) end
+
+    compute = fn ->
+      FerricStore.del("key", store: store)
+      tap(Task.async(later), fn _task -> wait_until(fn -> waiters() == 1 end) end)
+    end
+
+    task = FerricStore.fetch("key", 60, compute, store: store, cache_if: fn _ -> false end)
+    assert Task.await(task, :infinity) == :new
+  end
+
   test "a waiter gives up at its timeout, and a killed computation leaves nothing", %{
     store: store
   } do

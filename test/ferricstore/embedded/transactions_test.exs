@@ -158,6 +158,22 @@ defmodule FerricStore.Embedded.TransactionsTest do
     assert FerricStore.mget(["outer", "inner"], store: store) == ["1", nil]
   end
 
+  test "a transaction that gives up after an inconsistent read runs again", %{store: store} do
+    move = fn -> FerricStore.mset(%{"a" => 100, "b" => 0}, store: store) end
+
+    for give_up <- [&FerricStore.rollback/1, &throw/1, &exit/1, &raise(inspect(&1))] do
+      :ok = FerricStore.mset(%{"a" => 0, "b" => 100}, store: store)
+
+      body = fn ->
+        a = number(store, "a")
+        if a == 0, do: Task.await(Task.async(move), :infinity)
+        with 0 <- a + number(store, "b"), do: give_up.(:no_money)
+      end
+
+      assert FerricStore.transaction(body, store: store) == {:ok, 100}
+    end
+  end
+
   test "fifty processes on one key all commit" do
     store = start_store()
     add = fn -> FerricStore.set("n", number(store, "n") + 1, store: store) end
