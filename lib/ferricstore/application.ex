@@ -18,6 +18,7 @@ defmodule FerricStore.Application do
   def start(_type, _arguments) do
     :ok = FerricStore.Embedded.Flights.prepare()
     :ok = FerricStore.Embedded.Turns.prepare()
+    :ok = FerricStore.Embedded.Sandbox.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
     children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
 

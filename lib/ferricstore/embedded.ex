@@ -66,16 +66,20 @@ defmodule FerricStore.Embedded do
     {store, db}
   end
 
-  @doc "Returns the store name, database number and timeout that the options select."
+  @doc """
+  Returns the store name, database number and timeout that the options select. The store and
+  database default to those of the enclosing transaction or pipeline.
+  """
   @spec resolve(target()) :: {Store.name(), non_neg_integer(), timeout()}
-  def resolve([]), do: {FerricStore, 0, :infinity}
-  def resolve(store: store), do: {store, 0, :infinity}
-  def resolve(db: db), do: {FerricStore, db, :infinity}
+  def resolve([]), do: Scope.defaults()
+  def resolve(store: store), do: put_elem(Scope.defaults(), 0, store)
+  def resolve(db: db), do: put_elem(Scope.defaults(), 1, db)
   def resolve(store: store, db: db), do: {store, db, :infinity}
   def resolve(db: db, store: store), do: {store, db, :infinity}
 
   def resolve(target) do
-    target = Keyword.validate!(target, store: FerricStore, db: 0, timeout: :infinity)
+    {store, db, timeout} = Scope.defaults()
+    target = Keyword.validate!(target, store: store, db: db, timeout: timeout)
     {target[:store], target[:db], Deadline.validate!(target[:timeout], :timeout)}
   end
 

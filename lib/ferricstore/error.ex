@@ -27,4 +27,15 @@ defmodule FerricStore.Error do
   @spec unwrap({:error, String.t()} | result) :: result when result: term()
   def unwrap({:error, message}) when is_binary(message), do: raise(__MODULE__, message)
   def unwrap(result), do: result
+
+  # The result of a caller's function is tagged `:returned` on its way out, because it may look like
+  # an error of the store. These two remove the tag.
+  @doc false
+  @spec untag(term()) :: term()
+  def untag({:returned, result}), do: result
+  def untag(outcome), do: outcome
+
+  @doc false
+  @spec untag!(term()) :: term()
+  def untag!(outcome), do: outcome |> unwrap() |> untag()
 end

@@ -108,10 +108,10 @@ defmodule FerricStore.HotCache do
   end
 
   # Most calls have no options, or these.
-  defp wishes([]), do: {nil, {FerricStore, 0, :infinity}}
-  defp wishes(cache: wanted?), do: {wanted?, {FerricStore, 0, :infinity}}
-  defp wishes(store: store), do: {nil, {store, 0, :infinity}}
-  defp wishes(store: store, cache: wanted?), do: {wanted?, {store, 0, :infinity}}
+  defp wishes([]), do: {nil, Scope.defaults()}
+  defp wishes(cache: wanted?), do: {wanted?, Scope.defaults()}
+  defp wishes([store: _store] = target), do: {nil, Embedded.resolve(target)}
+  defp wishes(store: store, cache: wanted?), do: {wanted?, Embedded.resolve(store: store)}
 
   defp wishes(options) do
     {wanted?, target} = Keyword.pop(options, :cache)

@@ -16,6 +16,10 @@ defmodule FerricStore.Sandbox do
   `FerricStore.copy/3`, `FerricStore.swapdb/3` and key events. `FerricStore.flushall/1` empties only
   that database. Other database numbers are not isolated, and naming one that another test has
   checked out raises. Pub/Sub channels, function libraries and settings belong to the whole store.
+
+  A checkout outlasts a restart of the store. A process that outlives its test keeps that test's
+  database until another test gets it. From then on its calls raise, and it receives no key events.
+  Checking in also ends the key events of the database.
   """
 
   alias FerricStore.Embedded.{Sandbox, Scope}

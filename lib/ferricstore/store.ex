@@ -75,9 +75,9 @@ defmodule FerricStore.Store do
     * `:segment_size` - the size of each log file in bytes. Defaults to 64 MiB
     * `:databases` - the number of databases. Defaults to 16. A store that has used more may not
       open with fewer
-    * `:max_memory` - the memory budget in bytes for the index, log buffers and cached data, at
-      least 16 MiB. Defaults to 0: up to 60 % of the machine's memory or cgroup limit. Data
-      beyond the budget is read from disk on demand, and is never deleted
+    * `:max_memory` - the memory budget for the index, log buffers and cached data, in bytes or as a
+      size such as `"1gb"`, at least 16 MiB. Defaults to 0: up to 60 % of the machine's memory or
+      cgroup limit. Data beyond the budget is read from disk on demand, and is never deleted
     * `:compression` - how compaction compresses values: `:lz4` (default), `:zstd` or `:none`
     * `:merge_rate` - the rate limit of compaction in bytes per second, or 0 for none. Defaults to
       128 MiB
@@ -145,6 +145,12 @@ defmodule FerricStore.Store do
       |> Keyword.split(Keyword.keys(own_defaults))
 
     state = own |> Map.new() |> Map.put(:engine, engine_options(engine))
+
+    unless state.sandbox || Keyword.keyword?(state.cache) do
+      raise ArgumentError,
+            "cache: must be a keyword list with :max_bytes and :prefixes, got: " <>
+              inspect(state.cache)
+    end
 
     if state.telemetry and not Telemetry.available?(),
       do:
@@ -377,7 +383,7 @@ defmodule FerricStore.Store do
     %{
       # Tests that share a store would share it, too.
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
-      sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new()),
+      sandbox: if(state.sandbox, do: state.name),
       telemetry: !!state.telemetry
     }
   end
@@ -502,7 +508,8 @@ defmodule FerricStore.Store do
 
   defp engine_options(options) do
     data_dir = options[:data_dir] || raise ArgumentError, "FerricStore needs a data_dir: option"
-    options = Map.new(options)
+    if data_dir in ["", []], do: raise(ArgumentError, "data_dir: must not be empty")
+    options = options |> Map.new() |> Map.update!(:max_memory, &memory_budget/1)
 
     place =
       if data_dir == :memory,
@@ -511,6 +518,21 @@ defmodule FerricStore.Store do
 
     version = to_string(Application.spec(:ferricstore, :vsn))
     options |> Map.merge(place) |> Map.put(:version, version)
+  end
+
+  defp memory_budget(bytes) when is_integer(bytes) and bytes >= 0, do: bytes
+
+  defp memory_budget(size) do
+    case is_binary(size) and size != "" and
+           Native.load_settings([{"FERRICSTORE_MAX_MEMORY", size}]) do
+      {:ok, %{values: %{max_memory: bytes}}} ->
+        bytes
+
+      _invalid ->
+        raise ArgumentError,
+              ~s(max_memory: must be bytes or a size such as "1gb", at least 16 MiB, got: ) <>
+                inspect(size)
+    end
   end
 
   defp process_name(name), do: Module.concat(__MODULE__, name)

@@ -55,6 +55,7 @@ defmodule FerricStore.Telemetry do
     :telemetry.execute([:ferricstore, :store, :figures], numbers, %{store: store})
   end
 
+  defp refusal({:returned, result}), do: refusal(result)
   defp refusal({:error, message}), do: message
   defp refusal(_reply), do: nil
 end

@@ -84,6 +84,26 @@ defmodule FerricStore.EmbeddedTest do
     assert FerricStore.mget([104, 105], store: store) == [nil, nil]
   end
 
+  test "a term as a key, or options in place of an argument, are named", %{store: store} do
+    assert_raise ArgumentError, ~r/must be iodata.*got: {:user, 1}/, fn ->
+      FerricStore.put({:user, 1}, 1, store: store)
+    end
+
+    assert_raise ArgumentError, ~r/got the options \[count: 1\]/, fn ->
+      FerricStore.xrange("s", [count: 1], "+", store: store)
+    end
+  end
+
+  test "invalid start options are named, and the memory budget can be a size" do
+    for {name, _value} = option <- [cache: true, max_memory: "much", data_dir: ""] do
+      options = Keyword.merge([data_dir: :memory, name: __MODULE__], [option])
+      assert_raise ArgumentError, ~r/^#{name}: must/, fn -> FerricStore.start_link(options) end
+    end
+
+    store = start_store(data_dir: :memory, max_memory: "1gb")
+    assert :sys.get_state(FerricStore.Store.owner(store)).engine.max_memory == 2 ** 30
+  end
+
   test "a call that times out has no later effect on the session", %{store: store} do
     :ok = FerricStore.command(store, ~w(CLIENT PAUSE 600000 WRITE))
     options = [store: store, timeout: 10]

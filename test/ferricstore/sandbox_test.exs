@@ -78,6 +78,56 @@ defmodule FerricStore.SandboxTest do
     end
   end
 
+  test "processes from a plain spawn use their test's database" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    test = self()
+    :ok = Sandbox.checkout(store)
+    write = fn -> send(test, {:set, FerricStore.set("key", 1, store: store)}) end
+    child = spawn_link(fn -> spawn_link(write) && receive(do: (:stop -> :ok)) end)
+    assert_receive {:set, :ok}
+    send(child, :stop)
+    assert FerricStore.get("key", store: store) == "1"
+    :ok = Sandbox.checkin(store)
+    assert FerricStore.get("key", store: store) == nil
+  end
+
+  test "a process that outlives its test raises once the database is another test's" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    start = fn -> Sandbox.checkout(store) && Agent.start(fn -> nil end) end
+    task = Task.async(start)
+    {:ok, orphan} = Task.await(task)
+    wait_until(fn -> not Process.alive?(task.pid) end)
+    write = fn _ -> FerricStore.set("key", 1, store: store) end
+    assert Agent.get(orphan, write) == :ok
+    assert FerricStore.dbsize(store: store) == 0
+    :ok = Sandbox.checkout(store)
+    assert Agent.get(orphan, &catch_error(write.(&1))).message =~ "outlived the test"
+    Agent.stop(orphan)
+  end
+
+  test "key events end with the checkout" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    :ok = Sandbox.checkout(store)
+    :ok = FerricStore.subscribe_keys("*", store: store)
+    :ok = FerricStore.subscribe("marker", store: store)
+    :ok = Sandbox.checkin(store)
+    next = fn -> Sandbox.checkout(store) && FerricStore.set("theirs", 1, store: store) end
+    :ok = Task.await(Task.async(next))
+    1 = FerricStore.publish("marker", "", store: store)
+    assert_receive {:ferric_message, "marker", ""}
+    refute_received {:ferric_event, _key, _event}
+  end
+
+  test "a checkout outlasts a restart of the store" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    :ok = Sandbox.checkout(store)
+    :ok = stop_supervised(store)
+    start_store(name: store, data_dir: :memory, sandbox: true)
+    :ok = FerricStore.set("key", 1, store: store)
+    :ok = Sandbox.checkin(store)
+    assert FerricStore.get("key", store: store) == nil
+  end
+
   test "the data of a store in memory end with it" do
     {:ok, _} = start_supervised({FerricStore, data_dir: :memory, name: Brief}, id: :first)
     :ok = FerricStore.set("a", 1, store: Brief)

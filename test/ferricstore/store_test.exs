@@ -32,9 +32,9 @@ defmodule FerricStore.StoreTest do
       Process.flag(:trap_exit, true)
 
       assert {:error, {:config, message}} =
-               FerricStore.start_link([max_memory: "1gb", name: __MODULE__.Wrong] ++ options)
+               FerricStore.start_link([shards: "many", name: __MODULE__.Wrong] ++ options)
 
-      assert message =~ ":max_memory"
+      assert message =~ ":shards"
       refute message =~ "not-for-logs"
     end
 

@@ -19,7 +19,7 @@ The options are:
 
 Integers are stored as text, so that other clients can increment them. Everything else is stored as
 Erlang terms, alike for both versions of Nebulex. An entry that this VM cannot decode, such as one
-with an atom that a deploy removed, is a miss.
+with an atom that a deploy removed, is a miss for reads and `has_key?`, and `put_new` replaces it.
 
 A query selects all entries or a list of keys. In Nebulex 3, `select: :entry` returns maps with
 `:key`, `:value` and the remaining `:ttl`. A cache's `transaction` locks keys and has no rollback.

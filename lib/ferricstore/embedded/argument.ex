@@ -28,10 +28,22 @@ defmodule FerricStore.Embedded.Argument do
   @spec to_binary(t()) :: binary()
   def to_binary(argument) when is_binary(argument), do: argument
   def to_binary(argument) when is_integer(argument), do: Integer.to_string(argument)
+  def to_binary([{name, _value} | _] = options) when is_atom(name), do: misplaced(options)
   def to_binary(argument) when is_list(argument), do: IO.iodata_to_binary(argument)
   def to_binary(nil), do: raise(ArgumentError, "nil is not a valid command argument")
   def to_binary(argument) when is_atom(argument), do: Atom.to_string(argument)
   def to_binary(argument) when is_float(argument), do: Float.to_string(argument)
+
+  def to_binary(argument) do
+    raise ArgumentError,
+          "a key or other argument must be iodata, a number or an atom, got: #{inspect(argument)}"
+  end
+
+  defp misplaced(options) do
+    raise ArgumentError,
+          "expected an argument, got the options #{inspect(options)}; " <>
+            "give all optional arguments before the options"
+  end
 
   @doc """
   Returns the list for a parameter that takes one name or several, such as keys or channels. An

@@ -20,15 +20,22 @@ defmodule FerricStore.Embedded.Coordination do
   return 1
   """
 
-  # The key has the time at which all permits would be there again, in microseconds. Each use moves it by the time of one.
+  # The key holds the time at which all permits would be available again, in microseconds, and each
+  # use adds the time of one. A float cannot hold that time with its fraction, so the calculation
+  # uses `debt`, its distance from now.
   @limit """
   local now = redis.call('TIME')
   now = now[1] * 1000000 + now[2]
-  local window = ARGV[2] * 1000
-  local full = math.max(tonumber(redis.call('GET', KEYS[1]) or 0), now) + window / ARGV[1]
-  if full - now > window then return {0, math.ceil((full - now - window) / 1000)} end
-  redis.call('SET', KEYS[1], string.format('%.0f', full), 'PX', math.ceil((full - now) / 1000))
-  return {1, math.floor((now + window - full) * ARGV[1] / window + 0.000001)}
+  local whole, fraction = string.match(redis.call('GET', KEYS[1]) or '0', '^(%-?%d+)(%.?%d*)$')
+  if not whole then return redis.error_reply('ERR the value is not a rate limit') end
+  local step = ARGV[2] * 1000 / ARGV[1]
+  local debt = math.max(whole - now + tonumber('0' .. fraction), 0)
+  local left = ARGV[1] - 1 - debt / step + 0.000001
+  if left < 0 then return {0, math.ceil(-left * step / 1000)} end
+  debt = debt + step
+  local full = string.format('%.0f.%09d', now + math.floor(debt), math.floor(debt % 1 * 1e9))
+  redis.call('SET', KEYS[1], full, 'PX', math.ceil(debt / 1000))
+  return {1, math.floor(left)}
   """
 
   @doc """
@@ -54,7 +61,8 @@ defmodule FerricStore.Embedded.Coordination do
       iex> FerricStore.lock("invoice:9", fn token -> token > first end)
       {:ok, true}
 
-  Locks are not reentrant. A lock can enclose a transaction, but raises inside one.
+  Locks are not reentrant. A lock can enclose a transaction, but raises inside one. A lock is an
+  ordinary key, so a `maxmemory-policy` other than `noeviction` can evict it while it is held.
   """
   @spec lock(key(), (() -> result) | (pos_integer() -> result), keyword()) ::
           {:ok, result} | error()
@@ -128,16 +136,20 @@ defmodule FerricStore.Embedded.Coordination do
   # The same calculation as in the script, on the same value.
   defp permit(site, key, stored, limit, window) do
     with [seconds, microseconds] <- Scope.run(site, ["TIME"]),
-         {stored, ""} <- Integer.parse(stored || "0") do
+         {whole, fraction} <- Integer.parse(stored || "0"),
+         {fraction, ""} when fraction < 1 <- Float.parse("0" <> fraction) do
       now = String.to_integer(seconds) * 1_000_000 + String.to_integer(microseconds)
-      window = window * 1000
-      full = max(stored, now) + window / limit
+      step = window * 1000 / limit
+      debt = max(whole - now + fraction, 0)
+      left = limit - 1 - debt / step + 0.000001
 
-      if full - now > window do
-        {{:wait, ceil((full - now - window) / 1000)}, []}
+      if left < 0 do
+        {{:wait, ceil(-left * step / 1000)}, []}
       else
-        set = Embedded.binaries(["SET", key, round(full), "PX", ceil((full - now) / 1000)])
-        {{:ok, floor((now + window - full) * limit / window + 0.000001)}, [set]}
+        debt = debt + step
+        digits = String.pad_leading("#{floor((debt - floor(debt)) * 1.0e9)}", 9, "0")
+        set = ["SET", key, "#{now + floor(debt)}.#{digits}", "PX", ceil(debt / 1000)]
+        {{:ok, floor(left)}, [Embedded.binaries(set)]}
       end
     else
       {:error, _message} = error -> {error, []}

@@ -5,6 +5,7 @@ defmodule FerricStore.Embedded.Family do
   `use FerricStore.Embedded.Family, group: "Lists"` in the module that has them notes each documented function. `offer/1`, in
   `FerricStore`, defines it there with the same documentation and types, and a second one that raises what the first returns
   as an error: `get!` for `get`. So a function is written, specified and documented in one place.
+  A family can also define the second one itself.
   """
 
   @typedoc "A function: name, parameters, documentation, and its types as `@spec` has them."
@@ -50,11 +51,17 @@ defmodule FerricStore.Embedded.Family do
     for family <- Macro.expand(families, __CALLER__) do
       family = Macro.expand(family, __CALLER__)
       {group, functions} = family.__family__()
-      for function <- functions, do: define(family, group, function)
+      for function <- functions, do: define(family, group, function, own?(functions, function))
     end
   end
 
-  defp define(family, group, {name, parameters, text, specs}) do
+  defp own?(functions, {name, parameters, _text, _specs}) do
+    Enum.any?(functions, fn {other, others, _text, _specs} ->
+      other == :"#{name}!" and length(others) == length(parameters)
+    end)
+  end
+
+  defp define(family, group, {name, parameters, text, specs}, own_variant?) do
     raising = :"#{name}!"
     variables = Enum.map(parameters, &variable/1)
     arity = length(parameters)
@@ -68,7 +75,7 @@ defmodule FerricStore.Embedded.Family do
         def unquote(name)(unquote_splicing(parameters)), do: unquote(plain)
       end
 
-    if Enum.any?(specs, &may_fail?/1) do
+    if not own_variant? and Enum.any?(specs, &may_fail?/1) do
       second =
         quote do
           @doc unquote("Same as `#{name}/#{arity}`, but raises `FerricStore.Error` on error.")

@@ -50,6 +50,9 @@ defmodule FerricStore.Embedded.Messages do
       iex> FerricStore.publish("order:7", "paid")
       iex> receive do: (message -> message)
       {:ferric_message, "order:7", "paid"}
+
+  If key events are enabled, a pattern that matches their channels, such as `"*"`, also delivers them
+  as in `subscribe_keys/2`.
   """
   @spec psubscribe(Argument.t() | [Argument.t()], Embedded.target()) :: :ok | error()
   def psubscribe(patterns, options \\ []),
@@ -66,13 +69,15 @@ defmodule FerricStore.Embedded.Messages do
       {:ferric_event, "session:7", "set"}
 
   This enables `notify-keyspace-events` for the store, and does so again after a restart. See
-  `subscribe/2` for interruptions.
+  `subscribe/2` for interruptions. A client that changes this setting can stop the events, until
+  `subscribe_keys/2` is called again.
   """
   @spec subscribe_keys(Argument.t(), Embedded.target()) :: :ok | error()
   def subscribe_keys(pattern, options \\ []) do
     add("subscribe_keys", options, fn parts, db ->
       database = Sandbox.database(parts.sandbox, db)
-      [{:keys, "__keyspace@#{database}__:" <> Argument.to_binary(pattern)}]
+      channels = "__keyspace@#{database}__:" <> Argument.to_binary(pattern)
+      [{:keys, channels, Sandbox.lease(parts.sandbox, database)}]
     end)
   end
 
@@ -88,17 +93,19 @@ defmodule FerricStore.Embedded.Messages do
   @spec unsubscribe(Embedded.target()) :: :ok
   def unsubscribe(options \\ []) do
     Scope.refuse_in_transaction!("unsubscribe")
-    {store, _db} = Embedded.place(options)
+    {store, _db} = Embedded.place(own(options))
     Subscriber.stop(store)
   end
 
   # Subscriptions have their own session, so a pipeline does not tie them to its database.
   defp add(function, options, subscriptions) do
     Scope.refuse_in_transaction!(function)
-    {store, db, timeout} = Embedded.resolve(options)
+    {store, db, timeout} = Embedded.resolve(own(options))
     {_handle, _owner, parts} = Store.entry(store)
     Deadline.within(timeout, fn -> Subscriber.add(store, subscriptions.(parts, db)) end)
   end
+
+  defp own(options), do: Keyword.merge([store: FerricStore, db: 0], options)
 
   defp named(_kind, nil), do: raise(ArgumentError, "nil is not a valid channel")
 

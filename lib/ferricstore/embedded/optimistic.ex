@@ -14,19 +14,26 @@ defmodule FerricStore.Embedded.Optimistic do
   @typedoc "Given the reply to a read, returns a result and the commands that are to follow it."
   @type decide :: (term() -> {result :: term(), [command()]})
 
-  # In the process dictionary: the current attempt's queued commands, last first, the keys that it
-  # has read, and the error that has doomed it.
+  # In the process dictionary: the current attempt's queued commands and remembered terms, last
+  # first, the keys that it has read, and the error that has doomed it.
   @queue :ferric_queue
   @read :ferric_read
   @failure :ferric_failure
 
   @attempts 100
 
+  @scripted ~w(EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO FUNCTION SCRIPT)
+
   # After so many conflicts, a transaction claims its keys.
   @claim_after 3
 
-  @doc "Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes."
-  @spec run(Scope.site(), (() -> result)) :: {:ok, result} | {:error, term()} when result: term()
+  @doc """
+  Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes. The error
+  of a rollback is tagged `:returned`.
+  """
+  @spec run(Scope.site(), (() -> result)) ::
+          {:ok, result} | {:returned, {:error, term()}} | error()
+        when result: term()
   def run(site, fun) do
     if Scope.transaction?() do
       savepoint(fun)
@@ -49,10 +56,7 @@ defmodule FerricStore.Embedded.Optimistic do
   """
   @spec update(Scope.site(), command(), decide()) :: term() | error()
   def update(site, [_name, key] = read, decide) do
-    if written?(site, key) do
-      raise ArgumentError,
-            "this transaction has already written #{inspect(key)}, and cannot read its own writes"
-    end
+    if last_write(site, key), do: refuse_own_write!(key)
 
     step = fn ->
       with reply when not is_tuple(reply) <- Scope.run(site, read) do
@@ -65,12 +69,31 @@ defmodule FerricStore.Embedded.Optimistic do
     with {:ok, result} <- run(site, step), do: result
   end
 
-  @doc "Whether the enclosing transaction, if any, has queued a command that may change `key`."
-  @spec written?(Scope.site(), binary()) :: boolean()
-  def written?(site, key) do
-    Enum.any?(Process.get(@queue, []), fn [name | arguments] = command ->
-      String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) or
-        (key in arguments and names?(site, command, key))
+  @doc "Raises because the result of a call would depend on a queued write of `key`."
+  @spec refuse_own_write!(binary()) :: no_return()
+  def refuse_own_write!(key) do
+    raise ArgumentError,
+          "this transaction has already written #{inspect(key)}, and cannot read its own writes"
+  end
+
+  @doc "Records the term that the last queued command stores at `key`."
+  @spec remember(binary(), term()) :: :queued
+  def remember(key, term), do: enqueue({key, term})
+
+  @doc """
+  What the enclosing transaction, if any, has last queued for `key`: a term that `remember/2` has
+  recorded, another command that may change it, or nothing.
+  """
+  @spec last_write(Scope.site(), binary()) :: {:ok, term()} | :unknown | nil
+  def last_write(site, key) do
+    Enum.find_value(Process.get(@queue, []), fn
+      {remembered, term} ->
+        if remembered == key, do: {:ok, term}
+
+      [name | arguments] = command ->
+        if String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) or
+             (key in arguments and names?(site, command, key)),
+           do: :unknown
     end)
   end
 
@@ -129,6 +152,14 @@ defmodule FerricStore.Embedded.Optimistic do
     end
   end
 
+  @doc "Returns an error if one of the commands needs scripting and the store has it turned off."
+  @spec check_scripting(Scope.site(), [command()]) :: :ok | error()
+  def check_scripting(site, commands) do
+    if Enum.any?(commands, &(String.upcase(hd(&1), :ascii) in @scripted)),
+      do: with({:ok, place} <- Scope.place(site, :shared), do: scripting(place)),
+      else: :ok
+  end
+
   defp savepoint(fun) do
     queue = Process.get(@queue)
 
@@ -139,7 +170,7 @@ defmodule FerricStore.Embedded.Optimistic do
         Process.put(@queue, queue)
 
         case {kind, reason} do
-          {:throw, {__MODULE__, reason}} -> {:error, reason}
+          {:throw, {__MODULE__, reason}} -> {:returned, {:error, reason}}
           _other -> :erlang.raise(kind, reason, __STACKTRACE__)
         end
     end
@@ -182,7 +213,7 @@ defmodule FerricStore.Embedded.Optimistic do
   defp finish(site, place, result) do
     with nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
          {:ok, _place} <- Scope.place(site, :shared) do
-      case commit(place, Enum.reverse(Process.get(@queue))) do
+      case commit(place, Process.get(@queue) |> Enum.filter(&is_list/1) |> Enum.reverse()) do
         nil -> {:conflict, Process.get(@read, [])}
         {:error, _message} = error -> error
         replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
@@ -242,22 +273,24 @@ defmodule FerricStore.Embedded.Optimistic do
 
   # EXEC applies the other commands even if one fails, so what is bound to fail is found first.
   defp check_script(place, [name | rest]) do
-    case {call(place, ["EVAL", "return 1", "0"]), String.upcase(name, :ascii), rest} do
-      {{:error, "ERR scripts are turned off" <> _} = error, _name, _rest} ->
-        error
-
-      {{:error, "TIMEOUT" <> _} = error, _name, _rest} ->
-        error
-
-      {_enabled, "EVALSHA", [digest | _]} ->
+    case {scripting(place), String.upcase(name, :ascii), rest} do
+      {:ok, "EVALSHA", [digest | _]} ->
         case call(place, ["SCRIPT", "EXISTS", digest]) do
           [0] -> {:error, "NOSCRIPT No matching script. Please use EVAL."}
           {:error, "TIMEOUT" <> _} = error -> error
           _known -> :ok
         end
 
-      _other ->
-        :ok
+      {outcome, _name, _rest} ->
+        outcome
+    end
+  end
+
+  defp scripting(place) do
+    case call(place, ["EVAL", "return 1", "0"]) do
+      {:error, "ERR scripts are turned off" <> _} = error -> error
+      {:error, "TIMEOUT" <> _} = error -> error
+      _enabled -> :ok
     end
   end
 

@@ -1,16 +1,30 @@
 defmodule FerricStore.Embedded.Sandbox do
   @moduledoc """
   Databases of a store that tests have for themselves; see `FerricStore.Sandbox`.
+
+  The checkouts are in a table of the application, so they outlast a restart of the store. It has an
+  entry `{{store, database}, pid, lease}` for the last checkout of each database, and an entry
+  `{{store, pid}, database}` for each test that has not checked in. The latter stays when the test
+  exits, so that its remaining processes are recognised.
   """
 
   alias FerricStore.Embedded.Scope
 
-  @typedoc "Which process has which database, of one store. Belongs to the process that has made it."
-  @type t :: :ets.table()
+  @typedoc "The name of a sandboxed store."
+  @type t :: FerricStore.Store.name()
 
-  @doc "Makes an empty one."
-  @spec new() :: t()
-  def new, do: :ets.new(__MODULE__, [:set, :public])
+  @typedoc "One checkout of a database, or `nil` for a database that is shared."
+  @type lease :: {t(), pos_integer(), reference()} | nil
+
+  # How many generations of parents are searched for a test.
+  @generations 32
+
+  @doc "Creates the table, which lives as long as the calling process."
+  @spec prepare() :: :ok
+  def prepare do
+    :ets.new(__MODULE__, [:set, :named_table, :public, read_concurrency: true])
+    :ok
+  end
 
   @doc """
   The database that the calling process uses when it names this one. Database 0 stands for its
@@ -18,33 +32,51 @@ defmodule FerricStore.Embedded.Sandbox do
   """
   @spec database(t() | nil, non_neg_integer()) :: non_neg_integer()
   def database(nil, database), do: database
-  def database(table, 0), do: Enum.find_value(families(), 0, &owned(table, &1))
+  def database(store, 0), do: Enum.find_value(families(), 0, &owned(store, &1))
 
-  def database(table, database) do
-    for {_database, pid} <- :ets.lookup(table, database),
+  def database(store, database) do
+    for {_key, pid, _lease} <- :ets.lookup(__MODULE__, {store, database}),
         Process.alive?(pid) and pid not in families(),
         do: raise(ArgumentError, "database #{database} is checked out by another test")
 
     database
   end
 
+  @doc "The checkout under which the calling process uses a database."
+  @spec lease(t() | nil, non_neg_integer()) :: lease()
+  def lease(nil, _database), do: nil
+
+  def lease(store, database) do
+    case :ets.lookup(__MODULE__, {store, database}) do
+      [{_key, pid, lease}] -> if pid in families(), do: {store, database, lease}
+      [] -> nil
+    end
+  end
+
+  @doc "Whether a database has been neither checked in nor given to another test since `lease/2`."
+  @spec current?(lease()) :: boolean()
+  def current?(nil), do: true
+
+  def current?({store, database, lease}),
+    do: match?([{_key, _pid, ^lease}], :ets.lookup(__MODULE__, {store, database}))
+
   @doc "Rewrites a command that reaches beyond its database, so that it spares other tests."
   @spec confine(Scope.site(), [binary(), ...]) :: [binary(), ...]
   def confine(%{parts: %{sandbox: nil}}, command), do: command
 
-  def confine(%{parts: %{sandbox: table}} = site, [name | arguments] = command) do
+  def confine(%{parts: %{sandbox: store}} = site, [name | arguments] = command) do
     case {String.upcase(name, :ascii), arguments} do
       {"FLUSHALL", _mode} ->
         if site.database == site.db, do: command, else: ["FLUSHDB" | arguments]
 
       {"SWAPDB", numbers} ->
-        [name | Enum.map(numbers, &number(table, &1))]
+        [name | Enum.map(numbers, &number(store, &1))]
 
       {"MOVE", [key, to]} ->
-        [name, key, number(table, to)]
+        [name, key, number(store, to)]
 
       {"COPY", [from, to | options]} ->
-        [name, from, to | Enum.map(options, &number(table, &1))]
+        [name, from, to | Enum.map(options, &number(store, &1))]
 
       _other ->
         command
@@ -53,44 +85,95 @@ defmodule FerricStore.Embedded.Sandbox do
 
   @doc "Gives the calling process one of `databases` that nobody has, or `nil` if there is none."
   @spec claim(t(), Enumerable.t(pos_integer())) :: pos_integer() | nil
-  def claim(table, databases), do: Enum.find(databases, &claim_one(table, &1))
+  def claim(store, databases), do: Enum.find(databases, &claim_one(store, &1))
 
   @doc "Gives back what the calling process has."
   @spec release(t()) :: :ok
-  def release(table) do
-    :ets.match_delete(table, {:_, self()})
+  def release(store) do
+    for {_key, database} <- :ets.take(__MODULE__, {store, self()}),
+        do: :ets.delete(__MODULE__, {store, database})
+
     :ok
   end
 
-  defp number(table, word) do
+  defp number(store, word) do
     case Integer.parse(word) do
-      {named, ""} -> Integer.to_string(database(table, named))
+      {named, ""} -> Integer.to_string(database(store, named))
       _not_a_number -> word
     end
   end
 
-  defp claim_one(table, database) do
-    case :ets.lookup(table, database) do
-      [{_database, pid} = entry] -> Process.alive?(pid) || :ets.delete_object(table, entry)
-      [] -> :ok
-    end
+  defp claim_one(store, database) do
+    for {_key, pid, _lease} = entry <- :ets.lookup(__MODULE__, {store, database}),
+        not Process.alive?(pid),
+        do: :ets.delete_object(__MODULE__, entry)
 
-    :ets.insert_new(table, {database, self()})
+    entries = [{{store, database}, self(), make_ref()}, {{store, self()}, database}]
+    :ets.insert_new(__MODULE__, entries)
   end
 
-  defp owned(table, pid) do
-    case :ets.match(table, {:"$1", pid}) do
-      [[database] | _] -> database
+  defp owned(store, pid) do
+    case :ets.lookup(__MODULE__, {store, pid}) do
+      [{_key, database}] -> still_owned(store, pid, database)
       [] -> nil
     end
   end
 
-  # The process itself, those on whose behalf it runs, as Task notes them, and those that have started it.
-  defp families do
-    ancestors =
-      for pid <- Process.get(:"$ancestors", []),
-          do: if(is_atom(pid), do: Process.whereis(pid), else: pid)
+  defp still_owned(store, pid, database) do
+    cond do
+      match?([{_key, ^pid, _lease}], :ets.lookup(__MODULE__, {store, database})) ->
+        database
 
-    [self() | Process.get(:"$callers", []) ++ ancestors]
+      # It has checked in between the two lookups.
+      not :ets.member(__MODULE__, {store, pid}) ->
+        nil
+
+      true ->
+        raise ArgumentError,
+              "this process has outlived the test that started it (#{inspect(pid)}), " <>
+                "whose sandbox database has been given to another test"
+    end
+  end
+
+  # The process itself, those on whose behalf it runs, and those that have started it.
+  defp families do
+    recorded = recorded(Process.get(:"$callers", []), Process.get(:"$ancestors", []))
+    [self() | recorded] ++ parents()
+  end
+
+  defp recorded(callers, ancestors) do
+    for name <- callers ++ ancestors,
+        pid = if(is_atom(name), do: Process.whereis(name), else: name),
+        do: pid
+  end
+
+  # A plain `spawn` records nothing. The result is kept, because it is lost when a parent exits.
+  defp parents do
+    with nil <- Process.get({__MODULE__, :parents}),
+         do: tap(parents(self(), @generations), &Process.put({__MODULE__, :parents}, &1))
+  end
+
+  defp parents(pid, generations) do
+    case info(pid, :parent) do
+      parent when is_pid(parent) and generations > 0 ->
+        entries = info(parent, :dictionary) || []
+        [callers, ancestors] = for key <- [:"$callers", :"$ancestors"], do: entry(entries, key)
+        [parent | recorded(callers, ancestors)] ++ parents(parent, generations - 1)
+
+      _none ->
+        []
+    end
+  end
+
+  defp entry(entries, key), do: entries |> List.keyfind(key, 0, {key, []}) |> elem(1)
+
+  defp info(pid, item) do
+    with {^item, value} <- :erlang.process_info(pid, item), do: value
+  rescue
+    # The process is on another node, or this is OTP 24, which does not record parents.
+    ArgumentError -> nil
+  else
+    :undefined -> nil
+    value -> value
   end
 end

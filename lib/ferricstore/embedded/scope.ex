@@ -70,6 +70,15 @@ defmodule FerricStore.Embedded.Scope do
     end
   end
 
+  @doc "The store, database and timeout of a call without options."
+  @spec defaults() :: {Store.name(), non_neg_integer(), :infinity}
+  def defaults do
+    case :erlang.get(@site) do
+      :undefined -> {FerricStore, 0, :infinity}
+      %{store: store, db: db} -> {store, db, :infinity}
+    end
+  end
+
   @doc "The site of the enclosing transaction or pipeline, if there is one."
   @spec current() :: site() | nil
   def current, do: Process.get(@site)

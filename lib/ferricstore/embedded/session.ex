@@ -232,6 +232,7 @@ defmodule FerricStore.Embedded.Session do
   # `wait` is `:work` if the store has something to do first, or else how long the command blocks.
   defp call_again({store, _database, handle, session} = place, arguments, wait) do
     timeout = Deadline.limit(if wait == :work, do: :infinity, else: wait)
+    late? = Deadline.passed?()
     watches? = Process.get(@socket, false)
     reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
 
@@ -247,18 +248,18 @@ defmodule FerricStore.Embedded.Session do
     Process.demonitor(reference, [:flush])
 
     case outcome do
-      :done -> resume(place, arguments)
+      :done -> resume(place, arguments, late?)
       :timeout -> abandon(place)
       _ended -> {stopped(), 0}
     end
   end
 
   # A blocked command is called again even after the deadline, because it may have been handed an
-  # element. It is not allowed to block again.
-  defp resume({_store, _database, _handle, session} = place, arguments) do
-    case {Native.call(session, arguments), Deadline.passed?()} do
+  # element. It is abandoned only if it blocks again after a wait that was cancelled at once.
+  defp resume({_store, _database, _handle, session} = place, arguments, late?) do
+    case {Native.call(session, arguments), late?} do
       {{_reply, _position, {:block, _timeout}}, true} -> abandon(place)
-      {outcome, _passed?} -> settle(outcome, place, arguments)
+      {outcome, _late?} -> settle(outcome, place, arguments)
     end
   end
 

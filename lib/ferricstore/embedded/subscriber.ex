@@ -7,10 +7,10 @@ defmodule FerricStore.Embedded.Subscriber do
   """
 
   use GenServer, restart: :temporary
-  alias FerricStore.Embedded.{Deadline, Session}
+  alias FerricStore.Embedded.{Deadline, Sandbox, Session}
   alias FerricStore.{Native, Store}
 
-  @type subscription :: {:channel | :pattern | :keys, binary()}
+  @type subscription :: {:channel | :pattern, binary()} | {:keys, binary(), Sandbox.lease()}
 
   # Milliseconds between two attempts to subscribe again.
   @pause 50
@@ -154,7 +154,7 @@ defmodule FerricStore.Embedded.Subscriber do
   end
 
   # A store that has restarted has forgotten the setting.
-  defp subscribe(place, {:keys, pattern}) do
+  defp subscribe(place, {:keys, pattern, _lease}) do
     with :ok <- enable_events(place), do: subscribe(place, {:pattern, pattern})
   end
 
@@ -176,9 +176,20 @@ defmodule FerricStore.Embedded.Subscriber do
   # About 1 MiB at a time, so that a steady flow does not keep requests waiting.
   defp forward(session, state) do
     with [_ | _] = messages <- Native.messages(session) do
-      Enum.each(messages, &tell(&1, state.subscriber))
+      ended = ended(state.wanted)
+
+      for message <- messages,
+          Enum.at(message, 1) not in ended,
+          do: tell(message, state.subscriber)
+
       send(self(), :ferric_mail)
     end
+  end
+
+  # The patterns of key events whose sandbox database is no longer the subscriber's.
+  defp ended(wanted) do
+    current = for {:keys, pattern, lease} <- wanted, Sandbox.current?(lease), do: pattern
+    for {:keys, pattern, lease} <- wanted, lease != nil, pattern not in current, do: pattern
   end
 
   defp tell(["message", channel, text], pid), do: send(pid, {:ferric_message, channel, text})

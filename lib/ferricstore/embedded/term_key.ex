@@ -7,7 +7,8 @@ defmodule FerricStore.Embedded.TermKey do
   UTF-8 atoms and sorted maps, so `:erlang.binary_to_term/2` still decodes a key.
 
   Process identifiers, ports, references and anonymous functions have no meaning in a later VM, and
-  are written as the running VM writes them.
+  are written as the running VM writes them. A struct is written with its fields, which for opaque
+  ones such as `Regex` can differ between versions. Only `MapSet` is given a fixed form.
   """
 
   # Tags of the external term format.
@@ -37,7 +38,11 @@ defmodule FerricStore.Embedded.TermKey do
       <<131, 104, 2, 119, 2, "id", 97, 7>>
   """
   @spec encode(term()) :: binary()
-  def encode(term), do: encode(term, :utf8)
+  def encode(term), do: term |> map_sets(&set/1) |> encode(:utf8)
+
+  @doc "Turns a decoded key into the term that this version of Elixir would have encoded."
+  @spec restore(term()) :: term()
+  def restore(term), do: map_sets(term, &MapSet.new(Map.keys(&1)))
 
   @doc """
   Returns the other keys under which earlier releases, which used `:erlang.term_to_binary/2`, may
@@ -52,12 +57,32 @@ defmodule FerricStore.Embedded.TermKey do
   def legacy(term) when is_binary(term) or is_number(term), do: []
 
   def legacy(term) do
+    # Elixir 1.14 has a version field in a MapSet, and later versions do not.
+    forms = Enum.uniq([map_sets(term, &set/1), map_sets(term, &Map.put(set(&1), :version, 2))])
+    forms |> Enum.flat_map(&encodings/1) |> Enum.uniq() |> tl()
+  end
+
+  defp encodings(term) do
     # Minor version 1 is the default up to OTP 25, and 2 from OTP 26 on.
     native =
       for minor <- 1..2, do: :erlang.term_to_binary(term, [:deterministic, minor_version: minor])
 
-    Enum.uniq([encode(term, :latin1) | native]) -- [encode(term)]
+    [encode(term, :utf8), encode(term, :latin1) | native]
   end
+
+  defp set(members), do: %{__struct__: MapSet, map: members}
+
+  # Replaces each MapSet in a term by what `fun` makes of the map that holds its members.
+  defp map_sets(%{__struct__: MapSet, map: %{} = members}, fun), do: fun.(map_sets(members, fun))
+  defp map_sets([head | tail], fun), do: [map_sets(head, fun) | map_sets(tail, fun)]
+
+  defp map_sets(term, fun) when is_map(term),
+    do: term |> Map.to_list() |> map_sets(fun) |> Map.new()
+
+  defp map_sets(term, fun) when is_tuple(term),
+    do: term |> Tuple.to_list() |> map_sets(fun) |> List.to_tuple()
+
+  defp map_sets(term, _fun), do: term
 
   defp encode(term, atoms), do: IO.iodata_to_binary([@version | write(term, atoms)])
 

@@ -7,14 +7,14 @@ defmodule FerricStore.Embedded.Terms do
   """
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
-  alias FerricStore.{Embedded, HotCache, Telemetry}
+  alias FerricStore.{Embedded, Error, HotCache, Telemetry}
   alias FerricStore.Embedded.{Argument, Deadline, Flights, Optimistic, Scope, Session, Strings}
 
   @type key :: Argument.t()
   @type error :: Embedded.error()
 
-  @typedoc "A TTL in seconds, `:infinity`, or options for `FerricStore.set/3`."
-  @type ttl :: pos_integer() | :infinity | keyword()
+  @typedoc "A TTL in seconds, `:infinity` or `nil` for none, or options for `FerricStore.set/3`."
+  @type ttl :: pos_integer() | :infinity | nil | keyword()
 
   @marked 131
   @undecodable "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM"
@@ -69,8 +69,12 @@ defmodule FerricStore.Embedded.Terms do
   term that this VM cannot decode, such as one that an earlier version of the application stored,
   counts as missing.
 
-  `ttl` can also be `:infinity`, or options for `set/3` such as `[px: 500]`. The options are those of
-  `fetch/2`, and:
+  If the store refuses the write, as it does at `maxmemory` or on a full disk, its error is returned
+  instead of the result. `fetch!/4` tells such an error from one that `fun` returns. In a
+  transaction, this function raises if another one has already written or deleted the key.
+
+  `ttl` can also be `:infinity` or `nil` for no expiry, or options for `set/3` such as `[px: 500]`.
+  The options are those of `fetch/2`, and:
 
     * `:cache_if` - a function that is given the result and returns whether to store it
     * `:timeout` - also limits the wait for another process's computation, but not `fun` itself
@@ -83,29 +87,22 @@ defmodule FerricStore.Embedded.Terms do
       :error
   """
   @spec fetch(key(), ttl(), (() -> term()), keyword()) :: term() | error()
-  def fetch(key, ttl, fun, options) when is_function(fun, 0) do
-    {keep?, options} = Keyword.pop(options, :cache_if, fn _result -> true end)
-
-    unless is_function(keep?, 1),
-      do: raise(ArgumentError, "cache_if: must be a function of one argument")
-
-    case lookup(key, options) do
-      {:ok, term} ->
-        term
-
-      {:error, message} ->
-        {:error, message}
-
-      :error ->
-        target = Keyword.delete(options, :cache)
-        key = Argument.to_binary(key)
-        miss(%{key: key, expiry: expiry(ttl), fun: fun, keep?: keep?, target: target})
-    end
-  end
+  def fetch(key, ttl, fun, options), do: Error.untag(read_through(key, ttl, fun, options))
 
   @doc "Same as `fetch/4` without options."
   @spec fetch(key(), ttl(), (() -> term())) :: term() | error()
   def fetch(key, ttl, fun), do: fetch(key, ttl, fun, [])
+
+  @doc """
+  Same as `fetch/4`, but raises `FerricStore.Error` if the store returns an error. An error tuple
+  that is the computed or stored value is returned.
+  """
+  @spec fetch!(key(), ttl(), (() -> term()), keyword()) :: term()
+  def fetch!(key, ttl, fun, options), do: Error.untag!(read_through(key, ttl, fun, options))
+
+  @doc "Same as `fetch!/4` without options."
+  @spec fetch!(key(), ttl(), (() -> term())) :: term()
+  def fetch!(key, ttl, fun), do: fetch!(key, ttl, fun, [])
 
   # As `fetch/2`, but a term that this VM cannot decode, such as one that an earlier version of the
   # application wrote, counts as missing.
@@ -152,36 +149,65 @@ defmodule FerricStore.Embedded.Terms do
     end
   end
 
+  defp read_through(key, ttl, fun, options) when is_function(fun, 0) do
+    {keep?, options} = Keyword.pop(options, :cache_if, fn _result -> true end)
+
+    unless is_function(keep?, 1),
+      do: raise(ArgumentError, "cache_if: must be a function of one argument")
+
+    key = Argument.to_binary(key)
+
+    case queued(key, options) || lookup(key, options) do
+      {:ok, term} ->
+        {:returned, term}
+
+      {:error, message} ->
+        {:error, message}
+
+      :error ->
+        target = Keyword.delete(options, :cache)
+        miss(%{key: key, expiry: expiry(ttl), fun: fun, keep?: keep?, target: target})
+    end
+  end
+
+  # What an earlier fetch in the enclosing transaction has computed, if anything.
+  defp queued(key, options) do
+    if Scope.transaction?() do
+      last = Embedded.at(Keyword.delete(options, :cache), &Optimistic.last_write(&1, key))
+      with :unknown <- last, do: Optimistic.refuse_own_write!(key)
+    end
+  end
+
   defp miss(request) do
     if Scope.transaction?() do
       compute_in_transaction(request)
     else
-      case Embedded.at(request.target, &board(&1, request.key)) do
-        {:ok, site, flight} -> fly(site, flight, request)
-        {:result, result} -> result
-      end
+      with {:ok, site, flight} <- Embedded.at(request.target, &board(&1, request.key)),
+           do: fly(site, flight, request)
     end
   end
 
-  # The transaction has watched the key since it found it missing. A write that it has queued for
-  # the key is newer than what this call has seen.
+  # The transaction has watched the key since it found it missing. A write that the function has
+  # queued for the key is newer than what this call has seen.
   defp compute_in_transaction(request) do
     result = request.fun.()
 
     Embedded.at(request.target, fn site ->
-      if request.keep?.(result) && not Optimistic.written?(site, request.key),
-        do: Scope.run(site, set(request, result))
+      if request.keep?.(result) && Optimistic.last_write(site, request.key) == nil do
+        Scope.run(site, set(request, result))
+        Optimistic.remember(request.key, result)
+      end
     end)
 
-    result
+    {:returned, result}
   end
 
   # Waits until there is a result, or it is this process's turn to compute one.
   defp board(site, key) do
     case Flights.enter({site.store, site.database, key}) do
       {:ok, flight} -> {:ok, site, flight}
-      {:result, result} -> {:result, result}
-      :timeout -> {:result, {:error, "TIMEOUT another process is still computing this key"}}
+      {:result, result} -> {:returned, result}
+      :timeout -> {:error, "TIMEOUT another process is still computing this key"}
       :again -> board_again(Scope.site(site.store, site.db), key)
     end
   end
@@ -191,20 +217,17 @@ defmodule FerricStore.Embedded.Terms do
 
   defp stored(reply) do
     case decode(reply) do
-      {:ok, term} -> {:result, term}
+      {:ok, term} -> {:returned, term}
       missing when missing in [nil, {:error, @undecodable}] -> :error
-      error -> {:result, error}
+      error -> error
     end
   end
 
   defp fly(site, flight, request) do
-    unwrap(compute(site, flight, request))
+    compute(site, flight, request)
   after
     Flights.leave(flight)
   end
-
-  defp unwrap({:result, result}), do: result
-  defp unwrap({:error, _message} = error), do: error
 
   # The key is watched from before the last look at it, so no write in between is overwritten.
   defp compute(site, flight, request) do
@@ -234,7 +257,7 @@ defmodule FerricStore.Embedded.Terms do
       if Optimistic.watches(site, place) == :intact, do: {:result, result}, else: :again
     end)
 
-    {:result, result}
+    {:returned, result}
   end
 
   defp keep(site, place, set, result) do
@@ -245,7 +268,7 @@ defmodule FerricStore.Embedded.Terms do
          {:error, _message} = error <- Telemetry.command(site, set, commit) do
       error
     else
-      _stored_or_overtaken -> {:result, result}
+      _stored_or_overtaken -> {:returned, result}
     end
   end
 

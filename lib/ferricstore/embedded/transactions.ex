@@ -6,7 +6,7 @@ defmodule FerricStore.Embedded.Transactions do
 
   use FerricStore.Embedded.Family, group: "Transactions and pipelines"
   alias FerricStore.Embedded.{Argument, Optimistic, Raw, Scope}
-  alias FerricStore.{Embedded, Telemetry}
+  alias FerricStore.{Embedded, Error, Telemetry}
 
   @type error :: Embedded.error()
 
@@ -56,13 +56,26 @@ defmodule FerricStore.Embedded.Transactions do
   commit. `lock/3` and the functions that change subscriptions raise. Reads that name no key, such as
   `keys/2` and `dbsize/1`, cause no retry.
 
-  All commands use the database selected by the `:store` and `:db` options. Calls from other
-  processes, including tasks that `fun` starts, are not part of the transaction.
+  `:queued` is truthy, so `if setnx!(…)` is always true here. Use `cas/4` or a read as a condition.
+
+  All commands use the database selected by the `:store` and `:db` options, and need not name it
+  again. Calls from other processes, including tasks that `fun` starts, are not part of the
+  transaction.
   """
   @spec transaction((() -> result), Embedded.target()) :: {:ok, result} | {:error, term()}
         when result: term()
-  def transaction(fun, options \\ []) when is_function(fun, 0) do
-    Embedded.at(inherit(options), fn site ->
+  def transaction(fun, options \\ []), do: Error.untag(transact(fun, options))
+
+  @doc """
+  Same as `transaction/2`, but raises `FerricStore.Error` if the store returns an error. After
+  `rollback/1` it still returns `{:error, reason}`.
+  """
+  @spec transaction!((() -> result), Embedded.target()) :: {:ok, result} | {:error, term()}
+        when result: term()
+  def transaction!(fun, options \\ []), do: Error.untag!(transact(fun, options))
+
+  defp transact(fun, options) when is_function(fun, 0) do
+    Embedded.at(options, fn site ->
       if Scope.transaction?(),
         do: Optimistic.run(site, fun),
         else: Telemetry.batch(site, :transaction, fn -> Optimistic.run(site, fun) end)
@@ -103,29 +116,36 @@ defmodule FerricStore.Embedded.Transactions do
       [1, 2, 3]
 
   Other clients can see some of the writes before the rest. With `atomic: true`, a list of commands
-  runs as one `MULTI`/`EXEC` transaction. All commands use one database.
+  runs as one `MULTI`/`EXEC` transaction. All commands use the pipeline's database.
 
   Inside a transaction, the commands of a pipeline are part of that transaction. A transaction inside
   a pipeline commits as usual, and leaves the wait for the disk to the pipeline.
   """
   @spec pipeline([[Argument.t()]] | (() -> term()), keyword()) :: term() | error()
-  def pipeline(commands, options \\ [])
+  def pipeline(commands, options \\ []), do: Error.untag(pipe(commands, options))
 
-  def pipeline([], _options), do: []
+  @doc """
+  Same as `pipeline/2`, but raises `FerricStore.Error` if the pipeline as a whole fails. The replies,
+  or the result of the function, are returned unchanged.
+  """
+  @spec pipeline!([[Argument.t()]] | (() -> term()), keyword()) :: term()
+  def pipeline!(commands, options \\ []), do: Error.untag!(pipe(commands, options))
 
-  def pipeline(commands, options) when is_list(commands) do
+  defp pipe([], _options), do: []
+
+  defp pipe(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
     commands = Enum.map(commands, &Embedded.binaries/1)
 
-    Embedded.at(inherit(target), fn site ->
+    Embedded.at(target, fn site ->
       if atomic?,
         do: together(site, commands),
         else: batch(site, fn -> Enum.map(commands, &Raw.run(site, &1)) end)
     end)
   end
 
-  def pipeline(fun, options) when is_function(fun, 0),
-    do: Embedded.at(inherit(options), &batch(&1, fun))
+  defp pipe(fun, options) when is_function(fun, 0),
+    do: Embedded.at(options, &batch(&1, fn -> {:returned, fun.()} end))
 
   defp batch(site, fun) do
     if Scope.current() do
@@ -145,16 +165,9 @@ defmodule FerricStore.Embedded.Transactions do
 
   defp commit(site, commands) do
     Telemetry.command(site, ["EXEC"], fn ->
-      with {:ok, place} <- Scope.place(site, Raw.kind(site)),
+      with :ok <- Optimistic.check_scripting(site, commands),
+           {:ok, place} <- Scope.place(site, Raw.kind(site)),
            do: Optimistic.commit(place, commands)
     end)
-  end
-
-  # A nested call that names no store or database uses those of the enclosing one.
-  defp inherit(options) do
-    case Scope.current() do
-      nil -> options
-      site -> Keyword.merge([store: site.store, db: site.db], options)
-    end
   end
 end

@@ -84,6 +84,20 @@ defmodule FerricStore.Adapters.CacheTest do
     assert Cache.delete_all(cache, :all) == 2
   end
 
+  test "put_new replaces what cannot be decoded", %{cache: cache, target: target} do
+    for put_new <- [
+          &Cache.put(cache, {:user, 1}, &1, :put_new, @hour, false),
+          &Cache.put_all(cache, [{{:user, 1}, &1}], :put_new, @hour)
+        ] do
+      Cache.delete(cache, {:user, 1})
+      FerricStore.set(@legacy, @unknown_atom, target)
+      refute Cache.has_key?(cache, {:user, 1})
+      assert FerricStore.get(@legacy, target) == @unknown_atom
+      assert {put_new.(1), put_new.(2)} == {true, false}
+      assert all(cache) == %{{:user, 1} => 1}
+    end
+  end
+
   test "a cache does not see another whose prefix extends its own", %{target: target} do
     [short, long] =
       for prefix <- ["[c]*", "[c]*x"], do: Cache.new(nil, prefix: prefix, target: target)

@@ -18,6 +18,23 @@ defmodule FerricStore.Embedded.CoordinationTest do
     describe "with #{inspect(options)}" do
       @describetag store: [data_dir: :memory] ++ options
 
+      test "the first call leaves all other permits, whatever the limit", %{target: target} do
+        for limit <- [15, 24, 35, 5_000_000, 10_000_000, 10 ** 12],
+            do: assert(FerricStore.rate_limit(limit, limit, 1000, target) == {:ok, limit - 1})
+      end
+
+      test "a rate limit continues from whole microseconds, and keeps fractions", %{
+        target: target
+      } do
+        full = System.os_time(:microsecond) + 1_000_000_000
+        :ok = FerricStore.set("limit", full, target)
+
+        for _ <- 1..5,
+            do: {:ok, _} = FerricStore.rate_limit("limit", 4 * 10 ** 10, 10 ** 7, target)
+
+        assert FerricStore.get("limit", target) == "#{full + 1}.250000000"
+      end
+
       test "a lock is released when its holder is killed", %{target: target} do
         {holder, first} = hold(target)
         assert {:error, "LOCKED" <> _} = FerricStore.lock("lock", & &1, [wait: 0] ++ target)

@@ -22,6 +22,21 @@ defmodule FerricStore.Embedded.TermKeyTest do
     assert Base.encode16(digest) == "56983A3F70DA678134A519F955D61829"
   end
 
+  test "a MapSet has one key on every version of Elixir, and its earlier keys are found" do
+    new = %{__struct__: MapSet, map: %{a: []}}
+    term = {[%{set: MapSet.new([:a])}]}
+
+    for set <- [new, Map.put(new, :version, 2)], form = {[%{set: set}]} do
+      assert TermKey.encode(form) == TermKey.encode(term)
+
+      assert :erlang.term_to_binary(form, [:deterministic, minor_version: 1]) in TermKey.legacy(
+               term
+             )
+
+      assert TermKey.restore(form) === term
+    end
+  end
+
   test "a key decodes to its term" do
     for term <- [self(), make_ref(), fn -> :ok end | terms()],
         do: assert(:erlang.binary_to_term(TermKey.encode(term)) === term)

@@ -130,13 +130,32 @@ defmodule FerricStore.Embedded.TermsTest do
   end
 
   test "in a transaction, a computation does not overwrite a queued write", %{store: store} do
-    body = fn ->
-      FerricStore.put("key", :new, store: store)
-      FerricStore.fetch("key", 60, fn -> :old end, store: store)
-    end
-
+    compute = fn -> FerricStore.put("key", :new) && :old end
+    body = fn -> FerricStore.fetch("key", 60, compute) end
     assert FerricStore.transaction(body, store: store) == {:ok, :old}
     assert FerricStore.fetch("key", store: store) == {:ok, :new}
+  end
+
+  test "in a transaction, fetch raises after a write, but not after a fetch", %{store: store} do
+    twice = fn -> for n <- 1..2, do: FerricStore.fetch("key", 60, fn -> n end) end
+    assert FerricStore.transaction(twice, store: store) == {:ok, [1, 1]}
+
+    for write <- [&FerricStore.del/1, &FerricStore.put(&1, :new)] do
+      assert_raise ArgumentError, ~r/cannot read its own writes/, fn ->
+        FerricStore.transaction(fn -> write.("key") && twice.() end, store: store)
+      end
+    end
+  end
+
+  test "fetch! raises the store's errors, and returns the function's", %{store: store} do
+    own = fn -> {:error, "not found"} end
+    for _ <- 1..2, do: assert(FerricStore.fetch!("key", 60, own, store: store) == own.())
+    :ok = FerricStore.command(store, ~w(CONFIG SET maxmemory 1))
+    assert {:error, "OOM" <> _} = FerricStore.fetch("new", 60, own, store: store)
+
+    assert_raise FerricStore.Error, ~r/^OOM/, fn ->
+      FerricStore.fetch!("new", 60, own, store: store)
+    end
   end
 
   test "a result is returned but not stored if the store has restarted", %{store: store} do

@@ -174,6 +174,37 @@ defmodule FerricStore.Embedded.TransactionsTest do
     end
   end
 
+  test "calls inherit the store and database", %{store: store} do
+    body = fn -> {FerricStore.incr("n"), FerricStore.get("n", timeout: 60_000)} end
+    assert FerricStore.pipeline(body, store: store, db: 1) == {1, "1"}
+    assert FerricStore.transaction(body, store: store, db: 1) == {:ok, {:queued, "1"}}
+    read = fn -> {FerricStore.get("n"), FerricStore.get("n", store: store)} end
+    assert FerricStore.pipeline(read, store: store, db: 1) == {"2", "2"}
+  end
+
+  test "the raising variants raise only the store's errors", %{store: store} do
+    assert FerricStore.pipeline!(fn -> {:error, "mine"} end, store: store) == {:error, "mine"}
+    rollback = fn -> FerricStore.rollback("mine") end
+    assert FerricStore.transaction!(rollback, store: store) == {:error, "mine"}
+
+    assert_raise FerricStore.Error, ~r/wrong number/, fn ->
+      FerricStore.transaction!(fn -> FerricStore.command(~w(SET a)) end, store: store)
+    end
+  end
+
+  test "without scripting, an atomic pipeline with a script writes nothing" do
+    store = start_store(data_dir: :memory, scripting: false)
+
+    for name <- ~w(eval EVAL_RO FCALL) do
+      commands = [~w(SET a 1), [name, "return 1", 0]]
+
+      assert {:error, "ERR scripts are turned off" <> _} =
+               FerricStore.pipeline(commands, store: store, atomic: true)
+    end
+
+    assert FerricStore.dbsize(store: store) == 0
+  end
+
   test "fifty processes on one key all commit" do
     store = start_store()
     add = fn -> FerricStore.set("n", number(store, "n") + 1, store: store) end

@@ -31,11 +31,13 @@ defmodule FerricStore.Adapters.Cache do
 
   @doc "A value that this VM cannot decode, as after a deploy, is a miss."
   @spec fetch(t(), term()) :: {:ok, term()} | :error
-  def fetch(cache, key),
-    do: cache |> names(key) |> FerricStore.mget!(cache.target) |> Enum.find(& &1) |> decode()
+  def fetch(cache, key), do: read(cache, names(cache, key))
+
+  defp read(cache, names),
+    do: names |> FerricStore.mget!(cache.target) |> Enum.find(& &1) |> decode()
 
   @spec has_key?(t(), term()) :: boolean()
-  def has_key?(cache, key), do: FerricStore.exists!(names(cache, key), cache.target) > 0
+  def has_key?(cache, key), do: fetch(cache, key) != :error
 
   @spec touch(t(), term()) :: boolean()
   def touch(cache, key), do: FerricStore.touch!(names(cache, key), cache.target) > 0
@@ -63,11 +65,20 @@ defmodule FerricStore.Adapters.Cache do
     replace = set ++ ["XX" | if(keep_ttl?, do: ["KEEPTTL"], else: expiry(ttl))]
 
     case condition do
-      :put_new -> FerricStore.command!(create, cache.target) == :ok
-      :replace -> FerricStore.command!(replace, cache.target) == :ok
-      :put -> :ok in Commands.atomic!([replace, create], cache.target)
+      :put_new ->
+        FerricStore.command!(create, cache.target) == :ok or refill(cache, key, value, ttl)
+
+      :replace ->
+        FerricStore.command!(replace, cache.target) == :ok
+
+      :put ->
+        :ok in Commands.atomic!([replace, create], cache.target)
     end
   end
+
+  # An entry that this VM cannot decode is a miss, so it must not block the write that follows one.
+  defp refill(cache, key, value, ttl),
+    do: not has_key?(cache, key) and put_all(cache, [{key, value}], :put_new, ttl)
 
   @spec put_all(t(), Enumerable.t(), :put | :put_new, timeout()) :: boolean()
   def put_all(cache, entries, condition, ttl) do
@@ -75,7 +86,7 @@ defmodule FerricStore.Adapters.Cache do
     entries = for {key, value} <- entries, do: {names(cache, key), encode(value)}
 
     write = fn ->
-      if condition == :put_new and stored?(cache, Enum.flat_map(entries, &elem(&1, 0))) do
+      if condition == :put_new and Enum.any?(entries, &(read(cache, elem(&1, 0)) != :error)) do
         false
       else
         for {[name | legacy], bytes} <- entries do
@@ -123,13 +134,13 @@ defmodule FerricStore.Adapters.Cache do
     count
   end
 
-  @doc "Streams entries, `page` at a time, without those that this VM cannot decode."
+  @doc "Streams entries, `page` at a time, unless this VM cannot decode a field that is asked for."
   @spec stream(t(), selection(), :key | :value | {:key, :value} | :entry, pos_integer()) ::
           Enumerable.t()
   def stream(cache, :all, :key, page), do: keys(cache, :all, page)
 
   def stream(cache, selection, :key, page),
-    do: cache |> keys(selection, page) |> Stream.filter(&has_key?(cache, &1))
+    do: cache |> keys(selection, page) |> Stream.filter(&stored?(cache, names(cache, &1)))
 
   def stream(cache, selection, {:key, :value}, page) do
     cache
@@ -186,7 +197,7 @@ defmodule FerricStore.Adapters.Cache do
       size = byte_size(cache.prefix)
 
       case Terms.decode(binary_part(name, size, byte_size(name) - size)) do
-        {:ok, key} -> [key]
+        {:ok, key} -> [TermKey.restore(key)]
         {:error, _undecodable} -> []
       end
     end)
