@@ -60,6 +60,11 @@ defmodule FerricStore.ClusterOperationsTest do
     assert {:error, "this node has no data" <> _} = check(%{own | cluster: nil}, [down, down])
   end
 
+  test "recovery is allowed when a membership change has lost the previous majority" do
+    answers = [{:ok, status("b", changing: true)}, {:error, "refused"}]
+    assert check(status("a", changing: true), answers) == :ok
+  end
+
   test "a follower's report has the leader's view of lag and silence" do
     replica = %{silent: true, lag: 4}
     peers = [peer("a", replica: replica), peer("c", replica: replica)]

@@ -46,7 +46,9 @@ defmodule FerricStore.Cluster.Recovery do
       best && {best.status.term, best.status.last} > {own.term, own.last} ->
         {:error, "#{best.name} has a longer log; run the command there"}
 
-      2 * Enum.count(survivors, &(&1.voter and &1.status.can_vote)) > voters ->
+      # During a membership change, an election also needs a majority of the previous voters.
+      2 * Enum.count(survivors, &(&1.voter and &1.status.can_vote)) > voters and
+          not Enum.any?(survivors, & &1.status.changing) ->
         {:error, "a majority of the voters is running; check their connections and their logs"}
 
       own.last == 0 ->

@@ -4,7 +4,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use ferric_engine::io::{Io, LockGuard, OpenMode};
-use ferric_engine::replica::Identity;
+use ferric_engine::replica::{Identity, OWNER_FILE};
 use sha2::{Digest, Sha256};
 
 use crate::ownership::MANIFEST;
@@ -38,8 +38,9 @@ impl Seed {
         })?;
         let mut manifest = Vec::new();
         read(io, &dir.join(MANIFEST), |piece| manifest.extend_from_slice(piece))?;
-        let identity = Identity::from_bytes(&manifest)
-            .map_err(|reason| Error::other(format!("{MANIFEST}: {reason}")))?;
+        let identity = Identity::from_bytes(&manifest).map_err(|reason| {
+            Error::new(ErrorKind::InvalidData, format!("{MANIFEST}: {reason}"))
+        })?;
         // Only the last segment of the log is ever written to.
         files.sort_unstable();
         let mut digest = Sha256::new_with_prefix(identity.to_bytes());
@@ -54,6 +55,25 @@ impl Seed {
         }
         let fingerprint = digest.finalize().first_chunk().copied().map_or(0, u64::from_le_bytes);
         Ok(Some(Seed { identity, fingerprint: fingerprint.max(1), _lock: lock }))
+    }
+
+    /// The seed that a node without a cluster has moved into `store`, for a snapshot that it then
+    /// failed to install. It must not join another cluster as if it were empty.
+    pub(crate) fn find_moved(io: &dyn Io, dir: &Path, store: &str) -> Result<Option<Seed>> {
+        let target = dir.join(store);
+        let files = match io.list(&target) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            files => files?,
+        };
+        // A store with an owner is left from an earlier member.
+        if !files.contains(&target.join(MANIFEST)) || files.contains(&target.join(OWNER_FILE)) {
+            return Ok(None);
+        }
+        move_into(io, dir, store)?;
+        match Seed::find(io, &target) {
+            Err(error) if error.kind() == ErrorKind::InvalidData => Ok(None),
+            found => found,
+        }
     }
 
     /// Whether `store` is empty, apart from this seed's manifest, which an interrupted move leaves.

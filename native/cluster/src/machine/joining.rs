@@ -51,6 +51,12 @@ impl<E: Environment> Machine<E> {
                 dir.display()
             )));
         }
+        let seed = match seed {
+            None if *cluster == 0 => {
+                Seed::find_moved(io, dir, store).map_err(failed("reading the data in"))?
+            }
+            seed => seed,
+        };
         ownership::check(io, dir, &mut member)?;
         let listed = settings.nodes.iter().find(|(name, _)| *name == settings.name);
         *board.own.write() = Greeting {
@@ -129,7 +135,11 @@ impl<E: Environment> Machine<E> {
             }
         };
         let repaired = self.member.repair(&*self.settings.io, &self.settings.dir);
-        repaired.and_then(|()| self.write_member(member)).map_err(|error| error.to_string())
+        repaired.and_then(|()| self.write_member(member)).map_err(|error| error.to_string())?;
+        if self.seed.is_some() {
+            log::info!("starting a new cluster with the data in {}", self.settings.dir.display());
+        }
+        Ok(())
     }
 
     /// MEMBER for a new cluster of all listed nodes.
@@ -152,7 +162,6 @@ impl<E: Environment> Machine<E> {
         }
         let mut members = Members::voting(&ids);
         let extension = if let Some(seed) = &self.seed {
-            log::info!("starting a new cluster with the data in {}", self.settings.dir.display());
             // The others have no vote until they have received the data.
             ids.retain(|id| *id != own.node);
             members = Members { learners: ids, ..Members::voting(&[own.node]) };

@@ -144,6 +144,11 @@ fn a_follower_is_not_full_after_a_brief_shortage() {
 }
 
 #[test]
+fn a_seed_that_was_moved_for_a_failed_snapshot_is_still_a_seed() {
+    hold_invariants(Kind::Model, 85368..85369);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     let summary = |seed| {
         let mut summary = Summary::default();

@@ -227,7 +227,9 @@ impl World {
                 Input::Attached(store) => {
                     machine.attach(store);
                     // After a power cut, the node's record of this has not reached the disk.
-                    let is_recorded = machine.store().is_some() && !node.disk.is_off();
+                    // A full disk may have no space for it.
+                    let can_record = !node.disk.is_off() && !node.disk.is_full;
+                    let is_recorded = machine.store().is_some() && can_record;
                     node.record.attachments += u32::from(is_recorded);
                 }
                 Input::Event(event) => {

@@ -190,7 +190,7 @@ impl World {
     }
 
     /// Whether the intact nodes are no majority of the latest configuration that one of them knows,
-    /// or of a later one.
+    /// or of a later one. Learners are not asked in elections, so what they know does not help.
     fn lacks_majority(&self, history: usize, is_intact: impl Fn(&Status) -> bool) -> bool {
         let mut intact = self.survivors(history);
         intact.retain(|(_, status)| is_intact(status));
@@ -198,7 +198,9 @@ impl World {
             let count = intact.iter().filter(|(_, status)| ids.contains(&status.id)).count();
             !ids.is_empty() && 2 * count <= ids.len()
         };
-        let known = intact.iter().map(|(at, _)| self.nodes[*at].record.members_of).max();
+        let votes = |it: &Status| it.members.iter().any(|node| node.id == it.id && node.is_voter);
+        let voters = intact.iter().filter(|(_, status)| votes(status));
+        let known = voters.map(|(at, _)| self.nodes[*at].record.members_of).max();
         let mut configurations = self.histories[history].configurations();
         configurations.any(|(frame, members)| {
             Some(frame) >= known && (is_lost(&members.voters) || is_lost(&members.leaving))
