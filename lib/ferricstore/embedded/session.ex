@@ -24,6 +24,7 @@ defmodule FerricStore.Embedded.Session do
   @type kind :: :shared | :raw
 
   @ended "ERR the store has been stopped"
+  @unsynced {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
 
   # The process runs commands for the client at its socket, while there is such an entry.
   @socket :ferric_socket
@@ -60,7 +61,7 @@ defmodule FerricStore.Embedded.Session do
   @spec await_reply(place(), Native.command(), term(), Native.wait()) ::
           :ok | {:error, String.t()}
   def await_reply(place, arguments, reply, position) do
-    with {:error, "TIMEOUT" <> _} = error <- await_durable(place, position) do
+    with @unsynced = error <- await_durable(place, position) do
       Deadline.without(fn ->
         if reply == :ok or CommandKind.of(place, arguments) in [:read, :query],
           do: error,
@@ -103,7 +104,7 @@ defmodule FerricStore.Embedded.Session do
         {:error, @ended <> ", what became of this write is unknown"}
 
       :timeout ->
-        {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
+        @unsynced
 
       {:failed, reason} ->
         {:error,
