@@ -383,7 +383,7 @@ defmodule FerricStore.Store do
     %{
       # Tests that share a store would share it, too.
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
-      sandbox: if(state.sandbox, do: state.name),
+      sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new(state.name)),
       telemetry: !!state.telemetry
     }
   end

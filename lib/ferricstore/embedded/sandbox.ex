@@ -19,11 +19,20 @@ defmodule FerricStore.Embedded.Sandbox do
   # How many generations of parents are searched for a test.
   @generations 32
 
-  @doc "Creates the table, which lives as long as the calling process."
+  @doc "Creates the table unless it exists. It lives as long as the calling process."
   @spec prepare() :: :ok
   def prepare do
     :ets.new(__MODULE__, [:set, :named_table, :public, read_concurrency: true])
     :ok
+  rescue
+    ArgumentError -> :ok
+  end
+
+  @doc "A store's sandbox. Under `mix test --no-start`, the first store has to create the table."
+  @spec new(FerricStore.Store.name()) :: t()
+  def new(store) do
+    :ok = prepare()
+    store
   end
 
   @doc """
