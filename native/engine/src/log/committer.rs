@@ -48,6 +48,7 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
         let is_waiting = !shared.lock().waiting.is_empty();
         let stopping = log.wait_for_work(is_waiting, last_sync);
         let mut committer = shared.lock();
+        log.has_unwritten_frames.store(false, Ordering::SeqCst);
         committer.commit_or_fail();
         last_sync = Instant::now();
         if stopping {
@@ -73,6 +74,11 @@ pub(crate) fn commit_here(shared: &Mutex<Committer>) -> bool {
     }
     let _watch = FailOnPanic(Arc::clone(&committer.log));
     committer.commit_or_fail();
+    if !committer.waiting.is_empty() {
+        // Only the thread tries again, and no new write may come to wake it: they are refused.
+        committer.log.has_unwritten_frames.store(true, Ordering::SeqCst);
+        committer.log.kick_now();
+    }
     true
 }
 
@@ -120,7 +126,8 @@ impl Durable {
 impl Log {
     fn has_work(&self) -> bool {
         let tail = self.look();
-        tail.has_records() || !tail.sealed.is_empty() || tail.wants_file
+        let is_due = tail.has_records() || !tail.sealed.is_empty() || tail.wants_file;
+        is_due || self.has_unwritten_frames.load(Ordering::SeqCst)
     }
 
     /// Sleeps until there is something to write; true when the log is being stopped. `is_waiting`: some frames have found

@@ -131,6 +131,8 @@ pub(crate) struct Log {
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
+    /// Another thread has left the committer frames that it could not write.
+    has_unwritten_frames: AtomicBool,
     durability: Durability,
     max_undurable: u64,
     /// Where writers take room. What they cannot do there is done under the tail's lock.
@@ -210,6 +212,7 @@ impl Log {
             failed: AtomicBool::new(false),
             admission: Admission::new(options.maintenance, options.space_timeout),
             runway: Runway::new(),
+            has_unwritten_frames: AtomicBool::new(false),
             standstill: Standstill::default(),
             durability_waiters: Waiters::default(),
             room_waiters: Waiters::default(),

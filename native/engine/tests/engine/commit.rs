@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::common::disk::{bytes, segments};
 use crate::common::model::value;
-use crate::common::{NOW, get, key, put, quiet, run, wait};
+use crate::common::{NOW, eventually, get, key, put, quiet, run, wait};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Access, Engine, Meta};
 
@@ -80,4 +80,18 @@ fn a_sync_that_fails_there_ends_the_log() {
     io.fail_from(u64::MAX, Fault::Eio);
     engine.commit();
     assert!(engine.close().is_err() && segments() == written);
+}
+
+#[test]
+fn a_frame_that_a_writer_found_no_space_for_is_written_without_further_writes() {
+    let io = SimIo::new();
+    let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
+    commit_all(&engine, put_quietly(&engine, b"a", b"1"));
+    io.fail_from(io.calls() + 1, Fault::Enospc);
+    let position = put_quietly(&engine, b"b", b"2");
+    engine.commit();
+    assert!(!engine.is_durable(position));
+    io.fail_from(u64::MAX, Fault::Enospc);
+    engine.sync_soon();
+    eventually("the frame is written", || engine.is_durable(position));
 }

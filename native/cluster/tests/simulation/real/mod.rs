@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ const SEGMENT_PREFIX: &str = "segment-";
 struct Listener {
     fate: Arc<Mutex<Fate>>,
     events: Mutex<VecDeque<Event>>,
+    /// A frame has been sealed, and its write has not completed.
+    is_writing: AtomicBool,
 }
 
 impl Listener {
@@ -48,11 +51,13 @@ impl Listener {
 
 impl Agreement for Listener {
     fn sealed(&self, frame: FrameAt) {
+        self.is_writing.store(true, Ordering::Release);
         self.push(Event::Sealed(frame));
     }
 
     fn written(&self, number: u64, term: u32) {
         self.push(Event::Written(number, term));
+        self.is_writing.store(false, Ordering::Release);
     }
 }
 
@@ -74,8 +79,8 @@ impl Real {
         last_frame: Option<u64>,
         broken: Option<Broken>,
     ) -> Outcome<Real> {
-        let listener =
-            Arc::new(Listener { fate: Arc::clone(&disk.fate), events: Mutex::default() });
+        let (fate, is_writing) = (Arc::clone(&disk.fate), AtomicBool::new(false));
+        let listener = Arc::new(Listener { fate, events: Mutex::default(), is_writing });
         let options = Options {
             dir: dir.to_owned(),
             agreement: Some(Arc::clone(&listener) as _),
@@ -140,6 +145,11 @@ impl Engine for Real {
 
     fn flush(&mut self) -> bool {
         self.engine.commit();
+        // The engine's thread repeats a short write in real time, which a run would outpace.
+        while self.listener.is_writing.load(Ordering::Acquire) && self.failure().is_none() {
+            self.engine.sync_soon();
+            std::thread::yield_now();
+        }
         false
     }
 
