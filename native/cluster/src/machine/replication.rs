@@ -108,7 +108,9 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn sealed(&mut self, frame: FrameAt) {
-        let Some(open) = &mut self.open else { return };
+        // A frame that found no space is reported again with every try. It has been sent already,
+        // so it must not be given a membership change.
+        let Some(open) = self.open.as_mut().filter(|it| it.last != frame.number) else { return };
         open.last = frame.number;
         open.timed.get_or_insert_with(|| (frame.number, self.env.now_ms()));
         let frame = frame_of(&frame);

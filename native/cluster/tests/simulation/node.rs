@@ -260,7 +260,9 @@ impl World {
         let Some(mut store) = process.store.as_ref().map(|it| it.borrow_mut()) else { return };
         while let Some(event) = store.engine.next_event() {
             match event {
-                Event::Sealed(frame) => store.frames.push(frame_of(&frame)),
+                Event::Sealed(frame) if frame.number != store.last().number => {
+                    store.frames.push(frame_of(&frame));
+                }
                 Event::Written(number, term) => {
                     record.synced = FrameId { number, term: term.into() };
                     if let Some(history) = record.history {
