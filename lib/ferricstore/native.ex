@@ -96,7 +96,7 @@ defmodule FerricStore.Native do
 
   @doc "Waits so many milliseconds until the node belongs to a cluster; says what is missing if it does not."
   @spec cluster_wait(cluster_node(), non_neg_integer()) :: {:ok, :ok} | {:error, String.t()}
-  defnif cluster_wait(node, patience)
+  defnif cluster_wait(node, timeout)
 
   @doc "Has another node lead, if this one does. Whether one can."
   @spec cluster_hand_over(cluster_node()) :: boolean()
@@ -238,7 +238,7 @@ defmodule FerricStore.Native do
   milliseconds.
   """
   @spec network_stop(network(), non_neg_integer()) :: :ok
-  defnif network_stop(network, patience)
+  defnif network_stop(network, timeout)
 
   @doc "The users and cluster-wide settings that are in effect. See `FerricStore.Cluster.Catalog`."
   @spec catalog_items(store()) :: [{binary(), binary()}]
