@@ -86,6 +86,10 @@ impl Agreement for Shared {
         self.tell(Event::Written(number, incarnation));
     }
 
+    fn is_finalized(&self) -> bool {
+        self.board.is_finalized()
+    }
+
     fn confirms_reads(&self) -> bool {
         self.read_index
     }

@@ -35,6 +35,12 @@ pub trait Agreement: Send + Sync + 'static {
     /// The store's disk has all frames up to this number, which is of this incarnation.
     fn written(&self, number: u64, incarnation: u32);
 
+    /// Whether no store of this log can go back to a program that reads only format 4. Asked when
+    /// the store is opened, and before each frame that it writes until the answer is true.
+    fn is_finalized(&self) -> bool {
+        false
+    }
+
     /// Whether replies wait until a majority has confirmed that this store still leads.
     fn confirms_reads(&self) -> bool {
         false

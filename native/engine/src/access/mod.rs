@@ -136,6 +136,10 @@ impl<'e> Access<'e> {
         }
     }
 
+    pub(crate) fn core(&self) -> &'e Core {
+        self.core
+    }
+
     /// Whether the caller has what this batch writes synced, by [`Engine::commit`](crate::Engine::commit) or by waiting for it; else the
     /// engine's own thread is woken for that.
     pub fn set_commits(&mut self, commits: bool) {
@@ -206,6 +210,12 @@ impl<'e> Access<'e> {
         if is_in_log(address) {
             self.depends = self.depends.max(address + 1);
         }
+    }
+}
+
+impl<'e> Locked<'_, 'e> {
+    pub(crate) fn core(&self) -> &'e Core {
+        self.access.core
     }
 }
 

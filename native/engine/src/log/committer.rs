@@ -14,9 +14,11 @@ use super::tail::Sealed;
 use super::{Files, Log, Mark, Memory};
 use crate::clock::Clock;
 use crate::error::{Failure, WriteError};
+use crate::format::Format;
 use crate::io::{File, is_full, lacks_descriptors};
 use crate::options::Durability;
 use crate::record::frame::{self, BLOCK, Frame, Incarnation};
+use crate::record::manifest::Manifest;
 use crate::record::{HEADER, Header, align_up, checksum};
 
 /// Time between two tries to write what there was no room for, or no descriptor.
@@ -28,6 +30,7 @@ const LAST_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Committer {
     pub log: Arc<Log>,
     pub files: Arc<Files>,
+    pub manifest: Manifest,
     pub clock: Arc<dyn Clock>,
     /// Frames taken from the log that are not on disk: there was no room, or no descriptor for their file.
     pub waiting: VecDeque<Sealed>,
@@ -289,6 +292,7 @@ impl Committer {
             FrameKind::Close => (before, 0, frame::FLAG_CLOSE),
             FrameKind::Begin(incarnation) => (incarnation, before, frame::FLAG_BEGIN),
         };
+        let flags = flags | self.format_flag()?;
         let Some(memory) = self.log.segments.memory(sealed.segment) else {
             return Err(std::io::Error::other("segment has no memory"));
         };
@@ -322,6 +326,19 @@ impl Committer {
         file.write_durable(bytes, offset).inspect_err(|_| self.number -= 1)?;
         self.incarnation = header.incarnation();
         Ok((len, records))
+    }
+
+    /// Raises the format if the cluster has been finalized, and returns the flag for the next frame.
+    fn format_flag(&mut self) -> Result<u32> {
+        let is_finalized = || self.log.agreement.as_ref().is_some_and(|it| it.is_finalized());
+        if self.log.format.get() == Format::V4 && is_finalized() {
+            match self.raise_format() {
+                // The frame is of format 4, and the next one tries again.
+                Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
+                raised => raised?,
+            }
+        }
+        Ok(if self.log.format.get() == Format::V5 { frame::FLAG_FORMAT_5 } else { 0 })
     }
 
     /// The file of the frame's segment, made if this is its first frame.

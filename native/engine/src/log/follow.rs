@@ -31,6 +31,14 @@ struct Run {
     to: u64,
 }
 
+/// Why a frame was not taken if a file that it needs could not be made.
+fn not_stored(error: std::io::Error) -> ReceiveError {
+    match is_full(&error) || lacks_descriptors(&error) {
+        true => ReceiveError::Full { taken: 0 },
+        false => ReceiveError::Damaged(error.to_string()),
+    }
+}
+
 impl Log {
     /// Whether another store takes the writes.
     pub(crate) fn follows(&self) -> bool {
@@ -141,15 +149,15 @@ impl Committer {
         // It is intact, so it is all there.
         let whole = &bytes[..frame.len as usize];
         let sequence = records.map(|(_, record)| record.header.sequence).max().unwrap_or(0);
+        if frame.flags & frame::FLAG_FORMAT_5 != 0 {
+            self.raise_format().map_err(not_stored)?;
+        }
         let place = self.log.place_of(&frame)?;
         if run.as_ref().is_some_and(|run| run.segment != place.segment) {
             // The next segment is made when this one is complete on disk.
             self.write_run(run)?;
         }
-        let file = self.file_of(&place).map_err(|error| match () {
-            () if is_full(&error) || lacks_descriptors(&error) => ReceiveError::Full { taken: 0 },
-            () => ReceiveError::Damaged(error.to_string()),
-        })?;
+        let file = self.file_of(&place).map_err(not_stored)?;
         let header = Frame { durable_before: frame.durable_before.min(durable_before), ..frame };
         self.copy(place.segment, &header, whole);
         let run = run.get_or_insert(Run {

@@ -58,6 +58,7 @@ use crate::Lsn;
 use crate::address::{ALIGN, MAX_LOG, is_in_log};
 use crate::error::{Failure, WriteError};
 use crate::expiry_hold::ExpiryHolds;
+use crate::format::FormatGate;
 use crate::options::{Durability, Options};
 use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER, Incarnation};
 use crate::record::segment_header::MAX_COVERED;
@@ -131,6 +132,7 @@ pub(crate) struct Log {
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
+    pub format: FormatGate,
     /// Another thread has left the committer frames that it could not write.
     has_unwritten_frames: AtomicBool,
     durability: Durability,
@@ -212,6 +214,7 @@ impl Log {
             failed: AtomicBool::new(false),
             admission: Admission::new(options.maintenance, options.space_timeout),
             runway: Runway::new(),
+            format: FormatGate::default(),
             has_unwritten_frames: AtomicBool::new(false),
             standstill: Standstill::default(),
             durability_waiters: Waiters::default(),

@@ -16,6 +16,8 @@ pub(crate) const FLAG_BEGIN: u32 = 2;
 pub(crate) const FLAG_HOLDS_EXPIRY: u32 = 4;
 /// Set since format 4: incarnations begin with a frame that says so, and the upper bits of the flags are the time.
 const FLAG_TIMED: u32 = 8;
+/// Set in a frame that may hold something of format 5: a follower raises `STORE` before storing it.
+pub(crate) const FLAG_FORMAT_5: u32 = 16;
 /// Where the time begins: seconds, modulo 2^24.
 const TIME_SHIFT: u32 = 8;
 

@@ -2,10 +2,11 @@
 //! older version is opened.
 
 use super::{u32_at, u64_at};
+use crate::format::Format;
 
 const MAGIC: u64 = 0x3152_4f54_5343_5246; // "FRCSTOR1"
-/// Version of the directory's format this code writes.
-pub(crate) const VERSION: u32 = 4;
+/// The newest version of the directory's format.
+const VERSION: u32 = Format::V5 as u32;
 /// The first version that it reads. New since are values of several records (2), such that are in records of
 /// other keys (3), and frames that say when an incarnation begins and what time it is (4).
 const OLDEST: u32 = 1;
@@ -33,9 +34,9 @@ impl Identity {
         Identity(Manifest { log_id, hash_seed, shift })
     }
 
-    /// As bytes, for another store.
+    /// As bytes, for another store. They always say format 4, which every node can read.
     pub fn to_bytes(self) -> [u8; LEN] {
-        self.0.encode()
+        self.0.encode(Format::V4)
     }
 
     /// Reads these bytes.
@@ -48,10 +49,10 @@ impl Identity {
 }
 
 impl Manifest {
-    pub(crate) fn encode(&self) -> [u8; LEN] {
+    pub(crate) fn encode(&self, format: Format) -> [u8; LEN] {
         let mut out = [0u8; LEN];
         out[0..8].copy_from_slice(&MAGIC.to_le_bytes());
-        out[12..16].copy_from_slice(&VERSION.to_le_bytes());
+        out[12..16].copy_from_slice(&(format as u32).to_le_bytes());
         out[16..24].copy_from_slice(&self.log_id.to_le_bytes());
         out[24..32].copy_from_slice(&self.hash_seed.to_le_bytes());
         out[32..36].copy_from_slice(&self.shift.to_le_bytes());
@@ -93,7 +94,7 @@ mod tests {
         #[test]
         fn round_trip_and_every_flipped_bit(log_id: u64, hash_seed: u64, shift in 16u32..=32, bit in 0usize..LEN * 8) {
             let manifest = Manifest { log_id, hash_seed, shift };
-            let mut bytes = manifest.encode();
+            let mut bytes = manifest.encode(Format::V5);
             prop_assert_eq!(Manifest::decode(&bytes), Ok((manifest, VERSION)));
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert!(Manifest::decode(&bytes).is_err());

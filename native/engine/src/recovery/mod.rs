@@ -31,12 +31,13 @@ use crate::checkpoint::Checkpointer;
 use crate::core::{Core, KeySpaces, open_segment_window};
 use crate::disk::largest_segment;
 use crate::error::OpenError;
-use crate::io::{File, Io, LockGuard, Mapping, OpenMode};
+use crate::format::{Format, write_manifest};
+use crate::io::{File, LockGuard, Mapping, OpenMode};
 use crate::log::{Buffer, Committer, Files, Listing, Log, Memory, Segments, Tail};
 use crate::maintain::Start;
 use crate::options::Options;
 use crate::record::frame::{BLOCK, Incarnation};
-use crate::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest, VERSION};
+use crate::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest};
 use crate::trash::{Trash, TrashBin, trash};
 use chain::Chain;
 use frames::SharedEnd;
@@ -84,7 +85,9 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let started = Instant::now();
     check(options)?;
     let lock = lock(options)?;
-    let manifest = open_manifest(options)?;
+    let is_finalized = options.agreement.as_ref().is_none_or(|it| it.is_finalized());
+    let format = if is_finalized { Format::V5 } else { Format::V4 };
+    let manifest = open_manifest(options, format)?;
     let files = open_files(options, &manifest)?;
     if options.agreement.is_none() {
         let owner = options.dir.join(crate::replica::OWNER_FILE);
@@ -112,6 +115,9 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     // Only a log that several stores share has others, see FORMAT.md.
     let incarnation = Incarnation { number: incarnation.number.max(1), ..incarnation };
     let log = Log::new(segments, resume.tail, (number + 1, incarnation), options, trash);
+    if format == Format::V5 {
+        log.format.open();
+    }
     let log = Arc::new(log);
     let SharedEnd { log_end, unagreed } = match &options.agreement {
         Some(_) => frames::shared_end(&inventory.log, &index.chain)?,
@@ -134,6 +140,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let committer = Committer {
         log,
         files: Arc::clone(&files),
+        manifest,
         clock: Arc::clone(&options.clock),
         waiting: VecDeque::new(),
         current: resume.current,
@@ -394,17 +401,18 @@ fn lock(options: &Options) -> Result<Box<dyn LockGuard>, OpenError> {
     })
 }
 
-fn open_manifest(options: &Options) -> Result<Manifest, OpenError> {
+/// Reads or creates the manifest, and raises its version to `format` if it is lower.
+fn open_manifest(options: &Options, format: Format) -> Result<Manifest, OpenError> {
     let path = options.dir.join(MANIFEST_FILE);
     match options.io.open(&path, OpenMode::Read) {
         Ok(file) => match read_manifest(&*file, path.clone())? {
-            (manifest, VERSION) => Ok(manifest),
+            (manifest, version) if version >= format as u32 => Ok(manifest),
             // Older programs would take records of kinds that they do not know for a torn tail.
-            (manifest, _) => write_manifest(&*options.io, options, &manifest)
+            (manifest, _) => write_manifest(&*options.io, &options.dir, &manifest, format)
                 .map(|()| manifest)
                 .map_err(OpenError::io("upgrade", &path)),
         },
-        Err(error) if error.kind() == ErrorKind::NotFound => create_manifest(options),
+        Err(error) if error.kind() == ErrorKind::NotFound => create_manifest(options, format),
         Err(error) => Err(OpenError::io("open", &path)(error)),
     }
 }
@@ -418,7 +426,7 @@ fn read_manifest(file: &dyn File, path: PathBuf) -> Result<(Manifest, u32), Open
 
 /// Writes the manifest of a new store. A directory with segments but no manifest has lost it, and
 /// is not taken for a new one.
-fn create_manifest(options: &Options) -> Result<Manifest, OpenError> {
+fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenError> {
     let (io, dir) = (&*options.io, &options.dir);
     let new = || Manifest {
         log_id: random_u64(),
@@ -433,19 +441,8 @@ fn create_manifest(options: &Options) -> Result<Manifest, OpenError> {
         let what = "the file is missing, but the directory has segments".into();
         return Err(OpenError::Corrupt { file: path, offset: 0, what });
     }
-    write_manifest(io, options, &manifest).map_err(OpenError::io("create", &path))?;
+    write_manifest(io, dir, &manifest, format).map_err(OpenError::io("create", &path))?;
     Ok(manifest)
-}
-
-fn write_manifest(io: &dyn Io, options: &Options, manifest: &Manifest) -> std::io::Result<()> {
-    let unfinished = options.dir.join(NEW_MANIFEST_FILE);
-    match io.remove(&unfinished) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    io.open(&unfinished, OpenMode::Create)?.write_durable(&manifest.encode(), 0)?;
-    io.rename(&unfinished, &options.dir.join(MANIFEST_FILE))?;
-    io.sync_dir(&options.dir)
 }
 
 /// A number nobody can guess: the standard library seeds its hash maps from the system's random

@@ -25,6 +25,7 @@ struct Told {
     sealed: Mutex<Vec<FrameAt>>,
     newest: Mutex<Option<FrameAt>>,
     written: AtomicU64,
+    is_finalized: std::sync::atomic::AtomicBool,
 }
 
 impl Agreement for Told {
@@ -35,6 +36,10 @@ impl Agreement for Told {
 
     fn written(&self, number: u64, _: u32) {
         self.written.fetch_max(number, Ordering::SeqCst);
+    }
+
+    fn is_finalized(&self) -> bool {
+        self.is_finalized.load(Ordering::SeqCst)
     }
 }
 
@@ -561,4 +566,49 @@ fn a_corrupt_frame_is_not_read_for_a_follower() {
         assert_eq!((refused.kind(), out.len()), (std::io::ErrorKind::InvalidData, len));
         assert_eq!(engine.corruption()[0].file, file);
     }
+}
+
+/// The version in a store's manifest.
+fn stored_format(io: &SimIo) -> u8 {
+    use ferric_engine::io::{Io, OpenMode};
+    let (file, mut version) = (io.open("/store/STORE".as_ref(), OpenMode::Read), [0]);
+    file.expect("a store").read_exact_at(&mut version, 12).expect("readable");
+    version[0]
+}
+
+#[test]
+fn a_cluster_keeps_format_4_until_it_is_finalized() {
+    use ferric_engine::Format;
+    let mut pair = Pair::new();
+    let mut sent = 0;
+    for (is_finalized, format) in [(false, Format::V4), (true, Format::V5)] {
+        // The follower learns of it from the frames alone.
+        pair.leader.told.is_finalized.store(is_finalized, Ordering::SeqCst);
+        pair.leader.write_alone(b"key", &[u8::from(is_finalized)]);
+        pair.gather();
+        for (_, frame) in &pair.frames[sent..] {
+            pair.follower.engine.receive(frame).expect("the next frame");
+        }
+        sent = pair.frames.len();
+        for node in [&pair.leader, &pair.follower] {
+            assert_eq!(node.engine.format(), format);
+            assert_eq!(node.engine.identity().to_bytes()[12], 4);
+            for image in node.io.crash_images(1, 3) {
+                assert_eq!(stored_format(&image), format as u8);
+                assert_eq!(stored_format(&Node::open(image, None, None).io), format as u8);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_single_server_raises_the_format_and_its_store_keeps_it_in_a_cluster() {
+    let node = Node::open(SimIo::new(), None, None);
+    node.engine.close().expect("closed");
+    assert_eq!(stored_format(&node.io), 4);
+    let single = Engine::open(Options { shards: SHARDS, ..quiet(Arc::new(node.io.clone())) });
+    let single = single.expect("open");
+    assert_eq!((single.format(), stored_format(&node.io)), (ferric_engine::Format::V5, 5));
+    single.close().expect("closed");
+    assert_eq!(stored_format(&Node::open(node.io, None, None).io), 5);
 }
