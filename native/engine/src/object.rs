@@ -63,6 +63,9 @@ impl Image for Vec<u8> {
 
 /// What the engine does not know about values: which of them are objects, and how to make one.
 pub trait Codec: Send + Sync {
+    /// Called before a store makes any object, with a secret that all its replicas and backups have.
+    fn opening(&self, _secret: u64) {}
+
     /// Whether a value with an image of `len` bytes is kept as an object once it is used.
     fn is_object(&self, meta: Meta, len: usize) -> bool;
 

@@ -70,7 +70,9 @@ pub struct Options {
     /// About the most memory, in bytes, that is used beside the index when it has to be rebuilt.
     /// Half of `max_memory` if that is less.
     pub rebuild_memory: usize,
-    /// Which shard owns a key: `route(key, shards) < shards`, the same for ever.
+    /// Which shard owns a key: `route(key, shards) < shards`, the same for ever. Scan cursors are
+    /// valid with another shard count, and above 400 shards, only if shards are equal, consecutive
+    /// ranges: `floor(x * shards)`, for some `x` in `0..1` that depends on the key alone.
     pub route: fn(&[u8], u16) -> u16,
     /// Called on the thread that has just called waiters, [`Observer::expired`] or the chore (see
     /// [`crate::Engine::set_chore`]), one of the engine's own, so that a caller whose waiters only note whom to tell can tell them all at once.

@@ -14,6 +14,8 @@ mod cold;
 pub mod config;
 pub mod context;
 pub mod control;
+#[cfg(test)]
+mod cursor_tests;
 pub mod executor;
 mod functions;
 pub mod gate;

@@ -19,6 +19,7 @@ pub mod numbers;
 pub mod pattern;
 pub mod pending_edits;
 pub mod registry;
+pub mod seed;
 pub mod set;
 pub mod sorted;
 pub mod stream;

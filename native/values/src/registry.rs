@@ -43,6 +43,10 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
 pub struct ValueCodec;
 
 impl Codec for ValueCodec {
+    fn opening(&self, secret: u64) {
+        crate::seed::derive_from(secret);
+    }
+
     #[inline]
     fn is_object(&self, meta: Meta, len: usize) -> bool {
         len > MAX_PACKED && (meta.kind != Kind::String as u8 || string::is_object(meta.flags, len))

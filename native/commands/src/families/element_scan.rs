@@ -3,6 +3,7 @@
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_strtoul;
 use ferric_values::pattern::{is_option, matches};
+use ferric_values::seed;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
@@ -11,6 +12,11 @@ use crate::stored::{Lookup, MAX_KEYS};
 
 /// Steps of matching elements with a pattern that a scan may take on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
+
+/// A cursor is a position of this many bits, below a fingerprint of the order that it refers to.
+const POSITION_BITS: u32 = 32;
+/// Fingerprints are 1 to this number, so that cursors stay below 10^14: Lua prints 14 digits.
+const FINGERPRINTS: u64 = 100_000_000_000_000 / (1 << POSITION_BITS) - 1;
 
 /// What to scan.
 #[derive(Debug, PartialEq, Eq)]
@@ -83,7 +89,10 @@ impl<'a> ElementScan<'a> {
     ) -> Outcome {
         lookup.bound(self.count.min(stored), MAX_KEYS)?;
         let (mut found, mut steps) = (Vec::new(), 0usize);
-        let next = scan(self.cursor, self.count, &mut |text, element| {
+        let order = (1 + u64::from(seed::fingerprint()) % FINGERPRINTS) << POSITION_BITS;
+        // A position in another order says nothing about this one, so the scan starts over.
+        let position = Some(self.cursor ^ order).filter(|it| it >> POSITION_BITS == 0);
+        let next = scan(position.unwrap_or(0), self.count, &mut |text, element| {
             if let Some(pattern) = self.pattern {
                 steps = steps.saturating_add(pattern.len().saturating_mul(text.len()));
                 if lookup.bound(steps, MAX_STEPS).is_err() || !matches(pattern, text) {
@@ -93,6 +102,7 @@ impl<'a> ElementScan<'a> {
             found.push(element);
         });
         lookup.bound(steps, MAX_STEPS)?;
+        let next = if next == 0 { 0 } else { order | next };
         reply.array(2);
         reply.bulk(itoa::Buffer::new().format(next).as_bytes());
         reply.array(found.len() * if self.values { 2 } else { 1 });

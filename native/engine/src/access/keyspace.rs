@@ -1,19 +1,16 @@
 //! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
 
 use super::arrange::Arrangement;
+use super::cursor::Cursor;
 use super::transaction::PendingSpace;
 use super::{Access, Entry};
 use crate::chains::Chain;
 use crate::error::{Contended, ReadError, WriteError};
-use crate::index::{CURSOR_BITS, Slot};
+use crate::index::{Slot, Window};
 use crate::meta::Meta;
 use crate::missing::Part;
 use crate::record::in_memory::RecordRef;
 use crate::shard::{Name, Shard, Space};
-
-// A scan cursor is a shard's number above the cursor of its index. Lua prints numbers with 14
-// digits, and scripts commonly keep a cursor as a number.
-const _: () = assert!(1u64 << (u16::BITS + CURSOR_BITS) <= 100_000_000_000_000);
 
 /// Entries visited under one hold of a shard's lock.
 const SCAN_CHUNK: usize = 256;
@@ -27,6 +24,17 @@ const RANDOM_TRIES: u32 = 1000;
 struct Scanned {
     space: u16,
     part: Part,
+}
+
+/// The entries of a shard that a chunk of a scan visits.
+#[derive(Clone, Copy)]
+enum Span {
+    /// About `budget` of them, from a cursor of the index on.
+    From {
+        position: u64,
+        budget: usize,
+    },
+    Window(Window),
 }
 
 /// How far a chunk of a scan goes.
@@ -157,39 +165,72 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<u64, ReadError> {
-        let mut shard = (cursor >> CURSOR_BITS) as usize;
-        let mut place = cursor & ((1 << CURSOR_BITS) - 1);
+        // There are at most 2^16 - 1.
+        let shards = self.core.shards.len() as u16;
+        let mut next = Cursor::decode(cursor);
         let (mut left, mut is_cold) = (budget.max(1), false);
-        let shards = self.core.shards.len();
         // Goes on behind a cold chunk, so that all that the call needs is fetched at once.
-        while left > 0 && shard < shards && !(is_cold && self.is_note_full()) {
-            // There are at most 2^16 - 1.
-            let from = (shard as u16, place);
-            let chunk = self.scan_chunk(scanned, from, left.min(SCAN_CHUNK), visit)?;
+        while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_note_full())) {
+            let (at, budget) = (at.adapt(shards), left.min(SCAN_CHUNK));
+            let chunk = if at.count == shards {
+                let span = Span::From { position: at.position, budget };
+                self.scan_chunk(scanned, (at.number, span), visit)?
+            } else {
+                self.scan_overlapping(scanned, at, budget, visit)?
+            };
             is_cold |= chunk.is_cold;
-            place = chunk.next;
-            shard += usize::from(place == 0);
+            next = at.advance(chunk.next);
             left = left.saturating_sub(chunk.used);
         }
         if is_cold {
             return Err(ReadError::Cold);
         }
         self.depend_on_tail();
-        Ok(if shard < shards { (shard as u64) << CURSOR_BITS | place } else { 0 })
+        Ok(next.map_or(0, Cursor::encode))
     }
 
-    /// Visits a chunk of one shard, from a shard's number and a cursor within it: all of its keys
-    /// or, if some are not in memory, none.
+    /// Visits a chunk of a part that is not one of this store's shards.
+    #[cold]
+    fn scan_overlapping(
+        &mut self,
+        scanned: Scanned,
+        at: Cursor,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<Chunk, ReadError> {
+        let (shards, route) = (at.shards(self.core.shards.len() as u16), self.core.route);
+        let mut entries = 0;
+        for number in shards.clone() {
+            let shard = self.hold(number)?;
+            entries += shard.spaces[usize::from(scanned.space)].index.len();
+            self.let_go(shard);
+        }
+        let window = Window::at(at.position, entries, budget);
+        let mut all = Chunk { next: window.next(), used: 0, is_cold: false };
+        for number in shards {
+            let chunk =
+                self.scan_chunk(scanned, (number, Span::Window(window)), &mut |key, entry| {
+                    if route(key, at.count) == at.number {
+                        visit(key, entry);
+                    }
+                })?;
+            all.used += chunk.used;
+            all.is_cold |= chunk.is_cold;
+        }
+        Ok(all)
+    }
+
+    /// Visits a chunk of the shard with this number: all of its keys or, if some are not in memory,
+    /// none.
     fn scan_chunk(
         &mut self,
         scanned: Scanned,
-        from: (u16, u64),
-        budget: usize,
+        from: (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
         for attempts in 0..FETCHES_A_CHUNK {
             let shard = self.hold(from.0)?;
-            let outcome = self.chunk_of(&shard, scanned, from, budget, visit);
+            let outcome = self.chunk_of(&shard, scanned, from, visit);
             self.let_go(shard);
             match outcome? {
                 chunk if chunk.is_cold && self.may_block() => self.wait_for_missing(attempts),
@@ -203,14 +244,16 @@ impl Access<'_> {
         &mut self,
         shard: &Shard,
         Scanned { space, part }: Scanned,
-        (number, place): (u16, u64),
-        budget: usize,
+        (number, span): (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
-        let mut found: Vec<(Slot, Visit<'_>)> = Vec::with_capacity(budget);
+        let mut found: Vec<(Slot, Visit<'_>)> = Vec::with_capacity(match span {
+            Span::From { budget, .. } => budget,
+            Span::Window(_) => 0,
+        });
         let (mut outcome, mut is_cold) = (Ok(()), false);
         let index = &shard.spaces[usize::from(space)].index;
-        let (next, used) = index.scan(place, budget, |slot| {
+        let mut note = |slot| {
             match self.entry_of(shard, number, space, slot, part) {
                 Ok(entry) => {
                     if let Visit::Record(record) = entry {
@@ -224,7 +267,18 @@ impl Access<'_> {
                 Err(ReadError::Cold) => is_cold = true,
                 Err(error) => outcome = Err(error),
             }
-        });
+        };
+        let (next, used) = match span {
+            Span::From { position, budget } => index.scan(position, budget, note),
+            Span::Window(window) => {
+                let mut used = 0;
+                index.scan_window(window, |slot| {
+                    note(slot);
+                    used += 1;
+                });
+                (window.next(), used)
+            }
+        };
         outcome?;
         if !is_cold {
             found.into_iter().for_each(|(slot, entry)| self.visit(slot, entry, visit));

@@ -14,6 +14,7 @@ use crate::observer::Changed;
 
 mod arrange;
 mod changes;
+mod cursor;
 mod enter;
 mod find;
 mod keyspace;

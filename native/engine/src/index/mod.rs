@@ -24,7 +24,7 @@ mod transfer;
 mod writer;
 
 pub(crate) use directory::IndexReader;
-pub(crate) use scan::CURSOR_BITS;
+pub(crate) use scan::{CURSOR_BITS, Window};
 pub(crate) use slot::{ACCESS_SPAN, EXPIRY_UNIT_S, HASH_BITS, Slot};
 pub(crate) use transfer::{IndexLoader, TableCopy};
 pub(crate) use writer::{Due, Index, Place};

@@ -9,6 +9,8 @@
 //! a table of any size. When the range has been split, the cursor narrows to its first part and
 //! the other parts start from step 0: only then are entries visited twice.
 
+use std::ops::Range;
+
 use smallvec::SmallVec;
 
 use super::directory::Directory;
@@ -26,6 +28,8 @@ pub(crate) const CURSOR_BITS: u32 = MAX_DEPTH + 1 + MAX_BITS;
 const END: u64 = 1 << HASH_BITS;
 /// Steps that a scan takes before they count, a few microseconds' worth.
 const FREE_STEPS: usize = 1024;
+/// Entries that one step of a [`Window`] holds at most, on average.
+const WINDOW_STEP: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cursor {
@@ -53,6 +57,57 @@ impl Cursor {
 
     fn end(self) -> u64 {
         self.start + (END >> self.depth)
+    }
+
+    /// The beginning of the next range. Its start is [`END`] after the last one.
+    fn next_range(self) -> Cursor {
+        Cursor { start: self.end(), depth: HASH_BITS - self.end().trailing_zeros(), step: 0 }
+    }
+}
+
+/// Consecutive steps of one range. It names the same hashes in every index, so several indexes can
+/// be scanned with one cursor.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
+    from: Cursor,
+    end_step: usize,
+}
+
+impl Window {
+    /// The window at `cursor` that holds about `budget` of `entries` evenly spread entries.
+    pub(crate) fn at(cursor: u64, entries: u64, budget: usize) -> Window {
+        let mut from = Cursor::decode(cursor);
+        while from.depth < MAX_DEPTH && entries >> from.depth > WINDOW_STEP * UNITS as u64 {
+            from.depth += 1;
+        }
+        let in_range = (entries >> from.depth).max(1) as usize;
+        let steps = budget.saturating_mul(UNITS).div_ceil(in_range).clamp(1, UNITS);
+        Window { from, end_step: (from.step + steps).min(UNITS) }
+    }
+
+    /// The cursor after it, 0 at the end.
+    pub(crate) fn next(self) -> u64 {
+        match self.from.next_range() {
+            _ if self.end_step < UNITS => Cursor { step: self.end_step, ..self.from }.encode(),
+            next if next.start < END => next.encode(),
+            _ => 0,
+        }
+    }
+}
+
+/// Visits a table's entries in a range of hashes and in steps that share a home slot there.
+fn visit_steps(
+    table: &Table,
+    hashes: &Range<u64>,
+    steps: &Range<usize>,
+    mut visit: impl FnMut(Slot),
+) {
+    for slot in table.in_unit(reversed(steps.start) % table.units()) {
+        // A table that has been merged or has shrunk holds other entries here too.
+        let hash = slot.hash();
+        if hashes.contains(&hash.into()) && steps.contains(&reversed(hash as usize)) {
+            visit(slot);
+        }
     }
 }
 
@@ -87,23 +142,32 @@ impl Index {
                 }
                 let due = at.step..(at.step | (stride - 1)) + 1;
                 for table in &tables {
-                    for slot in table.in_unit(reversed(at.step) % table.units()) {
-                        // A table that has been merged or has shrunk holds other entries here too.
-                        let hash = slot.hash();
-                        if range.contains(&hash.into()) && due.contains(&reversed(hash as usize)) {
-                            visit(slot);
-                            used += 1;
-                        }
-                    }
+                    visit_steps(table, &range, &due, |slot| {
+                        visit(slot);
+                        used += 1;
+                    });
                 }
                 steps += 1;
                 used += usize::from(steps > FREE_STEPS && steps % 16 == 0);
                 at.step = due.end;
             }
-            let depth = HASH_BITS - range.end.trailing_zeros();
-            at = Cursor { start: range.end, depth, step: 0 };
+            at = at.next_range();
         }
         (0, used)
+    }
+
+    /// Visits the entries of a window.
+    pub(crate) fn scan_window(&self, window: Window, mut visit: impl FnMut(Slot)) {
+        let Some(directory) = self.directory() else { return };
+        let Window { from, end_step } = window;
+        for table in self.tables_of(directory, from) {
+            let (mut step, stride) = (from.step, UNITS / table.units());
+            while step < end_step {
+                let due = step..end_step.min((step | (stride - 1)) + 1);
+                visit_steps(table, &(from.start..from.end()), &due, &mut visit);
+                step = due.end;
+            }
+        }
     }
 
     fn table_with<'i>(&'i self, directory: &'i Directory, hash: u64) -> &'i Table {
@@ -162,6 +226,31 @@ mod tests {
             }
             let missed = (0..counts[smallest]).find(|&n| !seen.contains(&slot(n).address()));
             assert_eq!(missed, None, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn windows_and_scans_continue_each_other() {
+        let index = index_of(20_000);
+        for seed in 0..20 {
+            let mut dice = fastrand::Rng::with_seed(seed);
+            let (mut cursor, mut seen) = (0, HashSet::new());
+            loop {
+                let (budget, visit) =
+                    (dice.usize(1..500), |slot: Slot| _ = seen.insert(slot.address()));
+                if dice.bool() {
+                    (cursor, _) = index.scan(cursor, budget, visit);
+                } else {
+                    // Other indexes may hold any number of further entries.
+                    let window = Window::at(cursor, index.len() << dice.u32(..6), budget);
+                    index.scan_window(window, visit);
+                    cursor = window.next();
+                }
+                if cursor == 0 {
+                    break;
+                }
+            }
+            assert_eq!(seen.len() as u64, index.len(), "seed {seed}");
         }
     }
 

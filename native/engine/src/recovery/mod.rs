@@ -88,6 +88,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let is_finalized = options.agreement.as_ref().is_none_or(|it| it.is_finalized());
     let format = if is_finalized { Format::V5 } else { Format::V4 };
     let manifest = open_manifest(options, format)?;
+    options.codec.opening(manifest.hash_seed);
     let files = open_files(options, &manifest)?;
     if options.agreement.is_none() {
         let owner = options.dir.join(crate::replica::OWNER_FILE);

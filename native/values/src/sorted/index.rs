@@ -7,8 +7,7 @@
 //! new tool for file and table addressing", 1980): no change ever moves more than a segment. Groups of
 //! segments are shared with clones until one of both changes.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -18,13 +17,10 @@ const LOAD: usize = 20;
 /// Segments of a group.
 const GROUP: usize = 64;
 
-/// Chosen anew by each process, so that nobody can prepare members whose hashes are equal.
-static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0));
-
 /// The hash of a member.
 #[inline]
 pub fn tag(member: &[u8]) -> u32 {
-    xxh3_64_with_seed(member, *SEED) as u32
+    xxh3_64_with_seed(member, crate::seed::get()) as u32
 }
 
 /// An entry.

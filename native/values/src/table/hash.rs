@@ -1,18 +1,15 @@
 //! Hashes of keys: where in a table an entry is.
 //!
-//! XXH3 with a seed that is drawn anew for each process, so that nobody can prepare keys which all
-//! meet in one chunk. Nothing that is stored or logged depends on it.
+//! XXH3 with a secret [seed], so that nobody can prepare keys which all meet in one chunk.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::LazyLock;
+use std::hash::{BuildHasher, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bits of a position.
-pub(super) const POSITION_BITS: u32 = 46;
+use crate::seed;
 
-/// The process's seed: the standard library draws its keys from the system's random numbers.
-static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0u8));
+/// Bits of a position.
+pub(super) const POSITION_BITS: u32 = 32;
 
 /// The hash of a key. Chunks are told apart by its low bits, keys of one chunk by its top byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +18,7 @@ pub(super) struct Hash(pub(super) u64);
 impl Hash {
     #[inline]
     pub(super) fn of(key: &[u8]) -> Hash {
-        Hash(xxh3_64_with_seed(key, *SEED))
+        Hash(xxh3_64_with_seed(key, seed::get()))
     }
 
     /// The byte by which most keys of a chunk can be told from another without a look at them.
@@ -31,8 +28,7 @@ impl Hash {
     }
 
     /// Place in the order of scans: the low bits come first, so that all keys of a chunk lie side by
-    /// side, however many bits choose chunks. Below 10^14, so that a cursor survives as a Lua
-    /// number, which is printed with 14 digits.
+    /// side, however many bits choose chunks.
     pub(super) fn position(self) -> u64 {
         self.0.reverse_bits() >> (u64::BITS - POSITION_BITS)
     }
@@ -54,7 +50,7 @@ impl BuildHasher for Keyed {
     type Hasher = KeyedHasher;
 
     fn build_hasher(&self) -> KeyedHasher {
-        KeyedHasher(*SEED)
+        KeyedHasher(seed::get())
     }
 }
 
@@ -82,7 +78,7 @@ mod tests {
         assert_eq!(Hash(1).position(), 1 << (POSITION_BITS - 1));
         assert_eq!(Hash(2).position(), 1 << (POSITION_BITS - 2));
         assert_eq!(Hash(u64::MAX << POSITION_BITS).position(), 0);
-        for position in [0, 1, 0x3fff_ffff_ffff, 0x2345_6789_abcd] {
+        for position in [0, 1, 0xffff_ffff, 0x6789_abcd] {
             assert_eq!(Hash::at(position).position(), position);
         }
     }
