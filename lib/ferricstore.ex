@@ -112,6 +112,19 @@ defmodule FerricStore do
       iex> FerricStore.set("greeting", "hello", timeout: 60_000)
       :ok
 
+  ## Retries
+
+  After a timeout or a failover, a write may or may not have taken effect. Give it an id with
+  `once:`, and it is safe to call again: it runs at most once, and a retry returns the first result.
+
+      iex> FerricStore.incrby("balance", 50, once: "payment:17")
+      50
+      iex> FerricStore.incrby("balance", 50, once: "payment:17")
+      50
+
+  The id is remembered for an hour, or with `once: {id, seconds}` for up to seven days. Functions
+  that run one command accept it, and so do `transaction/2` and `pipeline/2` with a list.
+
   ## Elixir terms
 
       iex> FerricStore.put("user:1", %{name: "Ada", tags: [:admin]})

@@ -7,14 +7,20 @@ defmodule FerricStore.Embedded do
   and `FerricStore.Embedded.Session` handles commands that have to wait.
   """
 
-  alias FerricStore.Embedded.{Argument, Deadline, Raw, Scope}
+  alias FerricStore.Embedded.{Argument, Deadline, Once, Raw, Scope}
   alias FerricStore.Store
 
   @typedoc """
   The options that every function accepts: the name of a store, the zero-based number of one of its
-  databases, and how many milliseconds the call may wait.
+  databases, and how many milliseconds the call may wait. Those that run one command also accept
+  `:once`, an id under which the call can be retried.
   """
-  @type target :: [store: Store.name(), db: non_neg_integer(), timeout: timeout()]
+  @type target :: [
+          store: Store.name(),
+          db: non_neg_integer(),
+          timeout: timeout(),
+          once: Once.option() | nil
+        ]
 
   @typedoc "A failed command, with its Redis error message."
   @type error :: {:error, message :: String.t()}
@@ -25,11 +31,24 @@ defmodule FerricStore.Embedded do
   A write returns once it has reached the store's configured durability.
   """
   @spec command([Argument.t()], target()) :: term() | error()
-  def command(arguments, target), do: at(target, &Raw.run(&1, binaries(arguments)))
+  def command(arguments, target) do
+    case Keyword.pop(target, :once) do
+      {nil, target} -> at(target, &Raw.run(&1, binaries(arguments)))
+      {once, target} -> at(target, &Once.run(&1, once, binaries(arguments)))
+    end
+  end
 
   @doc "Same as `command/2`, for a command that is known to be a data command."
   @spec execute([Argument.t()], target()) :: term() | error()
   def execute(arguments, target) do
+    case :lists.keytake(:once, 1, target) do
+      false -> execute_plain(arguments, target)
+      {:value, {:once, nil}, target} -> execute(arguments, target)
+      {:value, _once, _others} -> command(arguments, target)
+    end
+  end
+
+  defp execute_plain(arguments, target) do
     case resolve(target) do
       {store, db, :infinity} -> Scope.run(store, Store.entry(store), db, binaries(arguments))
       _with_timeout -> at(target, &Scope.run(&1, binaries(arguments)))

@@ -44,6 +44,7 @@ settings:
   DISTRIBUTION_PORT: ""
   SOCKET_BUFFERS: ""
   MAXCLIENTS: ""
+  ONCE_MAX_IDS: ""
   DATA_DIR: /data
   DURABILITY: ""
   DATABASES: ""

@@ -6,7 +6,7 @@ defmodule FerricStore.Embedded.Argument do
   @typedoc "A key, value or other argument: a binary, or a term with an obvious text form."
   @type t :: iodata() | integer() | float() | atom()
 
-  @target [:store, :db, :timeout]
+  @target [:store, :db, :timeout, :once]
 
   @doc """
   Converts an argument to a binary.
@@ -83,7 +83,7 @@ defmodule FerricStore.Embedded.Argument do
       iex> FerricStore.Embedded.Argument.options([ex: 10, nx: true, get: false, db: 2], [:ex, :nx, :get])
       {["EX", "10", "NX"], [db: 2]}
       iex> FerricStore.Embedded.Argument.options([exp: 10], [:ex])
-      ** (ArgumentError) unknown option :exp; valid options: :ex, :store, :db, :timeout
+      ** (ArgumentError) unknown option :exp; valid options: :ex, :store, :db, :timeout, :once
   """
   @spec options(keyword(), [atom()]) :: {[binary()], FerricStore.Embedded.target()}
   def options([], _allowed), do: {[], []}

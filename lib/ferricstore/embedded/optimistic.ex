@@ -76,6 +76,10 @@ defmodule FerricStore.Embedded.Optimistic do
           "this transaction has already written #{inspect(key)}, and cannot read its own writes"
   end
 
+  @doc "Adds a command to the enclosing transaction, even one that would run at once."
+  @spec queue(command()) :: :queued
+  def queue(command), do: enqueue(command)
+
   @doc "Records the term that the last queued command stores at `key`."
   @spec remember(binary(), term()) :: :queued
   def remember(key, term), do: enqueue({key, term})

@@ -78,6 +78,9 @@ defmodule FerricStore.Embedded.Sandbox do
       {"FLUSHALL", _mode} ->
         if site.database == site.db, do: command, else: ["FLUSHDB" | arguments]
 
+      {"ONCE", [id, seconds, inner | rest]} ->
+        [name, id, seconds | confine(site, [inner | rest])]
+
       {"SWAPDB", numbers} ->
         [name | Enum.map(numbers, &number(store, &1))]
 

@@ -55,17 +55,18 @@ defmodule FerricStore.Embedded.Session do
 
   @doc """
   Waits until the reply to a command is durable. The deadline ends the wait only if the caller loses
-  nothing by it: for a plain acknowledgement or a read. Any other reply, such as a popped element,
-  may be the only copy.
+  nothing by it: for a plain acknowledgement, a read, or a reply that `ONCE` stores. Any other reply,
+  such as a popped element, may be the only copy.
   """
   @spec await_reply(place(), Native.command(), term(), Native.wait()) ::
           :ok | {:error, String.t()}
   def await_reply(place, arguments, reply, position) do
     with @unsynced = error <- await_durable(place, position) do
       Deadline.without(fn ->
-        if reply == :ok or CommandKind.of(place, arguments) in [:read, :query],
-          do: error,
-          else: await_durable(place, position)
+        if reply == :ok or match?(["ONCE" | _], arguments) or
+             CommandKind.of(place, arguments) in [:read, :query],
+           do: error,
+           else: await_durable(place, position)
       end)
     end
   end

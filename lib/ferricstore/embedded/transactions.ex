@@ -5,7 +5,7 @@ defmodule FerricStore.Embedded.Transactions do
   """
 
   use FerricStore.Embedded.Family, group: "Transactions and pipelines"
-  alias FerricStore.Embedded.{Argument, Optimistic, Raw, Scope}
+  alias FerricStore.Embedded.{Argument, Once, Optimistic, Raw, Scope}
   alias FerricStore.{Embedded, Error, Telemetry}
 
   @type error :: Embedded.error()
@@ -56,6 +56,9 @@ defmodule FerricStore.Embedded.Transactions do
   commit. `lock/3` and the functions that change subscriptions raise. Reads that name no key, such as
   `keys/2` and `dbsize/1`, cause no retry.
 
+  With `once: id`, the transaction commits at most once. A retry does not call `fun`, and returns
+  the result of the attempt that committed, which is stored as a term of at most 1 MiB.
+
   `:queued` is truthy, so `if setnx!(…)` is always true here. Use `cas/4` or a read as a condition.
 
   All commands use the database selected by the `:store` and `:db` options, and need not name it
@@ -75,11 +78,21 @@ defmodule FerricStore.Embedded.Transactions do
   def transaction!(fun, options \\ []), do: Error.untag!(transact(fun, options))
 
   defp transact(fun, options) when is_function(fun, 0) do
-    Embedded.at(options, fn site ->
-      if Scope.transaction?(),
-        do: Optimistic.run(site, fun),
-        else: Telemetry.batch(site, :transaction, fn -> Optimistic.run(site, fun) end)
+    {once, target} = pop_once(options)
+
+    Embedded.at(target, fn site ->
+      run = fn ->
+        if once == nil, do: Optimistic.run(site, fun), else: Once.transaction(site, once, fun)
+      end
+
+      if Scope.transaction?(), do: run.(), else: Telemetry.batch(site, :transaction, run)
     end)
+  end
+
+  defp pop_once(options) do
+    {once, target} = Keyword.pop(options, :once)
+    if once != nil, do: Scope.refuse_in_transaction!("once: on a transaction or pipeline")
+    {once, target}
   end
 
   @doc """
@@ -118,6 +131,8 @@ defmodule FerricStore.Embedded.Transactions do
   Other clients can see some of the writes before the rest. With `atomic: true`, a list of commands
   runs as one `MULTI`/`EXEC` transaction. All commands use the pipeline's database.
 
+  A list of commands can be retried with `once: id`: each of them runs at most once.
+
   Inside a transaction, the commands of a pipeline are part of that transaction. A transaction inside
   a pipeline commits as usual, and leaves the wait for the disk to the pipeline.
   """
@@ -135,17 +150,34 @@ defmodule FerricStore.Embedded.Transactions do
 
   defp pipe(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
+    {once, target} = pop_once(target)
     commands = Enum.map(commands, &Embedded.binaries/1)
 
     Embedded.at(target, fn site ->
-      if atomic?,
-        do: together(site, commands),
-        else: batch(site, fn -> Enum.map(commands, &Raw.run(site, &1)) end)
+      cond do
+        once != nil -> pipe_once(site, Once.new(once, site), commands, atomic?)
+        atomic? -> together(site, commands)
+        true -> batch(site, fn -> Enum.map(commands, &Raw.run(site, &1)) end)
+      end
     end)
   end
 
   defp pipe(fun, options) when is_function(fun, 0),
     do: Embedded.at(options, &batch(&1, fn -> {:returned, fun.()} end))
+
+  defp pipe_once(site, once, commands, true = _atomic?) do
+    with [:ok | replies] <- together(site, [Once.mark(once) | commands]), do: replies
+  end
+
+  defp pipe_once(site, once, commands, _atomic?) do
+    batch(site, fn ->
+      with claimed when is_binary(claimed) <- Scope.run(site, Once.claim(once, commands)) do
+        Enum.with_index(commands, fn command, index ->
+          Once.run(site, Once.step(once, index), command)
+        end)
+      end
+    end)
+  end
 
   defp batch(site, fun) do
     if Scope.current() do

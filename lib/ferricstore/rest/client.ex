@@ -12,7 +12,7 @@ defmodule FerricStore.REST.Client do
   alias FerricStore.Server.Address
 
   @typedoc "What an error is told with."
-  @type status :: 400 | 401 | 403 | 429 | 503
+  @type status :: 400 | 401 | 403 | 422 | 429 | 503
 
   # For how long a login counts, in milliseconds.
   @login_lasts 1_000
@@ -56,6 +56,7 @@ defmodule FerricStore.REST.Client do
   @doc "The status that goes with an error's text."
   @spec status(String.t()) :: status()
   def status(@guessing), do: 429
+  def status("ERR the id has been used for another command"), do: 422
   def status("ERR max number of clients reached"), do: 429
   def status("ERR the client has been disconnected"), do: 503
   def status("ERR another node leads now" <> _), do: 503

@@ -13,9 +13,9 @@ defmodule FerricStore.REST.KeyHandler do
   answer is 412. A document does not replace a value of another type: 409.
   """
 
-  alias FerricStore.Embedded.Session
+  alias FerricStore.Embedded.{Once, Session}
   alias FerricStore.Native
-  alias FerricStore.REST.{Answer, Client, JSON, Request, Runner}
+  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, Request, Runner}
 
   # So often a change is tried again that somebody else's has crossed.
   @attempts 10
@@ -57,17 +57,17 @@ defmodule FerricStore.REST.KeyHandler do
   defp handle("PUT", place, key, {body, options}, request) do
     with {:ok, seconds} <- ttl(options["ttl"]),
          {:ok, commands} <- putting(key, body, seconds, Request.media_type(request)),
-         do: change(place, key, commands, request, @attempts)
+         do: change(place, key, commands, request)
   end
 
   defp handle("PATCH", place, key, {body, _options}, request) do
     with :ok <- check_patch(Request.media_type(request), JSON.strip_bom(body)),
          {:ok, patch} <- document(body),
-         do: change(place, key, [["JSON.MERGE", key, "$", patch]], request, @attempts)
+         do: change(place, key, [["JSON.MERGE", key, "$", patch]], request)
   end
 
   defp handle("DELETE", place, key, _input, request),
-    do: change(place, key, [["DEL", key]], request, @attempts)
+    do: change(place, key, [["DEL", key]], request)
 
   defp handle(_method, _place, _key, _input, _request),
     do: Answer.only("GET, HEAD, PUT, PATCH, DELETE")
@@ -201,31 +201,65 @@ defmodule FerricStore.REST.KeyHandler do
   defp operations?(body),
     do: body =~ ~r/\A\s*\[\s*\]/ or (body =~ ~r/\A\s*\[/ and body =~ ~r/"op"\s*:/)
 
-  defp change(_place, _key, _commands, _request, 0),
-    do: Answer.error(409, "the key keeps being changed by other clients; try again")
-
-  defp change(place, key, [first | more] = commands, request, attempts) do
+  defp change(place, key, [first | _] = commands, request) do
     conditions = Map.take(request.headers, ["if-match", "if-none-match"])
 
+    case Idempotency.of(request) do
+      {:ok, nil} ->
+        attempt(place, key, {[], commands}, conditions, @attempts)
+
+      {:ok, once} ->
+        id =
+          Once.digest([commands | for({name, tags} <- Enum.sort(conditions), do: [name, tags])])
+
+        marked = {[Once.mark(once, id)], commands}
+
+        # The conditions no longer hold once an attempt has succeeded, even a concurrent one.
+        with nil <- stored(place, once, id, first) do
+          case attempt(place, key, marked, conditions, @attempts) do
+            {204, _headers, _body} = done -> done
+            {:error, _message} = error -> tap(error, fn _ -> Client.close() end)
+            refusal -> tap(stored(place, once, id, first) || refusal, fn _ -> Client.close() end)
+          end
+        end
+
+      error ->
+        error
+    end
+  end
+
+  defp stored(place, once, id, first) do
+    with [:ok | replies] <- Session.reply(place, Once.lookup(once, id)),
+         do: outcome(first, replies)
+  end
+
+  defp attempt(_place, _key, _commands, _conditions, 0),
+    do: Answer.error(409, "the key keeps being changed by other clients; try again")
+
+  defp attempt(place, key, {mark, [first | more] = commands}, conditions, attempts) do
     with :ok <- check(place, key, conditions),
          :ok <- check_type(place, first) do
       replies =
-        if conditions == %{} and more == [],
+        if conditions == %{} and mark == [] and more == [],
           do: [Session.reply(place, first)],
-          else: Runner.together(place, commands)
+          else: Runner.together(place, mark ++ commands)
 
       case replies do
-        nil -> change(place, key, commands, request, attempts - 1)
+        nil -> attempt(place, key, {mark, commands}, conditions, attempts - 1)
         {:error, message} -> {:error, message}
-        [reply | _] -> Enum.find(replies, done(first, reply), &match?({:error, _message}, &1))
+        replies -> outcome(first, Enum.drop(replies, length(mark)))
       end
     else
       refusal ->
-        # The key may be watched, which the next request must not find.
-        Client.close()
+        # The key may be watched, which the next request must not find. With a mark, the caller
+        # closes the session after it has looked the id up.
+        if mark == [], do: Client.close()
         refusal
     end
   end
+
+  defp outcome(first, [reply | _] = replies),
+    do: Enum.find(replies, done(first, reply), &match?({:error, _message}, &1))
 
   defp check(_place, _key, conditions) when conditions == %{}, do: :ok
 

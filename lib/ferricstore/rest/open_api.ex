@@ -115,6 +115,7 @@ defmodule FerricStore.REST.OpenAPI do
   defp command(summary, request, result) do
     %{
       "summary" => summary,
+      "parameters" => idempotency(),
       "requestBody" => %{
         "required" => true,
         "content" => %{"application/json" => %{"schema" => request}}
@@ -156,6 +157,7 @@ defmodule FerricStore.REST.OpenAPI do
       "408" => "the body arrives too slowly",
       "413" => "the body is larger than 32 MiB",
       "415" => "the encoding or patch format of the body is not supported",
+      "422" => "the idempotency-key has been used for another request",
       "429" => "too many clients, failed logins or large requests",
       "503" => "the store cannot serve now"
     }
@@ -172,7 +174,11 @@ defmodule FerricStore.REST.OpenAPI do
       "412" => "the value does not match if-match or if-none-match"
     }
 
-  defp conditions, do: for(name <- ["if-match", "if-none-match"], do: parameter("header", name))
+  defp conditions,
+    do: Enum.map(~w(if-match if-none-match), &parameter("header", &1)) ++ idempotency()
+
+  defp idempotency,
+    do: Enum.map(~w(idempotency-key idempotency-seconds), &parameter("header", &1))
 
   defp parameter(place, name),
     do: %{

@@ -31,10 +31,18 @@ defmodule FerricStore.REST.Runner do
 
   @doc "An enumerable of `t:FerricStore.REST.JSON.command/0`, which wait for the disk together."
   @spec pipeline(Session.place(), Enumerable.t(), boolean()) :: outcome()
-  def pipeline(place, commands, encoded?) do
+  def pipeline(place, commands, encoded?),
+    do: pipeline(place, commands, encoded?, fn words, _index -> Session.call(place, words) end)
+
+  @doc "The same with a function that is given each command and its index, and calls it."
+  @spec pipeline(Session.place(), Enumerable.t(), boolean(), caller) :: outcome()
+        when caller: (Native.command(), non_neg_integer() -> {term(), Native.wait()})
+  def pipeline(place, commands, encoded?, caller) do
+    commands = Stream.with_index(commands)
+
     {results, position, _stopped} =
-      Enum.reduce(commands, {"", 0, nil}, fn command, {results, position, stopped} ->
-        {reply, wait} = if stopped, do: {stopped, 0}, else: call(place, command)
+      Enum.reduce(commands, {"", 0, nil}, fn {command, index}, {results, position, stopped} ->
+        {reply, wait} = if stopped, do: {stopped, 0}, else: call(caller, command, index)
         results = append(results, reply, encoded?)
         {results, max(position, wait), stopped || stop(command, reply, byte_size(results))}
       end)
@@ -43,11 +51,12 @@ defmodule FerricStore.REST.Runner do
          do: {:ok, ["[", results, "]"]}
   end
 
-  @doc "The same as a transaction."
-  @spec transaction(Session.place(), Enumerable.t(), boolean()) :: outcome()
-  def transaction(place, commands, encoded?) do
+  @doc "The same as a transaction. It begins with `first`, whose replies are left out."
+  @spec transaction(Session.place(), Enumerable.t(), boolean(), [[binary()]]) :: outcome()
+  def transaction(place, commands, encoded?, first \\ []) do
     with :ok <- commands |> Stream.map(&admit/1) |> Enum.find(:ok, &(&1 != :ok)),
-         replies when is_list(replies) <- together(place, commands),
+         replies when is_list(replies) <- together(place, Stream.concat(first, commands)),
+         replies = Enum.drop(replies, length(first)),
          do: {:ok, ["[", Enum.reduce(replies, "", &append(&2, &1, encoded?)), "]"]}
   end
 
@@ -82,18 +91,20 @@ defmodule FerricStore.REST.Runner do
 
   defp stop(_command, _reply, _bytes), do: nil
 
-  defp call(place, words) do
+  defp call(caller, words, index) do
     case admit(words) do
-      :ok -> Session.call(place, words)
+      :ok -> caller.(words, index)
       error -> {error, 0}
     end
   end
 
-  defp admit({:error, message}), do: {:error, message}
-  defp admit({:json, first_two, _json}), do: admit(first_two)
-  defp admit([]), do: {:error, "ERR the command is empty"}
+  @doc "Refuses what cannot be run over HTTP."
+  @spec admit(JSON.command()) :: :ok | {:error, String.t()}
+  def admit({:error, message}), do: {:error, message}
+  def admit({:json, first_two, _json}), do: admit(first_two)
+  def admit([]), do: {:error, "ERR the command is empty"}
 
-  defp admit([name | rest]) do
+  def admit([name | rest]) do
     name = upper(name)
 
     if name in @refused or

@@ -7,7 +7,7 @@ defmodule FerricStore.REST.StreamHandler do
   A Cowboy stream handler (see `:cowboy_stream`) that leaves all other routes to the next one.
   """
 
-  alias FerricStore.REST.{Answer, Client, JSON, KeyHandler, Request, Runner, Upload}
+  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, KeyHandler, Request, Runner, Upload}
 
   # Without a message now and then, Cowboy would close the connection of a waiting stream.
   @tick_ms 60_000
@@ -129,8 +129,8 @@ defmodule FerricStore.REST.StreamHandler do
     case decode(state.route, body, request) do
       {:ok, work} ->
         if request.version == :"HTTP/2" and may_block?(work),
-          do: run_apart(work, state),
-          else: respond(execute(place, work, request), state)
+          do: run_apart(work, body, state),
+          else: respond(execute(place, work, body, request), state)
 
       error ->
         respond(error, state)
@@ -160,14 +160,16 @@ defmodule FerricStore.REST.StreamHandler do
   defp may_block?({:pipeline, commands}), do: Enum.any?(commands, &Runner.may_block?/1)
   defp may_block?({:transaction, _commands}), do: false
 
-  defp execute(place, work, request) do
+  defp execute(place, work, body, request) do
     base64? = Request.base64?(request)
 
     outcome =
-      case work do
-        {:one, command} -> Runner.one(place, command, base64?)
-        {:pipeline, commands} -> Runner.pipeline(place, commands, base64?)
-        {:transaction, commands} -> Runner.transaction(place, commands, base64?)
+      case {Idempotency.of(request), work} do
+        {{:ok, nil}, {:one, command}} -> Runner.one(place, command, base64?)
+        {{:ok, nil}, {:pipeline, commands}} -> Runner.pipeline(place, commands, base64?)
+        {{:ok, nil}, {:transaction, commands}} -> Runner.transaction(place, commands, base64?)
+        {{:ok, once}, work} -> Idempotency.run(place, once, work, body, base64?)
+        {error, _work} -> error
       end
 
     with {:ok, result} <- outcome, do: {200, %{}, result}
@@ -175,11 +177,12 @@ defmodule FerricStore.REST.StreamHandler do
 
   # In a process with a session of its own. Cowboy ends it if the client cancels the stream, and it
   # then takes nothing from a list any more.
-  defp run_apart(work, %{store: store, request: request} = state) do
+  defp run_apart(work, body, %{store: store, request: request} = state) do
     worker =
       spawn_link(fn ->
         answer =
-          with {:ok, place} <- Client.place(store, request), do: execute(place, work, request)
+          with {:ok, place} <- Client.place(store, request),
+               do: execute(place, work, body, request)
 
         Client.close()
         exit({:shutdown, {:answer, answer}})

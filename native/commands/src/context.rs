@@ -25,8 +25,11 @@ pub trait Caller {
     /// Whether the command has waited for a key.
     fn has_waited(&self) -> bool;
 
-    /// Has the client wait. To be called while the keys' shards are locked, and not within a transaction. The command
-    /// returns the fault.
+    /// Whether the open transaction holds only this command, which may therefore wait for a key.
+    fn is_alone_in_transaction(&self) -> bool;
+
+    /// Has the client wait, if [`Context::may_wait`]. To be called while the keys' shards are
+    /// locked. The command returns the fault.
     fn wait(&mut self, request: BlockRequest<'_>) -> Fault;
 
     /// Whether the commands come from another server's log, which has forms that clients may not
@@ -131,8 +134,11 @@ impl<C: ?Sized> Context<'_, '_, C> {
     }
 
     /// Whether the command may wait for a key. Within a transaction it has to answer at once that there is nothing.
-    pub fn may_wait(&self) -> bool {
-        !self.access.is_in_transaction()
+    pub fn may_wait(&self) -> bool
+    where
+        C: Caller,
+    {
+        !self.access.is_in_transaction() || self.caller.is_alone_in_transaction()
     }
 
     /// Waits for the keys that were found to be on disk, for the `attempt`th time.

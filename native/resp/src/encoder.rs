@@ -39,6 +39,8 @@ pub struct Encoder {
     limit: usize,
     /// Where the first text is missing for which there was no room.
     missing_at: Option<usize>,
+    /// See [`Encoder::recording`].
+    is_recording: bool,
 }
 
 impl Encoder {
@@ -49,7 +51,19 @@ impl Encoder {
 
     /// An encoder that appends to `buf`.
     pub const fn with_buffer(buf: Vec<u8>, proto: Protocol) -> Self {
-        Self { buf, proto, limit: usize::MAX, missing_at: None }
+        Self { buf, proto, limit: usize::MAX, missing_at: None, is_recording: false }
+    }
+
+    /// An encoder for replies that are stored, and sent later in either version. It writes RESP3,
+    /// but keeps RESP2's null array, which could not be told from its null string afterwards.
+    pub fn recording() -> Self {
+        Self { is_recording: true, ..Self::new(Protocol::Resp3) }
+    }
+
+    /// Whether it was made by [`Encoder::recording`].
+    #[inline]
+    pub fn is_recording(&self) -> bool {
+        self.is_recording
     }
 
     /// Has texts that would make the buffer longer than `limit` left out: what is in it is no reply then,
@@ -211,7 +225,7 @@ impl Encoder {
     /// The absence of an array.
     #[inline]
     pub fn null_array(&mut self) {
-        self.versioned(NULL_ARRAY, NULL);
+        self.versioned(NULL_ARRAY, if self.is_recording { NULL_ARRAY } else { NULL });
     }
 
     /// The header of an array; `len` replies follow.

@@ -76,6 +76,7 @@ impl Audit {
     /// Notes a command if it is an administrator's.
     #[cold]
     pub(crate) fn ran(&self, entry: &CommandEntry, args: Args<'_>, client: &Client) {
+        let (entry, args) = ferric_commands::table::wrapped(entry, args).unwrap_or((entry, args));
         if entry.is(Trait::Wipes) || entry.has(Flag::Admin) {
             let user = client.account.load();
             self.note(format!("ran {}", shown(entry, args)), user.name(), client);

@@ -49,6 +49,7 @@ pub(crate) fn note_command(
     (entry, args): (&CommandEntry, Args<'_>),
     most: usize,
 ) {
+    let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
     let names_only = entry.is(Trait::ReadsNoValue) || is_plain_set(entry, args);
     // What a script does with its keys is unknown. One that has stopped for a value probably
     // reads more, but a wrong guess must stay cheap.

@@ -48,8 +48,15 @@ impl Caller for Invocation<'_> {
         self.session.has_waited()
     }
 
+    fn is_alone_in_transaction(&self) -> bool {
+        self.session.running.once.call.is_some()
+    }
+
     fn wait(&mut self, request: BlockRequest<'_>) -> Fault {
-        self.session.wait(self.entry, request)
+        let Some(call) = self.session.running.once.call.take() else {
+            return self.session.wait(self.entry, request);
+        };
+        self.session.wait(call.entry, BlockRequest { words: &call.words(), ..request })
     }
 
     fn is_replaying(&self) -> bool {

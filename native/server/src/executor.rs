@@ -22,6 +22,7 @@ use crate::context::{Args, Fault, Handler, Invocation, Outcome, Rerun, Surroundi
 use crate::control::Control;
 use crate::functions;
 use crate::gate::{not_here, unknown_outcome};
+use crate::once;
 use crate::pubsub::MailNews;
 use crate::refusal;
 use crate::scripts::{self, Kind};
@@ -467,6 +468,10 @@ impl<'c> Batch<'c> {
         self.server
             .permit(self.session, entry, args, place)
             .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        if let Some(multi) = self.session.multi() {
+            once::admit_queued(self.server, self.session, multi, (entry, args))
+                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        }
         if self.server.config().eviction().is_exhausted() && self.adds_data(entry) {
             return Err(refusal::out_of_memory(entry));
         }
@@ -489,6 +494,10 @@ impl<'c> Batch<'c> {
     #[cold]
     fn adds_data(&self, entry: &CommandEntry) -> bool {
         let Some(multi) = self.session.multi() else { return entry.has(Flag::DenyOom) };
+        if entry.is(Trait::Wraps) || once::is_marked(multi) {
+            // ONCE decides, because it may only have to return a stored reply.
+            return false;
+        }
         if entry.is(Trait::RunsTransaction) {
             return multi.entries().any(|entry| entry.has(Flag::DenyOom));
         }
@@ -550,6 +559,7 @@ impl<'c> Batch<'c> {
         if entry.has(Flag::Blocking)
             && entry.has(Flag::Write)
             && self.session.client().is_abandoned()
+            && table::wrapped(entry, args).is_none_or(|(inner, _)| inner.has(Flag::Blocking))
         {
             return Ran::Control(Control::Close);
         }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use crate::context::{Functions, Handler};
 use crate::{
-    acl, administration, blocked, clients, migrate, pubsub, replay, scripts, transactions,
+    acl, administration, blocked, clients, migrate, once, pubsub, replay, scripts, transactions,
 };
 use ferric_commands::table::{entries, lookup_full};
 
@@ -13,6 +13,7 @@ const ALL: &[Functions] = &[
     replay::FUNCTIONS,
     administration::databases::FUNCTIONS,
     transactions::commands::FUNCTIONS,
+    once::FUNCTIONS,
     blocked::acknowledge::FUNCTIONS,
     pubsub::commands::FUNCTIONS,
     scripts::commands::FUNCTIONS,

@@ -28,6 +28,7 @@ mod nested;
 mod observer;
 #[cfg(test)]
 mod older_store_tests;
+mod once;
 pub mod options;
 pub mod platform;
 pub mod pubsub;

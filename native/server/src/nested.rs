@@ -51,8 +51,9 @@ pub(crate) fn nested(
         }
         let keyspace = Keyspace { db: session.db(), shards: ctx.shards };
         cold::note_command(ctx.access, keyspace, (entry, args), usize::MAX);
-        // A script may have written before it stopped; any other command has done nothing.
-        if entry.is(Trait::RunsScript) || !ctx.access.may_block() || !ctx.access.misses_anything() {
+        // A script or ONCE may have written before it stopped; any other command has done nothing.
+        let may_have_written = entry.is(Trait::RunsScript) || entry.is(Trait::Wraps);
+        if may_have_written || !ctx.access.may_block() || !ctx.access.misses_anything() {
             break outcome;
         }
         ctx.reply.truncate(mark);
@@ -106,7 +107,7 @@ fn notice(
     observation.took(session.client(), (entry, args), took, ctx.now_us, tunables);
     if observation.monitors.any() {
         let (client, db) = (session.client(), session.db());
-        let in_script = !outer.is(Trait::RunsTransaction);
+        let in_script = !outer.is(Trait::RunsTransaction) && !outer.is(Trait::Wraps);
         let origin = if in_script { Origin::Script } else { Origin::Client(client) };
         let line = monitors::line(origin, db, (entry, args), ctx.now_us);
         session.show_later(line, place);

@@ -1,7 +1,7 @@
 //! Words that neither the slow log nor MONITOR nor an auditor is shown: passwords, and what says who has them.
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, named_by};
+use ferric_commands::table::{CommandEntry, WRAPPED_AT, named_by, wrapped};
 use ferric_values::pattern::is_option;
 
 /// What is shown in their place.
@@ -13,6 +13,9 @@ const SECRET_PARAMETERS: [&str; 5] =
 
 /// The positions of a command's secret words.
 pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
+    if let Some((inner, args)) = wrapped(entry, args) {
+        return secrets(inner, args).into_iter().map(|at| at + WRAPPED_AT).collect();
+    }
     match entry.full_name.as_str() {
         "auth" => (1..args.len()).collect(),
         "hello" => after_auth(args),
@@ -73,6 +76,7 @@ mod tests {
             ("MIGRATE h 1 k 0 5 AUTH", &[]),
             ("ACL DRYRUN bob HELLO 3 AUTH me word", &[6, 7]),
             ("FERRICSTORE.TOKEN REVOKE word", &[2]),
+            ("ONCE id 60 AUTH me word", &[4, 5]),
             ("HELLO 3 AUTH me word", &[3, 4]),
             ("CONFIG SET maxclients 5 requirepass word", &[5]),
         ] {

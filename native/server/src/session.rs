@@ -103,6 +103,8 @@ pub(crate) struct Running {
     job: Option<Job>,
     /// The keys that MIGRATE has sent away.
     pub(crate) migration: Option<Box<Migration>>,
+    /// Set by ONCE around a blocking command.
+    pub(crate) once: crate::once::Wait,
     /// What those who watch are to see of the commands within it.
     shown: Vec<Arc<[u8]>>,
     /// When it first stopped, to be run again.

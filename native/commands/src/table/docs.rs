@@ -206,6 +206,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.backup", "path:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
+    ("ferricstore.once|get", "id:string request:string"),
     ("ferricstore.replay", "enabled=<ON | OFF>"),
     ("ferricstore.token|create", "username:string [EX~seconds:integer]"),
     ("ferricstore.token|revoke", "token:string"),
@@ -420,6 +421,11 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("object|freq", "key:key"),
     ("object|idletime", "key:key"),
     ("object|refcount", "key:key"),
+    (
+        "once",
+        "id:string seconds:integer [subject=<call=(command:string [arg:string+]) | \
+         FOR~request:string>]",
+    ),
     ("persist", "key:key"),
     ("pexpire", "key:key milliseconds:integer [condition=<NX | XX | GT | LT>]@7.0.0"),
     ("pexpireat", "key:key unix-time-milliseconds:unix-time [condition=<NX | XX | GT | LT>]@7.0.0"),

@@ -6,7 +6,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 use smallvec::SmallVec;
 
-use super::lookup::CommandEntry;
+use super::lookup::{CommandEntry, WRAPPED_AT, wrapped};
 use super::{Begin, Find, Flag, KeySpec};
 use crate::context::Args;
 
@@ -48,6 +48,11 @@ pub struct LegacyRange {
 /// [`KeyError::NoKeys`] when the command takes none, [`KeyError::Invalid`] when the arguments do
 /// not have the keys that the specification asks for.
 pub fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Result<Keys, KeyError> {
+    if let Some((inner, args)) = wrapped(entry, args) {
+        let mut keys = keys_of(inner, args)?;
+        keys.iter_mut().for_each(|key| key.position += WRAPPED_AT);
+        return Ok(keys);
+    }
     // Shard channels are specified like keys, for their slots only.
     let is_key = |spec: &&KeySpec| !spec.flags.contains(&"not_key");
     if !entry.command.keys.iter().any(|spec| is_key(&spec)) {

@@ -21,7 +21,7 @@ pub struct CommandEntry {
     /// from one to the next.
     pub is_quick: bool,
     flags: u32,
-    traits: u8,
+    traits: u16,
     subcommands: Range<usize>,
 }
 
@@ -122,6 +122,20 @@ pub fn named_by(words: &[&[u8]]) -> Option<&'static CommandEntry> {
         Some(second) if !entry.subcommands().is_empty() => entry.subcommand(second),
         _ => Some(entry),
     }
+}
+
+/// The position at which the command begins that `ONCE id seconds` runs.
+pub const WRAPPED_AT: usize = 3;
+
+/// The command that a call runs in its place, with its arguments; `None` if it runs none, or an
+/// unknown one. The result never wraps another command.
+#[inline]
+pub fn wrapped<'a>(
+    entry: &CommandEntry,
+    args: &'a [&'a [u8]],
+) -> Option<(&'static CommandEntry, &'a [&'a [u8]])> {
+    let args = args.get(WRAPPED_AT..).filter(|_| entry.is(Trait::Wraps))?;
+    named_by(args).filter(|inner| !inner.is(Trait::Wraps)).map(|inner| (inner, args))
 }
 
 /// All commands, without their subcommands.

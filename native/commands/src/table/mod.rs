@@ -13,5 +13,5 @@ mod rows;
 pub mod synopsis;
 
 pub use keys::{KeyAt, KeyError, Keys, LegacyRange, keys_of, legacy_range};
-pub use lookup::{CommandEntry, all, entries, lookup, lookup_full, named_by};
+pub use lookup::{CommandEntry, WRAPPED_AT, all, entries, lookup, lookup_full, named_by, wrapped};
 pub use row::{Begin, Command, Find, Flag, Handler, KeySpec, Trait};

@@ -79,6 +79,8 @@ pub enum Trait {
     Wipes,
     /// Needs no more of its keys than their names, types and expiry times.
     ReadsNoValue,
+    /// Runs the command that its arguments end with; see [`super::wrapped`].
+    Wraps,
 }
 
 /// A command's flag, spelled as in COMMAND INFO.

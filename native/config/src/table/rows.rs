@@ -121,6 +121,12 @@ const CLIENTS: &[Setting] = &[
     .doc("Limits on the unsent output of one client. Per class: hard limit, soft limit, seconds."),
     parameter("proto-max-bulk-len", Size { min: MB }, "512mb")
         .doc("Maximum length of a string or a command argument."),
+    setting("once-max-ids", integer(1, i64::MAX), "1000000")
+        .doc(
+            "Maximum number of ids that `ONCE` remembers at a time. Tokens and function libraries \
+             count as ids.",
+        )
+        .config("once-max-ids", Mutable),
     parameter("tracking-table-max-keys", COUNT, "1000000")
         .doc("Maximum number of keys tracked for client-side caching. 0 means no limit."),
     parameter("notify-keyspace-events", Text, "")

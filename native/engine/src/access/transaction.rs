@@ -217,6 +217,11 @@ impl<'e> Access<'e> {
         self.transaction.is_some()
     }
 
+    /// Bytes of the keys and values that the open transaction has written so far.
+    pub fn pending_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+    }
+
     /// Whether the transaction needed keys whose shards it has not locked. The replies of its commands are invalid
     /// then.
     pub fn is_too_narrow(&self) -> bool {

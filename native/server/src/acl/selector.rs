@@ -168,6 +168,10 @@ impl Selector {
 
 /// The keys of a call. Wrong arguments name none: the command will say what is wrong with them.
 fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Keys {
+    if entry.is(table::Trait::Wraps) {
+        // The command that it runs is checked by itself, so another selector may allow that.
+        return Keys::new();
+    }
     let mut keys = table::keys_of(entry, args).unwrap_or_default();
     for spec in entry.command.keys {
         let (Begin::Keyword(word, from @ 0..), Find::Range { last: 0, .. }) =

@@ -107,16 +107,17 @@ pub(super) fn getkeysandflags(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outc
 
 fn keys_among(words: &[&[u8]]) -> Result<Keys, Fault> {
     let entry = table::named_by(words).ok_or(Fault::error("ERR Invalid command specified"))?;
-    if entry.command.keys.is_empty() {
+    let (inner, inner_words) = table::wrapped(entry, words).unwrap_or((entry, words));
+    if inner.command.keys.is_empty() {
         return Err(Fault::error("ERR The command has no key arguments"));
     }
-    if !entry.accepts(words.len()) {
+    if !inner.accepts(inner_words.len()) {
         return Err(Fault::error("ERR Invalid number of arguments specified for command"));
     }
     match table::keys_of(entry, words) {
         Ok(keys) => Ok(keys),
         // Such as EVAL: wrong ones count as none.
-        Err(KeyError::Invalid) if entry.has(Flag::NoMandatoryKeys) => Ok(Keys::default()),
+        Err(KeyError::Invalid) if inner.has(Flag::NoMandatoryKeys) => Ok(Keys::default()),
         Err(KeyError::NoKeys) => Err(Fault::error("ERR The command has no key arguments")),
         Err(KeyError::Invalid) => Err(Fault::error("ERR Invalid arguments specified for command")),
     }

@@ -75,6 +75,7 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "latency-monitor-threshold" => limit!(tunables.latency_threshold),
         "latency-tracking" => limit!(tunables.latency_tracking),
         "maxmemory-clients" => limit!(tunables.clients_memory),
+        "once-max-ids" => limit!(tunables.once_max_ids),
         "slowlog-log-slower-than" => limit!(tunables.slowlog_slower_than),
         "slowlog-max-len" => limit!(tunables.slowlog_max_len),
         "timeout" => limit!(tunables.timeout_s),

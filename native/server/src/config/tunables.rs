@@ -17,4 +17,6 @@ pub struct Tunables {
     pub timeout_s: Limit,
     /// What all clients may take together, in bytes; 0 = no limit; negative: that percentage of the memory budget.
     pub clients_memory: Limit,
+    /// Most ids that ONCE remembers at a time.
+    pub once_max_ids: Limit,
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::context::InVain;
+use ferric_commands::table::Trait;
 use ferric_engine::Missing;
 
 use super::{Batch, Next, Ran};
@@ -30,6 +31,11 @@ impl Batch<'_> {
                 WakeReason::Reply(reply, wait) => {
                     self.reply.raw(&reply);
                     self.served = self.served.max(wait);
+                }
+                // The reply has to be stored, and another attempt may have stored one meanwhile.
+                WakeReason::Timeout if waiter.command.entry.is(Trait::Wraps) => {
+                    self.session.running.once.has_timed_out = true;
+                    self.session.resume(Some(Arc::clone(&waiter)));
                 }
                 WakeReason::Timeout => self.reply_in_vain(&waiter),
                 WakeReason::Error => {

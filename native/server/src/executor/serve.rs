@@ -116,7 +116,10 @@ impl Batch<'_> {
                 if is_early { Served::Ended(WakeReason::Again) } else { Served::Still }
             }
             Ok(Err(_)) => Served::Ended(WakeReason::Again),
-            Err(_) => Served::Ended(WakeReason::Reply(b"-ERR internal error\r\n".to_vec(), 0)),
+            Err(_) => {
+                self.access.roll_back();
+                Served::Ended(WakeReason::Reply(b"-ERR internal error\r\n".to_vec(), 0))
+            }
         }
     }
 

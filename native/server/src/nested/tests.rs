@@ -200,6 +200,59 @@ fn writes_do_the_same_alone_in_a_transaction_and_in_a_script() {
         .iter()
         .filter(|entry| entry.has(Flag::Write) && !succeeded.contains(&entry.index))
         .map(|entry| &*entry.full_name)
+        .filter(|name| !matches!(*name, "once" | "ferricstore.once|flush"))
         .collect();
     assert!(without.is_empty(), "commands without an example that succeeds: {without:?}");
+}
+
+/// Commands that only read, or that run others, and whose replies differ between the protocols.
+const TYPED_REPLIES: &[&str] = &[
+    "HGETALL hash",
+    "HRANDFIELD hash -0 WITHVALUES",
+    "SMEMBERS set",
+    "GET missing",
+    "LPOP missing 2",
+    "GEOPOS places Palermo missing",
+    "ZSCORE sorted a",
+    "ZRANGE sorted 0 -1",
+    "ZRANGE sorted 0 -1 WITHSCORES",
+    "ZREVRANGE sorted 0 -1 WITHSCORES",
+    "ZRANGEBYSCORE sorted 1 2 WITHSCORES",
+    "ZREVRANGEBYSCORE sorted 2 1 WITHSCORES",
+    "ZRANDMEMBER sorted 9 WITHSCORES",
+    "ZUNION 2 sorted equal WITHSCORES",
+    "ZINTER 2 sorted equal WITHSCORES",
+    "ZDIFF 1 sorted WITHSCORES",
+    "XREAD STREAMS stream stream 0 1",
+    "XREAD STREAMS missing 0",
+    "XPENDING stream group",
+    "XINFO STREAM stream FULL",
+    "EVAL \"return {true, {double=1.5}, {map={a=1}}, {set={b=true}}, {big_number='7'}}\" 0",
+    "EVAL \"return {{verbatim_string={format='txt', string='a'}}, false, {err='E x'}}\" 0",
+    "EVAL \"redis.setresp(3) return {true, false}\" 0",
+];
+
+#[test]
+fn once_does_what_its_command_does_and_answers_retries_in_either_protocol() {
+    let mut store = Store::new();
+    store.prepare(DATA);
+    store.prepare(&[LIBRARY]);
+    let is_supported = |it: &&&str| !it.starts_with("MIGRATE") && !it.starts_with("PFDEBUG");
+    let examples = EXAMPLES.iter().chain(TYPED_REPLIES).filter(is_supported);
+    let examples: Vec<String> = examples.map(|example| store.fill(example)).collect();
+    for (id, example) in examples.iter().enumerate() {
+        let scene = |protocol| Scene { data: DATA, together: false, protocol };
+        let once = format!("ONCE {id} 60 {example}");
+        let (resp3, _) = store.outcome(&scene(3), Way::Alone, example);
+        let resp2 = store.outcome(&scene(2), Way::Alone, example);
+        let (first, state) = store.outcome(&scene(2), Way::Alone, &once);
+        assert_eq!(first, resp2.0, "{example}");
+        assert!(state == resp2.1, "{example} leaves other data");
+        assert_eq!(store.run(&once), resp2.0, "{example}");
+        store.prepare(&["HELLO 3"]);
+        // These reply with other values in RESP3, and a retry gets the first ones.
+        if !example.starts_with("JSON.") && !example.starts_with("CF.INSERT ") {
+            assert_eq!(store.run(&once), resp3, "{example}");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! How the store keeps the libraries of functions: the text of each under its name, so that a change costs what it changes,
 //! and beside them a version. Stores of earlier releases have all texts behind the version; the next change parts them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferric_commands::{Context, Fault, Outcome, Rerun, slot};
 use ferric_engine::{Access, Engine, Key, Op, ReadError};
@@ -14,8 +14,8 @@ use super::libraries::{Libraries, LibraryChange};
 const VERSION: &[u8] = b"functions";
 /// What the key of a library begins with.
 const LIBRARY: &[u8] = b"functions/";
-/// Libraries that are read at a time.
-const BATCH: usize = 100;
+/// Names that are read at a time.
+const BATCH: usize = 1000;
 
 fn key_of(name: &[u8]) -> Vec<u8> {
     [LIBRARY, name].concat()
@@ -52,22 +52,28 @@ pub(super) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, 
         let texts = functions::read(packed).map_err(|error| error.to_string())?;
         return Ok(Stored { version, is_packed: true, texts });
     }
-    // A key may be visited more than once.
-    let (mut texts, mut cursor) = (BTreeMap::new(), 0);
-    loop {
+    // The reserved key space may have millions of other keys, and a new leader waits for this. So
+    // it is scanned only if there has ever been a library, and without reading values.
+    let (mut names, mut cursor) = (BTreeSet::new(), (version > 0).then_some(0));
+    while let Some(from) = cursor {
         let next = patiently(&mut access, |access| {
-            access.scan(space, cursor, BATCH, &mut |key, entry| {
+            access.scan_names(space, from, BATCH, &mut |key, _| {
                 if key.starts_with(LIBRARY) {
-                    texts.insert(key.to_vec(), entry.image().into_owned());
+                    names.insert(key.to_vec());
                 }
             })
         });
-        cursor = next.map_err(|error| format!("{error:?}"))?;
-        if cursor == 0 {
-            let texts = texts.into_values().collect();
-            return Ok(Stored { version, is_packed: false, texts });
-        }
+        cursor = Some(next.map_err(|error| format!("{error:?}"))?).filter(|next| *next != 0);
     }
+    let mut texts = Vec::new();
+    for name in &names {
+        let key = access.key(space, slot::shard_of(name, shards), name);
+        let text = patiently(&mut access, |access| {
+            Ok(access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned()))
+        });
+        texts.extend(text.map_err(|error| format!("{error:?}"))?);
+    }
+    Ok(Stored { version, is_packed: false, texts })
 }
 
 /// Reads something again until all that it needs is in memory.

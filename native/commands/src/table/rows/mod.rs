@@ -8,6 +8,7 @@ mod connection;
 mod databases;
 mod maintenance;
 mod migrate;
+mod once;
 mod pubsub;
 mod scripting;
 mod server;
@@ -20,6 +21,7 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     migrate::COMMANDS,
     databases::COMMANDS,
     transactions::COMMANDS,
+    once::COMMANDS,
     acknowledge::COMMANDS,
     pubsub::COMMANDS,
     scripting::COMMANDS,

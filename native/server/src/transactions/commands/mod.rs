@@ -9,7 +9,7 @@
 mod tests;
 
 use ferric_commands::stored::MAX_KEYS;
-use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_commands::table::{CommandEntry, Trait, keys_of};
 
 use crate::acl::CallOrigin;
 use crate::catalog;
@@ -17,6 +17,7 @@ use crate::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::nested::{nested, refuse};
+use crate::once;
 use crate::transactions::{Multi, Shards, Words};
 
 const REPLIES_TOO_LARGE: Fault =
@@ -122,13 +123,32 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         ctx.bound(usize::MAX, MAX_KEYS)?;
         ctx.caller.server.engine().stats();
     }
-    begin(ctx, multi)?;
+    let attempt = once::prepare_transaction(ctx, multi)?;
+    begin(ctx, multi, attempt.as_ref())?;
     cold::limit_restarts(ctx)?;
+    // Before the watches are checked, which the first attempt may have broken.
+    if let Some(attempt) = &attempt
+        && attempt.replay(ctx)?
+    {
+        ctx.access.roll_back();
+        return Ok(());
+    }
     if ctx.caller.session.is_watch_broken(ctx.access.now_ms()) {
         ctx.access.roll_back();
         ctx.reply.null_array();
         return Ok(());
     }
+    match &attempt {
+        Some(attempt) => attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi))?,
+        None => run_queue(ctx, multi)?,
+    }
+    if ctx.access.is_too_narrow() {
+        return Err(Fault::Rerun(Rerun::Paused));
+    }
+    Ok(ctx.access.commit()?)
+}
+
+fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     let start = ctx.reply.len();
     ctx.reply.array(multi.len());
     let mut queue = multi.queue();
@@ -140,6 +160,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             }
         }
         let Some((entry, words)) = queue.next() else { break };
+        once::prepare_reply(ctx, entry);
         match ctx.caller.server.permit(ctx.caller.session, entry, &words, CallOrigin::Exec) {
             Ok(()) => nested(ctx, entry, &words).inspect_err(|fault| {
                 if *fault == Fault::Rerun(Rerun::Cold) {
@@ -152,10 +173,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             return Err(REPLIES_TOO_LARGE);
         }
     }
-    if ctx.access.is_too_narrow() {
-        return Err(Fault::Rerun(Rerun::Paused));
-    }
-    Ok(ctx.access.commit()?)
+    Ok(())
 }
 
 /// Notes what the next commands need from disk, so that it is fetched at once.
@@ -172,17 +190,21 @@ fn note_next<'m>(
 }
 
 /// Locks what the commands name, and what is watched.
-fn begin(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
+fn begin(ctx: &mut Context<'_, '_>, multi: &Multi, attempt: Option<&once::Attempt>) -> Outcome {
     if multi.wide {
         return Ok(ctx.access.begin(None)?);
     }
     let mut shards = Shards::of(ctx.shards);
+    shards.add_all(attempt.map(once::Attempt::key));
     let mut has_all = shards.add_all(ctx.caller.session.watched_keys().map(|(_, name)| name));
     let mut queue = multi.queue();
     while !has_all && let Some((entry, words)) = queue.next() {
         // Without keys, or with wrong ones, there is nothing to lock.
         let keys = keys_of(entry, &words).unwrap_or_default();
         has_all = shards.add_all(keys.iter().map(|key| words[key.position]));
+        if entry.is(Trait::Wraps) {
+            has_all |= shards.add(&once::key_of(ctx.caller.session, words[1]));
+        }
     }
     shards.begin(ctx.access)
 }
