@@ -22,8 +22,8 @@ defmodule FerricStore.Application do
     serves? = Application.get_env(:ferricstore, :serve, false)
     children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
 
-    # If one of them dies, those that were started after it hold its sessions and have to go with it. The store of a node
-    # ends whenever another one takes the lead.
+    # If one of them dies, those that were started after it hold its sessions and have to go with it. Until its cluster
+    # is finalized, the store of a node ends whenever another one takes the lead.
     often = if clustered?(), do: [max_restarts: 60, max_seconds: 60], else: []
     options = [strategy: :rest_for_one, name: FerricStore.Supervisor] ++ often
 
@@ -118,11 +118,12 @@ defmodule FerricStore.Application do
   @spec node_name() :: String.t()
   def node_name, do: Application.get_env(:ferricstore, :node_name) || Atom.to_string(node())
 
+  # For the relay of a cluster that is not finalized, and forwards no commands yet.
   # Nodes tell each other only their port for Redis clients. Where that is the same, they are on different hosts and set up alike.
   defp http_of_leader(http_port) do
     own = to_string(Application.fetch_env!(:ferricstore, :server)[:port])
 
-    with %{standing: :follower, leader_address: address} when address != nil <-
+    with %{finalized: false, standing: :follower, leader_address: address} when address != nil <-
            FerricStore.Cluster.status(),
          [host, ^own] <- String.split(address, ":") do
       {host, http_port}

@@ -137,8 +137,11 @@ defmodule FerricStore.Cluster do
 
   @impl GenServer
   def handle_info(:ferric_reopen, state) do
-    # The supervisor starts it anew.
-    Store.reopen(FerricStore, @reopen_timeout)
+    # Without command forwarding, clients must reconnect to be relayed to the next leader.
+    if status().finalized,
+      do: Store.reopen_engine(FerricStore),
+      else: Store.reopen(FerricStore, @reopen_timeout)
+
     {:noreply, state}
   end
 

@@ -59,8 +59,11 @@ defmodule FerricStore.Native do
   @typedoc "One client of a store: protocol version, database, user, unfinished input. Belongs to its process."
   @opaque session :: reference()
 
-  @typedoc "Log position in bytes up to which the log must be durable; 0 for nothing to wait for."
-  @type wait :: non_neg_integer()
+  @typedoc """
+  Log position in bytes up to which the log must be durable; 0 for nothing to wait for. Once a
+  cluster node has reopened its engine, the position comes with the number of that opening.
+  """
+  @type wait :: non_neg_integer() | {generation :: pos_integer(), non_neg_integer()}
 
   @type next ::
           :read
@@ -122,6 +125,14 @@ defmodule FerricStore.Native do
   @doc "Answers such a request."
   @spec cluster_respond(reference(), binary()) :: :ok
   defnif cluster_respond(caller, response)
+
+  @doc "Closes the engine of a cluster node's store. Its handle, sessions and listeners stay."
+  @spec close_engine(store()) :: :ok | {:error, open_error()}
+  defnif close_engine(store)
+
+  @doc "Opens that engine again."
+  @spec open_engine(store(), opening()) :: {:ok, store()} | {:error, open_error()}
+  defnif open_engine(store, opening)
 
   @doc "Version of the native library."
   @spec version() :: String.t()

@@ -249,6 +249,13 @@ defmodule FerricStore.Store do
     :exit, _reason -> :ok
   end
 
+  @doc """
+  Has a cluster node's store close its engine and open it again. Its handle, sessions and listeners
+  stay, and their commands go to the leader meanwhile. Returns at once.
+  """
+  @spec reopen_engine(name()) :: :ok
+  def reopen_engine(name), do: GenServer.cast(process_name(name), :reopen_engine)
+
   @doc "Sets the store's `status/1` to `:stopping`."
   @spec announce_stop(name()) :: :ok
   def announce_stop(name), do: :persistent_term.put({__MODULE__, name, :status}, :stopping)
@@ -257,7 +264,11 @@ defmodule FerricStore.Store do
   @spec figures(name()) :: map() | nil
   def figures(name) do
     with {handle, _owner, _parts} <- :persistent_term.get({__MODULE__, name}, nil),
-         do: Native.stats(handle)
+         false <- :persistent_term.get({__MODULE__, name, :status}, nil) == :recovering do
+      Native.stats(handle)
+    else
+      _closed_or_reopening -> nil
+    end
   end
 
   @doc "Returns the store's statistics. See `FerricStore.Native.stats/1`."
@@ -285,8 +296,42 @@ defmodule FerricStore.Store do
   end
 
   @impl GenServer
-  def handle_continue(:open, state) do
-    case open(state) do
+  def handle_continue(:open, state), do: state |> open() |> after_opening(state)
+
+  @impl GenServer
+  def handle_cast(:reopen_engine, %{name: name, handle: handle} = state) do
+    change_status(name, :open, :recovering)
+    tell_notices(handle)
+
+    outcome =
+      with :ok <- Native.close_engine(handle),
+           :ok <- drop_reopen_requests(),
+           {:ok, _handle, opener} <- open_engine(%{cluster: Cluster.node(), store: handle}, name) do
+        send(opener, :taken)
+        change_status(name, :recovering, :open)
+        {:ok, state}
+      end
+
+    after_opening(outcome, state)
+  end
+
+  # A store that is stopping stays so.
+  defp change_status(name, from, to) do
+    key = {__MODULE__, name, :status}
+    if :persistent_term.get(key, nil) == from, do: :persistent_term.put(key, to)
+  end
+
+  # The opening that follows does what these ask for.
+  defp drop_reopen_requests do
+    receive do
+      {:"$gen_cast", :reopen_engine} -> drop_reopen_requests()
+    after
+      0 -> :ok
+    end
+  end
+
+  defp after_opening(outcome, state) do
+    case outcome do
       {:ok, state} ->
         {:noreply, state}
 
@@ -423,6 +468,8 @@ defmodule FerricStore.Store do
       end
     end
   end
+
+  defp open_natively(%{store: handle}, opening), do: Native.open_engine(handle, opening)
 
   # An option of the wrong type would be reported with all others, and there may be a password among them.
   defp open_natively(options, opening) do

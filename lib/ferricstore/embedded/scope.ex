@@ -108,7 +108,7 @@ defmodule FerricStore.Embedded.Scope do
   def reply(place, arguments) do
     if Process.get(@position) do
       {reply, position} = Session.call(place, arguments)
-      Process.put(@position, max(position, Process.get(@position)))
+      Process.put(@position, Session.later(Process.get(@position), position))
       reply
     else
       Session.reply(place, arguments)

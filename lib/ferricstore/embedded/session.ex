@@ -23,6 +23,12 @@ defmodule FerricStore.Embedded.Session do
   """
   @type kind :: :shared | :raw
 
+  @typedoc "What one or more replies wait for; see `later/2`."
+  @type waits :: Native.wait() | {:both, waits(), waits()}
+
+  @deposed {:error,
+            "ERR the log could not be synced, so the outcome of this write is unknown: " <>
+              "this node is no longer the leader"}
   @ended "ERR the store has been stopped"
   @unsynced {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
 
@@ -49,7 +55,11 @@ defmodule FerricStore.Embedded.Session do
         reply
 
       {reply, position} ->
-        with :ok <- await_reply(place, arguments, reply, position), do: reply
+        case await_reply(place, arguments, reply, position) do
+          :ok -> reply
+          @deposed -> if read?(place, arguments), do: reply(place, arguments), else: @deposed
+          error -> error
+        end
     end
   end
 
@@ -76,13 +86,29 @@ defmodule FerricStore.Embedded.Session do
   def call({_store, _database, _handle, session} = place, arguments),
     do: session |> Native.call(arguments) |> settle(place, arguments)
 
+  @doc """
+  Combines what two replies wait for. Positions of different openings of a cluster node's engine
+  cannot be compared, so both are kept.
+  """
+  @spec later(waits(), Native.wait()) :: waits()
+  def later(first, second) when is_integer(first) and is_integer(second), do: max(first, second)
+  def later(first, 0), do: first
+  def later(0, second), do: second
+  def later({opening, first}, {opening, second}), do: {opening, max(first, second)}
+  def later({:both, first, last}, second), do: {:both, first, later(last, second)}
+  def later(first, second), do: {:both, first, second}
+
   @doc "Waits until the log is durable up to a position."
-  @spec await_durable(place(), Native.wait()) :: :ok | {:error, String.t()}
+  @spec await_durable(place(), waits()) :: :ok | {:error, String.t()}
   def await_durable({store, _database, handle, _session}, position),
     do: await_durable(store, handle, position)
 
   @doc "The same without a session."
-  @spec await_durable(Store.name(), Native.store(), Native.wait()) :: :ok | {:error, String.t()}
+  @spec await_durable(Store.name(), Native.store(), waits()) :: :ok | {:error, String.t()}
+  def await_durable(store, handle, {:both, first, second}) do
+    with :ok <- await_durable(store, handle, first), do: await_durable(store, handle, second)
+  end
+
   def await_durable(store, handle, position) do
     timeout = Deadline.limit(:infinity)
     reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
@@ -193,6 +219,10 @@ defmodule FerricStore.Embedded.Session do
     Process.put(@socket, true)
     :ok
   end
+
+  # A read of what a former leader could not commit is repeated under the next one.
+  defp read?(place, arguments),
+    do: is_list(arguments) and CommandKind.of(place, arguments) == :read
 
   # The first database of a store is the one that is used most, and the shortest key to look for.
   defp key(handle, 0, :shared), do: handle

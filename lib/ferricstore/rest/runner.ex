@@ -44,7 +44,9 @@ defmodule FerricStore.REST.Runner do
       Enum.reduce(commands, {"", 0, nil}, fn {command, index}, {results, position, stopped} ->
         {reply, wait} = if stopped, do: {stopped, 0}, else: call(caller, command, index)
         results = append(results, reply, encoded?)
-        {results, max(position, wait), stopped || stop(command, reply, byte_size(results))}
+
+        {results, Session.later(position, wait),
+         stopped || stop(command, reply, byte_size(results))}
       end)
 
     with :ok <- if(position == 0, do: :ok, else: Session.await_durable(place, position)),

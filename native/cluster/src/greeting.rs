@@ -20,15 +20,18 @@ pub(crate) enum Purpose {
     Snapshot,
     /// See [`crate::request`].
     Request,
+    /// Clients' commands and their replies; see [`crate::Channel`].
+    Forward,
 }
 
 impl Purpose {
-    const NAMES: [(Purpose, &str); 5] = [
+    const NAMES: [(Purpose, &str); 6] = [
         (Purpose::Control, "control"),
         (Purpose::Frames, "frames"),
         (Purpose::Copy, "copy"),
         (Purpose::Snapshot, "snapshot"),
         (Purpose::Request, "request"),
+        (Purpose::Forward, "forward"),
     ];
 
     /// Whether the accepting node may belong to `cluster` although the connecting one does not.

@@ -10,6 +10,7 @@
 
 mod backlog;
 mod bootstrap;
+mod channel;
 mod codec;
 pub mod configuration;
 mod driver;
@@ -42,6 +43,7 @@ use ferric_consensus::member::MemberError;
 use ferric_engine::io::Io;
 
 pub use backlog::Charge;
+pub use channel::Channel;
 pub use event::{Command, Event, Received, Refusal, Snapshot};
 pub use ferric_consensus::Disk;
 pub use greeting::Greeting;
@@ -92,6 +94,9 @@ pub trait Host: Send + Sync + 'static {
     fn answer(&self, _request: Vec<u8>) -> Option<Vec<u8>> {
         None
     }
+
+    /// Serves another node's [`Node::open_channel`], for as long as it likes.
+    fn serve(&self, _name: &str, _channel: Channel) {}
 }
 
 /// Why a node cannot start.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ferric_consensus::wire::{self, Awaited, Packet};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
+use crate::channel::Channel;
 use crate::event::{Event, Received};
 use crate::greeting::{Greeting, Purpose};
 use crate::handshake::Handshake;
@@ -18,7 +19,7 @@ use crate::{request, snapshot};
 
 /// Time between two looks whether the node has ended.
 const LOOK: Duration = Duration::from_millis(200);
-/// Connections at a time: two for each node, and those that are being replaced.
+/// Connections at a time: three for each node, and those that are being replaced.
 const MOST: usize = 256;
 /// A socket that only reads learns no other way that its peer has given up during a partition.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
@@ -90,6 +91,12 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     }
     if purpose == Purpose::Request {
         return request::serve(&mut stream, &node);
+    }
+    if purpose == Purpose::Forward {
+        let host = Arc::clone(&node.host);
+        drop(node);
+        host.serve(&name, Channel::new(stream)?);
+        return Ok(());
     }
     if matches!(purpose, Purpose::Copy | Purpose::Snapshot) {
         snapshot::receive(&node, &mut stream, purpose, &name);

@@ -12,14 +12,16 @@ use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Agreement, Identity};
 use ferric_engine::{Engine, OpenError};
 
+use crate::channel::Channel;
 use crate::driver::{self, Driver, Input};
 use crate::event::{Command, Event, Refusal};
+use crate::greeting::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
 use crate::shared::Shared;
 use crate::status::{Standing, Status};
-use crate::{Host, Settings, StartError, listener, request, snapshot};
+use crate::{Host, Settings, StartError, links, listener, request, snapshot};
 
 /// How long a caller waits for the node's thread.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -151,6 +153,14 @@ impl Node {
     /// It cannot be reached, is too old, or does not answer within `timeout`.
     pub fn request(&self, peer: &Peer, body: &[u8], timeout: Duration) -> std::io::Result<Vec<u8>> {
         request::send(&self.shared, peer, body, timeout)
+    }
+
+    /// Connects to [`Host::serve`] on another member. Only for a finalized cluster.
+    ///
+    /// # Errors
+    /// It cannot be reached.
+    pub fn open_channel(&self, peer: &Peer) -> std::io::Result<Channel> {
+        Channel::new(links::connect(&self.shared, peer, Purpose::Forward)?)
     }
 
     /// Asks the node's thread, which may be blocked or have ended.

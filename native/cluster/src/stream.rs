@@ -98,7 +98,7 @@ impl Write for Stream {
     }
 }
 
-fn send_records(session: &mut Connection, mut socket: &TcpStream) -> Result<()> {
+pub(crate) fn send_records(session: &mut Connection, mut socket: &TcpStream) -> Result<()> {
     while session.wants_write() {
         match session.write_tls(&mut socket) {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),

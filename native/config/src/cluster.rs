@@ -77,10 +77,6 @@ impl Cluster {
                 ));
             }
         };
-        if settings.get("port").integer() == Some(0) {
-            let port = env.source("port");
-            return Err(format!("{port} is \"0\", but a cluster needs it to forward clients"));
-        }
         let secret = settings.get("cookie").text().unwrap_or(PUBLIC_COOKIE).to_owned();
         if secret == PUBLIC_COOKIE && !nodes.iter().all(|node| node.loopback().is_some()) {
             return Err(format!(

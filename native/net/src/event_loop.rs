@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
+use ferric_server::opening::Current;
 use ferric_server::{Progress, Server, Session};
 use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
@@ -42,6 +43,7 @@ const KEPT_REPLIES: usize = 256 << 10;
 
 pub(crate) struct EventLoop {
     server: Arc<Server>,
+    current: Current,
     host: Arc<dyn Host>,
     workers: Arc<Workers>,
     poll: Poll,
@@ -83,7 +85,12 @@ impl EventLoop {
     ) -> io::Result<EventLoop> {
         let poll = Poll::new()?;
         let inbox = Inbox::new(poll.registry(), INBOX)?;
+        let watcher = Arc::downgrade(&inbox);
+        server.on_replaced(Box::new(move || {
+            watcher.upgrade().map(|it| it.push(News::Synced)).is_some()
+        }));
         Ok(EventLoop {
+            current: server.current(),
             server,
             host,
             workers,
@@ -115,6 +122,11 @@ impl EventLoop {
         &self.inbox
     }
 
+    /// The opening of the store that it serves.
+    pub(crate) fn server(&self) -> &Arc<Server> {
+        &self.server
+    }
+
     /// Serves clients until the caller has to sync the log and then call again, or, with `false`,
     /// until the loop has been stopped and has no client left. `inboxes` are those of all loops.
     pub(crate) fn run_until_commit(&mut self, inboxes: &[Arc<Inbox>]) -> bool {
@@ -126,6 +138,7 @@ impl EventLoop {
                 return false;
             }
             self.run_round(inboxes);
+            self.server.flush_forwarded();
             if self.wants_commit() {
                 // What the host has noted on this thread must not wait for the disk.
                 self.host.after_commands();
@@ -149,6 +162,7 @@ impl EventLoop {
             assert!(error.kind() == io::ErrorKind::Interrupted, "polling failed: {error}");
         }
         self.inbox.wake_up();
+        self.follow_store();
         let mut left = events.iter().count();
         for event in &events {
             match event.token() {
@@ -245,15 +259,19 @@ impl EventLoop {
             News::Woken(place) => self.wake(place),
             News::Dismissed(place) => self.close(place),
             News::Returned(place, returned) => {
-                let Returned { session, mut replies, progress } = *returned;
+                let Returned { server, session, mut replies, progress } = *returned;
+                // It may have been reopened since the round began.
+                self.follow_store();
+                let progress = progress.map(|progress| self.server.take_over(&server, progress));
                 let Some(connection) = self.get(place) else { return };
                 connection.session = Some(session);
                 let is_gone = connection.gone;
                 match progress {
-                    Some(progress) if !is_gone => self.settle(place, progress, &mut replies),
+                    Some(Some(progress)) if !is_gone => self.settle(place, progress, &mut replies),
+                    Some(None) if !is_gone => self.fail(place),
                     progress => {
                         // Nobody is left whose reply would have what it wrote synced.
-                        self.held.extend(progress.map(|progress| (progress.wait, place)));
+                        self.held.extend(progress.flatten().map(|progress| (progress.wait, place)));
                         self.close(place);
                     }
                 }

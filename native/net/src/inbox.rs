@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use ferric_server::clients::Peer;
-use ferric_server::{Progress, Session};
+use ferric_server::{Progress, Server, Session};
 use mio::{Registry, Token, Waker};
 use parking_lot::Mutex;
 
@@ -38,7 +38,7 @@ pub(crate) enum News {
     Dismissed(Place),
     /// A long command has been run.
     Returned(Place, Box<Returned>),
-    /// More of the log is durable, or it has failed.
+    /// More of the log is durable, it has failed, or the store has been reopened.
     Synced,
     /// The server is being stopped: clients go as soon as their command is done, and at this time in any case.
     Stop(Instant),
@@ -46,6 +46,8 @@ pub(crate) enum News {
 
 /// What a long command has left; nothing if it has failed in a way that leaves the session unusable.
 pub(crate) struct Returned {
+    /// The opening of the store in which it has run.
+    pub server: Arc<Server>,
     pub session: Session,
     pub replies: Vec<u8>,
     pub progress: Option<Progress>,

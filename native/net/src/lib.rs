@@ -9,6 +9,7 @@ mod byte_queue;
 mod connection;
 mod event_loop;
 mod inbox;
+mod links;
 mod listener;
 mod load;
 mod network;
@@ -21,6 +22,7 @@ mod timers;
 mod tls;
 mod workers;
 
+pub use links::{Links, PeerStream, Peers};
 pub use network::{Host, Network, Options};
 pub use tls::handshakes::TlsPort;
 pub use tls::{Certifier, ClientAuth, KeyPair, TlsOptions};

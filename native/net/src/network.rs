@@ -73,7 +73,7 @@ impl Network {
         let loops = loops.collect::<io::Result<Vec<EventLoop>>>()?;
         let inboxes: Arc<[_]> = loops.iter().map(|one| Arc::clone(one.inbox())).collect();
         let standby = Standby::new(loops.len());
-        let shared = Arc::new(Shared { server, host, inboxes, standby });
+        let shared = Arc::new(Shared { host, inboxes, standby });
         let running = |event_loop| Some(Box::new(Running { event_loop, shared: shared.clone() }));
         // The last thread begins as the standby.
         let starts: Vec<_> = loops.into_iter().map(running).chain([None]).collect();
@@ -139,7 +139,6 @@ impl Network {
 
 /// What the threads of the event loops have in common.
 struct Shared {
-    server: Arc<Server>,
     host: Arc<dyn Host>,
     inboxes: Arc<[Arc<Inbox>]>,
     standby: Standby<Box<Running>>,
@@ -157,7 +156,8 @@ impl Shared {
             if !running.event_loop.run_until_commit(&self.inboxes) {
                 return;
             }
-            own = self.standby.park_during(running, || self.server.engine().commit());
+            let server = Arc::clone(running.event_loop.server());
+            own = self.standby.park_during(running, move || server.engine().commit());
             if own.is_none() {
                 // The sync has called those who waited for it on this thread.
                 self.host.after_commands();

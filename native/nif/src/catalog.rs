@@ -7,7 +7,7 @@ use crate::{atoms, terms};
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn catalog_items<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Vec<(Term<'a>, Term<'a>)> {
-    let items = store.server.catalog_items();
+    let items = store.server().catalog_items();
     let encode = |bytes: Vec<u8>| terms::binary(env, &bytes);
     items.into_iter().map(|(name, value)| (encode(name), encode(value))).collect()
 }
@@ -18,5 +18,5 @@ fn catalog_adopt<'a>(
     items: Vec<(Binary<'a>, Binary<'a>)>,
 ) -> Result<Atom, String> {
     let items = items.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
-    store.server.adopt_catalog(&items).map(|()| atoms::ok())
+    store.server().adopt_catalog(&items).map(|()| atoms::ok())
 }

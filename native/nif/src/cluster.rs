@@ -1,5 +1,6 @@
 //! A node of a cluster, beside its store; see `ferric_cluster`.
 
+mod links;
 mod operations;
 mod status;
 
@@ -7,9 +8,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ferric_cluster::{Host, Node, Settings, Standing};
+use ferric_cluster::{Channel, Host, Node, Settings, Standing};
 use ferric_engine::Options;
 use ferric_engine::io::{Backend, open_backend};
+use ferric_net::Links;
 use ferric_server::Server;
 use ferric_server::gate::{self, Gate, ReplicaWatcher};
 use hmac::{Hmac, KeyInit, Mac};
@@ -18,16 +20,21 @@ use rustler::types::LocalPid;
 use rustler::{Atom, Encoder, Env, NifMap, OwnedEnv, Resource, ResourceArc, Term};
 use sha2::Sha256;
 
-use crate::atoms;
+use crate::{atoms, waiting};
 use operations::Responder;
 
 /// Bytes of the log that are kept for nodes that are away.
 const KEPT: u64 = 1 << 30;
 
+/// How long clients wait while a leader finishes the commands that it has begun.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A node, and the server over its store while that is open.
 pub(crate) struct ClusterNode {
     node: Arc<Node>,
     server: Arc<Mutex<Weak<Server>>>,
+    links: Arc<Mutex<Weak<Links>>>,
+    election: Duration,
     /// Keyed with the cluster's secret.
     signer: Hmac<Sha256>,
     name: String,
@@ -57,6 +64,7 @@ struct Teller {
     pid: LocalPid,
     responder: Arc<Responder>,
     server: Arc<Mutex<Weak<Server>>>,
+    links: Arc<Mutex<Weak<Links>>>,
 }
 
 impl Teller {
@@ -81,11 +89,20 @@ impl Host for Teller {
     }
 
     fn changed(&self, standing: Standing) {
+        self.links.lock().upgrade().inspect(|links| links.review());
         self.tell((atoms::ferric_standing(), atom_of(standing)));
     }
 
     fn answer(&self, request: Vec<u8>) -> Option<Vec<u8>> {
         self.responder.ask(&request)
+    }
+
+    fn serve(&self, name: &str, channel: Channel) {
+        // Before the store is open there are none, and the other node connects again.
+        let links = self.links.lock().upgrade();
+        if let Some(links) = links {
+            links.serve(name, Box::new(channel));
+        }
     }
 }
 
@@ -152,10 +169,27 @@ impl ClusterNode {
         self.node.open_failed(error)
     }
 
-    /// The store is open.
-    pub(crate) fn attach(&self, server: &Arc<Server>) {
+    /// Makes a new server this node's, with links to the others.
+    pub(crate) fn begin(
+        &self,
+        server: &Arc<Server>,
+        messenger: LocalPid,
+    ) -> std::io::Result<Arc<Links>> {
         server.set_gate(Arc::new(Leads(Arc::clone(&self.node), self.signer.clone())));
         server.follow_catalog();
+        let peers = links::Members { node: Arc::downgrade(&self.node), messenger };
+        let links = Arc::new(Links::start(server, Arc::new(peers), self.election)?);
+        *self.links.lock() = Arc::downgrade(&links);
+        Ok(links)
+    }
+
+    /// The server over the store's latest opening.
+    fn server(&self) -> Option<Arc<Server>> {
+        self.server.lock().upgrade()
+    }
+
+    /// The store is open.
+    pub(crate) fn attach(&self, server: &Arc<Server>) {
         *self.server.lock() = Arc::downgrade(server);
         self.node.attach(Arc::clone(server.engine()));
     }
@@ -175,8 +209,14 @@ impl ClusterNode {
 fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     let server: Arc<Mutex<Weak<Server>>> = Arc::default();
     let responder = Arc::<Responder>::default();
-    let host =
-        Teller { pid: env.pid(), responder: Arc::clone(&responder), server: Arc::clone(&server) };
+    let links: Arc<Mutex<Weak<Links>>> = Arc::default();
+    let election = Duration::from_millis(options.election_ms);
+    let host = Teller {
+        pid: env.pid(),
+        responder: Arc::clone(&responder),
+        server: Arc::clone(&server),
+        links: Arc::clone(&links),
+    };
     let io = match open_backend(Backend::Posix) {
         Ok(io) => io,
         Err(error) => return (atoms::error(), error.to_string()).encode(env),
@@ -193,15 +233,22 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         secret: options.secret.into_bytes(),
         dir: options.data_dir.into(),
         io,
-        election: Duration::from_millis(options.election_ms),
+        election,
         read_index: options.read_index,
         kept: KEPT,
         segment_shift: options.segment_size.max(1).ilog2(),
     };
     match Node::start(settings, Arc::new(host)) {
         Ok(node) => {
-            let node =
-                ClusterNode { node: Arc::new(node), server, signer, name: options.name, responder };
+            let node = ClusterNode {
+                node: Arc::new(node),
+                server,
+                links,
+                election,
+                signer,
+                name: options.name,
+                responder,
+            };
             (atoms::ok(), ResourceArc::new(node)).encode(env)
         }
         Err(error) => (atoms::error(), error.to_string()).encode(env),
@@ -217,6 +264,12 @@ fn cluster_wait(node: ResourceArc<ClusterNode>, patience_ms: u64) -> Result<Atom
 
 /// Has another node lead, if this one does.
 #[rustler::nif(schedule = "DirtyIo")]
-fn cluster_hand_over(node: ResourceArc<ClusterNode>) -> bool {
-    node.node.hand_over()
+fn cluster_hand_over(env: Env<'_>, node: ResourceArc<ClusterNode>) -> bool {
+    let server = node.server();
+    // The node stops even if a command is still running.
+    let drain = server.as_ref().map(|server| server.drain(DRAIN_TIMEOUT));
+    let is_handed_over = node.node.hand_over();
+    drop(drain);
+    waiting::deliver_here(env);
+    is_handed_over
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ferric_engine::Lsn;
-use ferric_server::{Control, Next, Progress, Session};
+use ferric_server::{Control, Next, Progress, Server, Session};
 use parking_lot::{MappedMutexGuard, MutexGuard};
 use rustler::{Atom, Binary, Encoder, Env, Error, ListIterator, NifResult, ResourceArc, Term};
 use smallvec::SmallVec;
@@ -57,7 +57,11 @@ fn await_news<'a>(
     let mut working = working(&client)?;
     let awaited = working.awaited.take().ok_or(Error::BadArg)?;
     let caller = Caller::new(client.store.messenger, reference);
-    let of = (&**client.store.server.engine(), &working.session);
+    let server = client.store.server();
+    if matches!(awaited, Awaited::Records(_)) && working.generation != server.generation() {
+        return Ok(atoms::done().encode(env));
+    }
+    let of = (&**server.engine(), &working.session);
     Ok(waiting::call_again(env, of, awaited, caller))
 }
 
@@ -66,11 +70,16 @@ fn await_news<'a>(
 fn await_durable<'a>(
     env: Env<'a>,
     store: ResourceArc<Store>,
-    position: Lsn,
+    wait: Term<'a>,
     reference: Term<'a>,
-) -> Term<'a> {
+) -> NifResult<Term<'a>> {
+    let (generation, position) = wait.decode().map(|at: Lsn| (0, at)).or_else(|_| wait.decode())?;
+    let server = store.server();
+    let Some(position) = server.rebase(generation, position) else {
+        return Ok((atoms::failed(), "this node is no longer the leader").encode(env));
+    };
     let caller = Caller::new(store.messenger, reference);
-    waiting::call_when_durable(env, store.server.engine(), position, caller)
+    Ok(waiting::call_when_durable(env, server.engine(), position, caller))
 }
 
 /// What has been published to a client since it was asked last.
@@ -79,14 +88,14 @@ fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term
     let mut working = working(&client)?;
     let Working { session, replies, .. } = &mut *working;
     replies.clear();
-    client.store.server.execute(session, &[], replies, false);
+    client.store.server().execute(session, &[], replies, false);
     terms::all_of(env, replies)
 }
 
 /// See [`ferric_server::Server::version_of`].
 #[rustler::nif]
 fn version_of(store: ResourceArc<Store>, database: u16, key: Binary<'_>) -> Option<u64> {
-    store.server.version_of(database, &key)
+    store.server().version_of(database, &key)
 }
 
 /// The time is over for which a client was to wait for a key: its process is told like by anybody else.
@@ -123,11 +132,12 @@ fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<
     let mut working = working(client)?;
     let Working { session, replies, .. } = &mut *working;
     replies.clear();
-    let progress = client.store.server.execute(session, data, replies, long);
+    let server = client.store.server();
+    let progress = server.execute(session, data, replies, long);
     if !long {
         charge(env, progress.took);
     }
-    let result = finish(env, client, session, terms::binary(env, replies), progress);
+    let result = finish(env, (client, &server), session, terms::binary(env, replies), progress);
     if replies.capacity() > KEPT_REPLY {
         *replies = Vec::new();
     }
@@ -161,16 +171,19 @@ fn run_arguments<'a>(
     long: bool,
 ) -> NifResult<Term<'a>> {
     let mut working = working(client)?;
-    let Working { session, replies, awaited } = &mut *working;
+    let Working { session, replies, awaited, generation } = &mut *working;
     replies.clear();
-    let progress = client.store.server.call(session, args, replies, long);
+    let server = client.store.server();
+    *generation = server.generation();
+    let progress = server.call(session, args, replies, long);
     if !long {
         charge(env, progress.took);
     }
     let reply = terms::from_reply(env, replies)?;
     let wait = match progress.wait {
-        position if client.store.server.engine().is_durable(position) => 0,
-        position => position,
+        position if server.engine().is_durable(position) => 0.encode(env),
+        position if *generation == 0 => position.encode(env),
+        position => (*generation, position).encode(env),
     };
     *awaited = match progress.next {
         Next::Busy => Some(Awaited::Room),
@@ -191,12 +204,12 @@ fn run_arguments<'a>(
 /// The triple of replies, position to wait for, and what to do next.
 fn finish<'a>(
     env: Env<'a>,
-    client: &Client,
+    (client, server): (&Client, &Server),
     session: &Session,
     replies: Term<'a>,
     progress: Progress,
 ) -> Term<'a> {
-    let engine = client.store.server.engine();
+    let engine = server.engine();
     let wait = waiting::for_durability(env, engine, progress.wait);
     let next = next_term(env, session, &progress.next);
     match progress.next {

@@ -87,7 +87,7 @@ struct Figures<'a> {
 /// Measuring waits for the lock of every shard, which a long command may have: no normal scheduler does that.
 #[rustler::nif(schedule = "DirtyIo")]
 fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
-    let server = &store.server;
+    let server = store.server();
     let engine = server.engine();
     let stats = engine.stats();
     server.note_used_memory(&stats);
@@ -182,13 +182,13 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
 /// What operators should hear of and have not yet: whether it is bad, and a line.
 #[rustler::nif]
 fn notices(store: ResourceArc<Store>) -> Vec<(bool, String)> {
-    let notices = store.server.engine().notices().into_iter();
+    let notices = store.server().engine().notices().into_iter();
     notices.map(|notice| (notice.is_bad, notice.text)).collect()
 }
 
 #[rustler::nif]
 fn scrub(store: ResourceArc<Store>) -> u64 {
-    store.server.engine().scrub_now()
+    store.server().engine().scrub_now()
 }
 
 #[derive(rustler::NifMap)]
@@ -204,7 +204,8 @@ struct Scrub {
 
 #[rustler::nif]
 fn scrub_status(store: ResourceArc<Store>) -> Scrub {
-    let engine = store.server.engine();
+    let server = store.server();
+    let engine = server.engine();
     let ferric_engine::ScrubStatus { finished, pass_done, pass_total, rewritten, error, .. } =
         engine.scrub_status();
     let corruption = engine.corruption().iter().map(ToString::to_string).collect();
@@ -230,7 +231,7 @@ struct SlowCommand {
 /// The newest entries of the slow log, without their arguments.
 #[rustler::nif]
 fn slow_commands(store: ResourceArc<Store>, count: usize) -> Vec<SlowCommand> {
-    let entries = store.server.slow_commands(count).into_iter();
+    let entries = store.server().slow_commands(count).into_iter();
     let entries = entries.map(|slow| SlowCommand {
         id: slow.id,
         at_us: slow.at_us,

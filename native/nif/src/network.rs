@@ -48,7 +48,7 @@ impl Host for Vm {
 /// Starts the threads for the clients of the calling process.
 #[rustler::nif(schedule = "DirtyIo")]
 fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
-    let server = Arc::clone(&store.server);
+    let server = Arc::clone(&store.server());
     let (listener, messenger) = (env.pid(), store.messenger);
     let host = Vm { listener, messenger };
     match Network::start(server, Arc::new(host), Options::default()) {

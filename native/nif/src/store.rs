@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use arc_swap::{ArcSwap, Guard};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloseError, Compression, Durability, OpenError, Options};
+use ferric_net::Links;
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::clock::steady_ms;
 use ferric_server::machine::budget;
@@ -15,9 +17,9 @@ use ferric_server::{Server, ServerOptions, Session};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
-use rustler::{Atom, Encoder, Env, NifMap, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, Error, NifMap, NifResult, Resource, ResourceArc, Term};
 
-use crate::cluster::ClusterNode;
+use crate::cluster::{ClusterNode, DRAIN_TIMEOUT};
 use crate::waiting::Awaited;
 use crate::{atoms, memory, waiting};
 
@@ -26,11 +28,34 @@ const ASYNC_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An open store.
 pub(crate) struct Store {
-    pub server: Arc<Server>,
+    /// Replaced when a cluster node reopens its store.
+    server: ArcSwap<Server>,
     /// The process that passes the engine's news on.
     pub messenger: LocalPid,
-    /// The node of a cluster whose store it is.
-    cluster: Option<ResourceArc<ClusterNode>>,
+    cluster: Option<Membership>,
+    shares_memory: bool,
+}
+
+/// What the store of a cluster node has besides.
+struct Membership {
+    node: ResourceArc<ClusterNode>,
+    links: Arc<Links>,
+    /// How its engine is opened, but for what the node adds.
+    options: Options,
+}
+
+impl Store {
+    #[inline]
+    pub(crate) fn server(&self) -> Guard<Arc<Server>> {
+        self.server.load()
+    }
+
+    fn replace(&self, server: Arc<Server>) {
+        memory::leave(&self.server.swap(Arc::clone(&server)));
+        if self.shares_memory && server.is_open() {
+            memory::join(&server);
+        }
+    }
 }
 
 /// One client's connection.
@@ -46,6 +71,8 @@ pub(crate) struct Working {
     pub replies: Vec<u8>,
     /// What the last command given as words has to wait for before it can be run again.
     pub awaited: Option<Awaited>,
+    /// The opening of the store in which that was found.
+    pub generation: u64,
 }
 
 /// An opening that is under way, for those who may want to end it.
@@ -145,6 +172,7 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     let (messenger, audit, cluster) = (options.messenger, options.audit, options.cluster.clone());
     let shares_memory = options.max_memory == 0;
     let (mut engine_options, server_options) = settings(options)?;
+    let template = engine_options.clone();
     engine_options.cancelled = Arc::clone(&opening.0);
     if let Some(cluster) = &cluster {
         cluster.join(&mut engine_options).map_err(|why| (atoms::config(), why))?;
@@ -153,23 +181,66 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
         log::warn!("{warning}");
     }
     let opened = Server::open(engine_options, server_options).map_err(|error| match &cluster {
-        Some(cluster) if cluster.open_failed(&error) => (atoms::again(), error.to_string()),
-        Some(_) if matches!(error, OpenError::Corrupt { .. }) => {
-            (atoms::corrupt(), format!("{error}. {NO_OTHER_VOTER}"))
-        }
-        _ => refusal(error),
+        Some(cluster) => refusal_of_node(cluster, error),
+        None => refusal(error),
     });
     let server = Arc::new(opened?);
-    if let Some(cluster) = &cluster {
-        cluster.attach(&server);
-    }
+    let cluster = cluster.map(|node| {
+        let links = node.begin(&server, messenger).map_err(|it| (atoms::io(), it.to_string()))?;
+        node.attach(&server);
+        Ok(Membership { node, links, options: template })
+    });
+    let cluster = cluster.transpose()?;
     if shares_memory {
         memory::join(&server);
     }
     if audit {
         server.audit().turn_on();
     }
-    Ok(Store { server, messenger, cluster })
+    Ok(Store { server: server.into(), messenger, cluster, shares_memory })
+}
+
+fn refusal_of_node(node: &ClusterNode, error: OpenError) -> Refusal {
+    match error {
+        _ if node.open_failed(&error) => (atoms::again(), error.to_string()),
+        OpenError::Corrupt { .. } => (atoms::corrupt(), format!("{error}. {NO_OTHER_VOTER}")),
+        _ => refusal(error),
+    }
+}
+
+/// Closes the engine of a cluster node's store. Its sessions and listeners stay.
+#[rustler::nif(schedule = "DirtyIo")]
+fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> {
+    let cluster = store.cluster.as_ref().ok_or(Error::BadArg)?;
+    let server = store.server.load_full();
+    cluster.node.close(&server);
+    let retired = server.retire().map(|next| store.replace(next));
+    waiting::deliver_here(env);
+    Ok(match retired {
+        Ok(()) => atoms::ok().encode(env),
+        Err(error) => (atoms::error(), refusal(error)).encode(env),
+    })
+}
+
+/// Opens it again.
+#[rustler::nif(schedule = "DirtyIo")]
+fn open_engine(
+    env: Env<'_>,
+    store: ResourceArc<Store>,
+    opening: ResourceArc<Opening>,
+) -> NifResult<Term<'_>> {
+    let Membership { node, options, .. } = store.cluster.as_ref().ok_or(Error::BadArg)?;
+    let mut options = options.clone();
+    options.cancelled = Arc::clone(&opening.0);
+    let opened = node.join(&mut options).map_err(|why| (atoms::again(), why)).and_then(|()| {
+        store.server.load_full().reopen(options).map_err(|error| refusal_of_node(node, error))
+    });
+    let attached = opened.map(|server| {
+        store.replace(Arc::clone(&server));
+        node.attach(&server);
+    });
+    waiting::deliver_here(env);
+    Ok(attached.map(|()| store.clone()).encode(env))
 }
 
 /// 0 asks for a share of the machine's memory.
@@ -258,20 +329,24 @@ fn refusal(error: OpenError) -> Refusal {
 
 #[rustler::nif]
 fn audit(store: ResourceArc<Store>) -> Vec<(u64, String)> {
-    let events = store.server.audit().take().into_iter();
+    let events = store.server().audit().take().into_iter();
     events.map(|event| (event.time_ms, event.text)).collect()
 }
 
 #[rustler::nif(schedule = "DirtyIo")]
 fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     let outcome = match &store.cluster {
-        None => store.server.engine().close(),
+        None => store.server().engine().close(),
         Some(cluster) => {
-            cluster.close(&store.server);
+            let server = store.server.load_full();
+            // So that the other nodes' clients have their replies, or go to the next leader.
+            let _drain = server.drain(DRAIN_TIMEOUT);
+            cluster.links.stop();
+            cluster.node.close(&server);
             Ok(())
         }
     };
-    memory::leave(&store.server);
+    memory::leave(&store.server());
     waiting::deliver_here(env);
     match outcome {
         Ok(()) => atoms::ok().encode(env),
@@ -282,14 +357,15 @@ fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
 #[rustler::nif]
 fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<'a> {
     let is_http = peer.transport == atoms::http();
-    match store.server.connect(peer.into()) {
+    let connected = store.server().connect(peer.into());
+    match connected {
         Err(reply) => (atoms::refused(), reply).encode(env),
         Ok(mut session) => {
             if is_http {
                 session.set_http(MAX_HTTP_EXEC_REPLY);
             }
             session.on_mail(waiting::for_mail(env, store.messenger));
-            let working = Working { session, replies: Vec::new(), awaited: None };
+            let working = Working { session, replies: Vec::new(), awaited: None, generation: 0 };
             let client = Client { store, session: Mutex::new(Some(working)) };
             (atoms::ok(), ResourceArc::new(client)).encode(env)
         }
@@ -299,7 +375,7 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
 /// Whether clients have to log in before they can do anything.
 #[rustler::nif]
 fn needs_login(store: ResourceArc<Store>) -> bool {
-    store.server.needs_login()
+    store.server().needs_login()
 }
 
 #[rustler::nif]
@@ -313,7 +389,7 @@ fn session_close(env: Env<'_>, client: ResourceArc<Client>) -> Atom {
 /// The calling process listens for clients: it is asked from now on when CONFIG SET is to change what it knows.
 #[rustler::nif]
 fn listens(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
-    store.server.listeners().set(waiting::for_changes(env));
+    store.server().listeners().set(waiting::for_changes(env));
     waiting::deliver_here(env);
     atoms::ok()
 }
@@ -321,7 +397,7 @@ fn listens(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
 /// Its answer: what is wrong, or nothing.
 #[rustler::nif]
 fn configured(env: Env<'_>, store: ResourceArc<Store>, number: u64, wrong: Option<String>) -> Atom {
-    store.server.listeners().answer(number, wrong.map_or(Ok(()), Err));
+    store.server().listeners().answer(number, wrong.map_or(Ok(()), Err));
     waiting::deliver_here(env);
     atoms::ok()
 }
@@ -335,7 +411,7 @@ fn umask(mask: nix::libc::mode_t) -> nix::libc::mode_t {
 /// Disconnects the clients that have to go.
 #[rustler::nif]
 fn dismiss(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
-    store.server.dismiss(steady_ms());
+    store.server().dismiss(steady_ms());
     waiting::deliver_here(env);
     atoms::ok()
 }

@@ -20,6 +20,9 @@ use crate::clock::{steady_ms, wall_clock_us};
 use crate::cold::Keyspace;
 use crate::context::{Args, Fault, Handler, Invocation, Outcome, Rerun, Surroundings, run};
 use crate::control::Control;
+use crate::forward::drain::Permit;
+use crate::forward::replies::Resumed;
+use crate::forward::round::with_first;
 use crate::functions;
 use crate::gate::{not_here, unknown_outcome};
 use crate::once;
@@ -42,6 +45,7 @@ mod meter;
 mod notice;
 mod postpone;
 mod resume;
+mod route;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -74,6 +78,9 @@ const QUICK_WORDS: usize = 8;
 /// Bytes taken in and written after which the clock is read, however few commands they were.
 const CLOCK_BYTES: usize = 64 << 10;
 
+/// Bytes of input up to which reads are repeated if this node turns out not to have led.
+const MAX_REPEATED: usize = 256 << 10;
+
 /// What came of a call.
 #[derive(Debug)]
 pub struct Progress {
@@ -90,6 +97,11 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Nothing was executed here.
+    fn of(next: Next) -> Progress {
+        Progress { next, ..Progress::closed() }
+    }
+
     /// Nothing was executed, and nothing more will be.
     pub(crate) fn closed() -> Progress {
         let next = Next::Control(Control::Close);
@@ -111,7 +123,7 @@ pub enum Next {
     Busy,
     /// A key has to be fetched from disk: call again when what [`Progress::missing`] says is there.
     Cold,
-    /// The command has started a job: call again when it is done, see [`Session::wait_for_job`].
+    /// The command waits for a job or another node: call again when [`Session::wait_for_job`] says so.
     Waiting,
     /// Whoever serves the connection has to act, then call again (except after closing).
     Control(Control),
@@ -152,8 +164,26 @@ impl Server {
         if session.is_closing() {
             return Progress::closed();
         }
-        let start = out.len();
-        if !self.serves() {
+        let (start, permit) = (out.len(), self.permit_call(session));
+        let mut kept = None;
+        if permit.routes {
+            let (resumed, limits) =
+                (self.resume_forwarded(session, permit.leads, out, true), self.limits(session));
+            match resumed {
+                Resumed::Ready | Resumed::Answered => session.requeue(&limits),
+                Resumed::Unknown | Resumed::Stopped(Next::Control(Control::Close)) => {
+                    session.close();
+                    return Progress::closed();
+                }
+                Resumed::Stopped(next) => {
+                    drop(session.input.decoder.feed(bytes, &limits));
+                    return Progress::of(next);
+                }
+            }
+            let pending = session.input.decoder.pending();
+            let may_repeat = permit.leads && out.len() == start && pending.len() <= MAX_REPEATED;
+            kept = may_repeat.then(|| pending.to_vec());
+        } else if !self.serves() {
             return not_here(out, start, Next::Control(Control::Close));
         }
         if bytes.is_empty()
@@ -169,7 +199,7 @@ impl Server {
         let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh.len());
         let mut feed = input.decoder.feed(bytes, &limits);
-        let mut batch = Batch::new(self, session, out, long, now_us);
+        let mut batch = Batch::new(self, session, &permit, out, long, now_us);
         // Before anything else, so that no reply gets ahead of a message that came before it.
         // But the reply to a command that has waited may be followed by what that has led to.
         let waited = batch.session.blocked().is_some();
@@ -180,6 +210,11 @@ impl Server {
             .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));
         ahead.end();
         drop(feed);
+        let next = match next {
+            Next::Control(Control::Close) => next,
+            next => batch.send_round().unwrap_or(next),
+        };
+        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
         let missing = match next {
             Next::Cold if resumed => batch.missing_of_resumed(),
             Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
@@ -197,17 +232,31 @@ impl Server {
         if !bytes.is_empty() {
             session.touch(now_ms);
         }
-        if !self.serves() {
+        let has_lapsed = needs_lease && !self.serves();
+        if let Some(mut reads) = kept.filter(|_| has_only_read)
+            && matches!(next, Next::Read | Next::Again)
+            && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
+            && bytes.len() <= MAX_REPEATED
+        {
+            reads.extend_from_slice(bytes);
+            reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));
+            session.forward.reads = reads;
+        }
+        if has_lapsed {
             // Another node may lead by now, and know better than what was read here. What was written may stay or not: an error
             // would say that it was not done.
             out.truncate(start);
-            return Progress::closed();
+            return if session.repeat_reads() {
+                Progress::of(Next::Again)
+            } else {
+                Progress::closed()
+            };
         }
         Progress { wait, next, missing, took, exclusive }
     }
 
     /// Runs one command given as words. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
-    /// [`Next::Cold`] or [`Next::Waiting`] nothing has been executed, and it has to be given again.
+    /// [`Next::Cold`] or [`Next::Waiting`] it is not done, and has to be given again.
     pub fn call(
         &self,
         session: &mut Session,
@@ -218,17 +267,56 @@ impl Server {
         if session.is_closing() {
             return Progress::closed();
         }
-        let start = out.len();
-        if !self.serves() {
-            return not_here(out, start, Next::Read);
+        let (start, permit) = (out.len(), self.permit_call(session));
+        if !permit.routes {
+            if !self.serves() {
+                return not_here(out, start, Next::Read);
+            }
+            return self.call_now(session, &permit, args, out, long).0;
         }
-        let now_us = wall_clock_us();
-        let mut batch = Batch::new(self, session, out, long, now_us);
+        match self.resume_forwarded(session, permit.leads, out, false) {
+            Resumed::Ready => {}
+            Resumed::Answered => return Progress::of(Next::Read),
+            Resumed::Unknown => return unknown_outcome(out, start),
+            Resumed::Stopped(next) => {
+                if next == Next::Control(Control::Close) {
+                    session.close();
+                }
+                return Progress::of(next);
+            }
+        }
+        let again = std::mem::take(&mut session.forward.again);
+        if again.is_empty() {
+            return self.call_now(session, &permit, args, out, long).0;
+        }
+        // A command that has been blocked comes back with other arguments, such as XREAD's IDs.
+        let (progress, stopped) =
+            with_first(&again, |args| self.call_now(session, &permit, args, out, long));
+        if stopped {
+            session.forward.again = again;
+        }
+        progress
+    }
+
+    /// Also returns whether the command has stopped without any effect.
+    #[inline]
+    fn call_now(
+        &self,
+        session: &mut Session,
+        permit: &Permit<'_>,
+        args: Args<'_>,
+        out: &mut Vec<u8>,
+        long: bool,
+    ) -> (Progress, bool) {
+        let (start, now_us) = (out.len(), wall_clock_us());
+        let mut batch = Batch::new(self, session, permit, out, long, now_us);
         let (next, stopped) = match batch.call_or_go_on(args) {
             Ran::Done => (Next::Read, false),
             Ran::Control(control) => (Next::Control(control), false),
             Ran::Stopped(next) => (next, true),
         };
+        let next = batch.send_round().unwrap_or(next);
+        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
         let missing = match next {
             Next::Cold if batch.session.resuming().is_some() => batch.missing_of_resumed(),
             Next::Cold => batch.missing_of_command(args),
@@ -238,11 +326,15 @@ impl Server {
         let now_ms = steady_ms();
         let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
         session.touch(now_ms);
-        if !self.serves() {
-            return unknown_outcome(out, start);
+        if needs_lease && !self.serves() && !(permit.routes && stopped) {
+            if !(permit.routes && has_only_read) {
+                return (unknown_outcome(out, start), false);
+            }
+            out.truncate(start);
+            return (Progress::of(Next::Again), true);
         }
         // What has stopped has no reply that could depend on anything.
-        Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }
+        (Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }, stopped)
     }
 
     /// Whether a command has to run on a dirty scheduler: by its nature, or because it tells so many of so many keys.
@@ -303,12 +395,20 @@ struct Batch<'c> {
     full: bool,
     /// What runs commands about the server.
     functions: &'static [Option<Handler>],
+    /// See [`Permit`].
+    routes: bool,
+    leads: bool,
+    /// The replies hold only if this node still leads at the end of the call.
+    needs_lease: bool,
+    /// If commands are routed: how many things it has done other than read here.
+    unrepeatable: usize,
 }
 
 impl<'c> Batch<'c> {
     fn new(
         server: &'c Server,
         session: &'c mut Session,
+        &Permit { routes, leads, .. }: &Permit<'_>,
         out: &mut Vec<u8>,
         long: bool,
         now_us: u64,
@@ -325,7 +425,9 @@ impl<'c> Batch<'c> {
         access.set_commits(session.has_own_thread() && !server.config().is_async());
         access.set_patience(if long { LONG_PATIENCE } else { PATIENCE });
         let events = Events::new(server.config().events());
-        server.field_expiry().remove_due(&mut access, server.shards(), &events);
+        if leads {
+            server.field_expiry().remove_due(&mut access, server.shards(), &events);
+        }
         let start = buffer.len();
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
@@ -336,9 +438,9 @@ impl<'c> Batch<'c> {
             reply,
             meter: Meter::new(server.stats(), slice, long || wants_quick(server)),
             events,
-            failure: server.engine().failure(),
+            failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
-            full: server.engine().paused().is_some(),
+            full: leads && server.engine().paused().is_some(),
             functions: functions::by_index(),
             server,
             session,
@@ -346,6 +448,10 @@ impl<'c> Batch<'c> {
             long,
             sync: false,
             served: 0,
+            routes,
+            leads,
+            needs_lease: !routes,
+            unrepeatable: 0,
         };
         if batch.access.has_changed() || !batch.events.is_empty() {
             // Fields have expired, which is no client's doing.
@@ -368,6 +474,8 @@ impl<'c> Batch<'c> {
             match feed.next() {
                 Step::Command => {}
                 Step::Incomplete { .. } => return Next::Read,
+                // The decoder reports it again after the leader's replies.
+                Step::Error(_) if self.session.forward.is_collecting() => return Next::Waiting,
                 Step::Error(error) => {
                     error.write_reply(&mut self.reply);
                     self.server.stats().error(b"ERR");
@@ -396,8 +504,16 @@ impl<'c> Batch<'c> {
 
     /// Finds the command, checks it, runs it and settles its reply.
     fn dispatch(&mut self, args: Args<'_>) -> Ran {
+        if self.routes
+            && let Some(ran) = self.intercept(args)
+        {
+            return ran;
+        }
         self.take_mail(usize::MAX);
-        if self.server.config().eviction().is_pressed(&self.access) && !self.make_room() {
+        if self.server.config().eviction().is_pressed(&self.access)
+            && self.leads
+            && !self.make_room()
+        {
             return Ran::Stopped(Next::Long);
         }
         let mark = self.reply.len();
@@ -416,6 +532,7 @@ impl<'c> Batch<'c> {
                     self.queue(entry, args);
                     Ran::Done
                 }
+                None if self.routes => self.route(entry, args),
                 None => self.execute(entry, args),
             },
         };
@@ -472,7 +589,7 @@ impl<'c> Batch<'c> {
             once::admit_queued(self.server, self.session, multi, (entry, args))
                 .map_err(|text| Refusal { index: Some(entry.index), text })?;
         }
-        if self.server.config().eviction().is_exhausted() && self.adds_data(entry) {
+        if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
             return Err(refusal::out_of_memory(entry));
         }
         if self.full && entry.is(Trait::ChecksHealth) {
@@ -551,16 +668,21 @@ impl<'c> Batch<'c> {
         self.reply.error_bytes(&refused.text);
     }
 
+    /// Whether a command would pop something for a client that has hung up.
+    #[inline]
+    fn is_for_nobody(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+        entry.has(Flag::Blocking)
+            && entry.has(Flag::Write)
+            && self.session.client().is_abandoned()
+            && table::wrapped(entry, args).is_none_or(|(inner, _)| inner.has(Flag::Blocking))
+    }
+
     /// Runs an admitted command.
     fn execute(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         if !self.long && self.server.may_take_long(entry, args) {
             return Ran::Stopped(Next::Long);
         }
-        if entry.has(Flag::Blocking)
-            && entry.has(Flag::Write)
-            && self.session.client().is_abandoned()
-            && table::wrapped(entry, args).is_none_or(|(inner, _)| inner.has(Flag::Blocking))
-        {
+        if self.is_for_nobody(entry, args) {
             return Ran::Control(Control::Close);
         }
         if !entry.is_callable() {
@@ -802,6 +924,8 @@ impl<'c> Batch<'c> {
         *out = self.reply.into_inner();
         self.server.stats().batch(now_ms, commands, bytes_in, bytes_out);
         let wait = match wait.max(self.served) {
+            // Only what was served while this node led depends on its log.
+            _ if !self.leads => self.served,
             0 if bytes_out == 0 => 0,
             position => self.server.engine().hold_reply(position),
         };

@@ -1,5 +1,6 @@
 //! Which node serves clients, where several have the same data.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use ferric_engine::Lsn;
@@ -10,8 +11,8 @@ use crate::server::Server;
 /// The reply of a node that does not lead. Redis's word for a cluster that cannot serve.
 const NOT_LEADING: &[u8] = b"-CLUSTERDOWN This node is not the leader\r\n";
 /// That of one that has ceased to lead while it ran a command.
-const UNKNOWN: &[u8] =
-    b"-ERR another node leads now; the command may or may not have been applied\r\n";
+pub(crate) const UNKNOWN: &str =
+    "ERR another node leads now; the command may or may not have been applied";
 
 /// Who leads.
 pub trait Gate: Send + Sync {
@@ -74,25 +75,40 @@ pub enum Place {
 }
 
 /// Set once for a node of a cluster.
-#[derive(Default)]
-pub(crate) struct Gates(OnceLock<Arc<dyn Gate>>);
+#[derive(Clone, Default)]
+pub(crate) struct Gates(Arc<OnceLock<Arc<dyn Gate>>>);
+
+impl Gates {
+    pub(crate) fn serves(&self) -> bool {
+        self.0.get().is_none_or(|gate| gate.serves())
+    }
+}
 
 impl Server {
     /// Has clients served only while this node leads. Only the first gate that is set counts.
     pub fn set_gate(&self, gate: Arc<dyn Gate>) {
+        self.mesh().enable();
         let _ = self.gates().0.set(gate);
     }
 
     /// Whether clients may be answered.
     #[inline]
     pub fn serves(&self) -> bool {
-        self.gates().0.get().is_none_or(|gate| gate.serves())
+        // The lease may be that of a later opening of the store.
+        self.gates().0.get().is_none_or(|gate| gate.serves() && !self.is_replaced())
+    }
+
+    /// Whether Raft knows that another node leads.
+    pub(crate) fn knows_leader(&self) -> bool {
+        self.gates().0.get().is_some_and(|gate| gate.leader().is_some())
     }
 
     /// Where a client that arrives now is served.
     pub fn place(&self) -> Place {
         match self.gates().0.get() {
-            Some(gate) if !gate.serves() => gate.leader().map_or(Place::Nowhere, Place::There),
+            Some(gate) if !gate.serves() && !self.forwards() => {
+                gate.leader().map_or(Place::Nowhere, Place::There)
+            }
             _ => Place::Here,
         }
     }
@@ -139,6 +155,7 @@ impl Server {
     /// # Errors
     /// The libraries of functions, or the users and settings, cannot be loaded.
     pub fn begin_leading(&self) -> Result<(), String> {
+        self.opening().has_led.store(true, Ordering::SeqCst);
         let catalog = self.lead_catalog();
         self.restore_functions().map_err(|error| error.to_string()).and(catalog)
     }
@@ -154,6 +171,6 @@ pub(crate) fn not_here(out: &mut Vec<u8>, start: usize, next: Next) -> Progress 
 /// The answer to an application within this node whose command was run when another node may have led already.
 pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
     out.truncate(start);
-    out.extend_from_slice(UNKNOWN);
+    out.extend_from_slice(format!("-{UNKNOWN}\r\n").as_bytes());
     Progress { next: Next::Read, ..Progress::closed() }
 }

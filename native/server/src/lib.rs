@@ -17,6 +17,7 @@ pub mod control;
 #[cfg(test)]
 mod cursor_tests;
 pub mod executor;
+pub mod forward;
 mod functions;
 pub mod gate;
 mod housekeeping;
@@ -29,6 +30,7 @@ mod observer;
 #[cfg(test)]
 mod older_store_tests;
 mod once;
+pub mod opening;
 pub mod options;
 pub mod platform;
 pub mod pubsub;

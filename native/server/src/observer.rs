@@ -8,6 +8,8 @@ use ferric_engine::{Access, Change, Changed, Observer};
 use crate::blocked::Blocked;
 use crate::clients::Clients;
 use crate::config::Config;
+use crate::forward::mesh::Mesh;
+use crate::gate::Gates;
 use crate::pubsub::PubSub;
 use crate::tracking::{Sending, Tracking, Written};
 use crate::transactions::watches::Watches;
@@ -21,18 +23,22 @@ pub(crate) struct KeyspaceObserver {
     pub(crate) blocked: Arc<Blocked>,
     pub(crate) pubsub: Arc<PubSub>,
     pub(crate) tracking: Arc<Tracking>,
+    pub(crate) mesh: Arc<Mesh>,
+    pub(crate) gates: Gates,
 }
 
 impl KeyspaceObserver {
     pub(crate) fn new(config: Config) -> KeyspaceObserver {
-        let clients = Arc::default();
+        let (clients, mesh) = Default::default();
         KeyspaceObserver {
             config: Arc::new(config),
-            tracking: Arc::new(Tracking::new(&clients)),
+            tracking: Arc::new(Tracking::new(&clients, &mesh)),
             clients,
             watches: Arc::default(),
             blocked: Arc::default(),
-            pubsub: Arc::default(),
+            pubsub: Arc::new(PubSub::new(&mesh)),
+            mesh,
+            gates: Gates::default(),
         }
     }
 
@@ -48,6 +54,10 @@ impl KeyspaceObserver {
 
     /// Tells of what has happened to keys without a client.
     fn tell(&self, events: &Events<'_>, changed: &[Changed]) {
+        // Every replica drops expired keys, but clients are told once, by the leader.
+        if !self.gates.serves() {
+            return;
+        }
         let sending = Sending::now(&self.config);
         events.send(changed, &mut |post| {
             self.pubsub.publish(post, sending.limit, || sending.now_ms);
@@ -79,7 +89,7 @@ impl Observer for KeyspaceObserver {
     }
 
     fn follows_expiry(&self, change: Change) -> bool {
-        is_told(self.config.events(), change) || self.tracking.is_active()
+        is_told(self.config.events(), change) || self.tracking.is_wanted()
     }
 
     fn expired(&self, keys: Vec<Changed>) {

@@ -24,9 +24,12 @@ use crate::clients::pause::Pause;
 use crate::clients::{Client, Clients, Peer, Transport};
 use crate::clock::{steady_ms, wall_clock_us};
 use crate::config::Config;
+use crate::forward::mesh::Mesh;
+use crate::forward::router::Router;
 use crate::gate::Gates;
 use crate::listeners::Listeners;
 use crate::observer::KeyspaceObserver;
+use crate::opening::{Opening, Openings};
 use crate::options::ServerOptions;
 use crate::pubsub::PubSub;
 use crate::scripts::Scripts;
@@ -40,7 +43,22 @@ use crate::{catalog, refusal, sidecars};
 
 /// An open store and what belongs to it. Shared by all sessions.
 pub struct Server {
+    node: Arc<Node>,
     engine: Arc<Engine>,
+    opening: Opening,
+    field_expiry: FieldExpiry,
+    pub(crate) once_ids: crate::once::IdCount,
+    shards: u16,
+    /// The time slice on a dirty scheduler.
+    pub(crate) long_slice: Duration,
+}
+
+/// What outlives the engine when a cluster node reopens its store; see [`crate::opening`].
+struct Node {
+    observer: Arc<KeyspaceObserver>,
+    openings: Openings,
+    router: Router,
+    mesh: Arc<Mesh>,
     watches: Arc<Watches>,
     blocked: Arc<Blocked>,
     acl: Arc<Acl>,
@@ -48,7 +66,6 @@ pub struct Server {
     config: Arc<Config>,
     stats: Stats,
     clients: Arc<Clients>,
-    field_expiry: FieldExpiry,
     pubsub: Arc<PubSub>,
     /// Where CONFIG REWRITE keeps settings.
     settings: File,
@@ -58,9 +75,7 @@ pub struct Server {
     pause: Arc<Pause>,
     gates: Gates,
     scripts: Scripts,
-    pub(crate) once_ids: crate::once::IdCount,
     tracking: Arc<Tracking>,
-    shards: u16,
     version: String,
     run_id: String,
     /// The largest `used_memory` that has been seen, in bytes.
@@ -70,8 +85,49 @@ pub struct Server {
     started: Instant,
     started_us: u64,
     random: RandomState,
-    /// The time slice on a dirty scheduler.
-    pub(crate) long_slice: Duration,
+}
+
+impl Node {
+    fn new(
+        observer: Arc<KeyspaceObserver>,
+        acl: Arc<Acl>,
+        disabled: Option<CommandSet>,
+        (settings, startup): (File, File),
+    ) -> Node {
+        let KeyspaceObserver { config, clients, watches, blocked, pubsub, tracking, mesh, gates } =
+            KeyspaceObserver::clone(&observer);
+        let random = RandomState::new();
+        Node {
+            observer,
+            openings: Openings::default(),
+            router: Router::default(),
+            version: config.options().version.clone(),
+            scripts: Scripts::new(config.options().scripting, &mesh),
+            observation: Arc::new(Observation::new(&mesh)),
+            mesh,
+            config,
+            acl,
+            disabled,
+            watches,
+            blocked,
+            stats: Stats::new(),
+            clients,
+            pubsub,
+            tracking,
+            settings,
+            catalog: catalog::State::new(startup),
+            listeners: Listeners::default(),
+            pause: Arc::default(),
+            gates,
+            run_id: random_hex(&random),
+            memory_peak: AtomicU64::new(0),
+            saves: JobStatus::default(),
+            rewrites: JobStatus::default(),
+            started: Instant::now(),
+            started_us: wall_clock_us(),
+            random,
+        }
+    }
 }
 
 impl Server {
@@ -80,12 +136,8 @@ impl Server {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
+    pub fn open(engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
         let options = ServerOptions { durability: engine.durability, ..options };
-        let version = options.version.clone();
-        engine.spaces = options.databases;
-        engine.route = slot::shard_of;
-        engine.codec = Arc::new(ValueCodec);
         let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
         let users = sidecar(&engine, &options, sidecars::USERS);
         let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
@@ -93,18 +145,12 @@ impl Server {
         let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
         let is_single = engine.agreement.is_none();
         let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
-        engine.usage = Arc::clone(config.eviction().usage());
         let observer = Arc::new(KeyspaceObserver::new(config));
-        engine.observer = Arc::clone(&observer) as _;
         measure_runtime();
-        let engine = Engine::open(engine)?;
-        let regular = Arc::clone(&observer);
-        engine.set_chore(Box::new(move |access| {
-            regular.make_room(access);
-            regular.tracking.tidy();
-        }));
-        let server = Server { disabled, ..Server::new(engine, acl, &observer, files, version) };
-        server.config.restore(&server.settings).map_err(OpenError::Config)?;
+        let engine = Server::open_engine(engine, &observer)?;
+        let node = Arc::new(Node::new(observer, acl, disabled, files));
+        let server = Server::new(node, engine, Opening::new(0, false));
+        server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
         server.restore_functions()?;
         if is_single {
             server.discard_catalog();
@@ -112,65 +158,84 @@ impl Server {
         Ok(server)
     }
 
-    fn new(
-        engine: Arc<Engine>,
-        acl: Arc<Acl>,
-        observer: &KeyspaceObserver,
-        (settings, startup): (File, File),
-        version: String,
-    ) -> Server {
-        let KeyspaceObserver { config, clients, watches, blocked, pubsub, tracking } =
-            observer.clone();
-        let random = RandomState::new();
-        let shards = u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1);
+    /// Tells the engine what it has to know of values and keys.
+    pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
+        options.spaces = databases;
+        options.route = slot::shard_of;
+        options.codec = Arc::new(ValueCodec);
+        options
+    }
+
+    pub(crate) fn open_engine(
+        options: Options,
+        observer: &Arc<KeyspaceObserver>,
+    ) -> Result<Arc<Engine>, OpenError> {
+        let mut options = Server::for_values(options, observer.config.options().databases);
+        options.usage = Arc::clone(observer.config.eviction().usage());
+        options.observer = Arc::clone(observer) as _;
+        let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
+        engine.set_chore(Box::new(move |access| {
+            regular.make_room(access);
+            regular.tracking.tidy();
+        }));
+        Ok(engine)
+    }
+
+    fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
         Server {
-            shards,
-            version,
-            scripts: Scripts::new(config.options().scripting),
-            config,
-            acl,
-            disabled: None,
+            shards: u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1),
+            node,
             engine,
-            watches,
-            blocked,
-            stats: Stats::new(),
-            clients,
+            opening,
             field_expiry: FieldExpiry::default(),
-            pubsub,
-            tracking,
-            settings,
-            catalog: catalog::State::new(startup),
-            observation: Arc::default(),
-            listeners: Listeners::default(),
-            pause: Arc::default(),
-            gates: Gates::default(),
             once_ids: Default::default(),
-            run_id: random_hex(&random),
-            memory_peak: AtomicU64::new(0),
-            saves: JobStatus::default(),
-            rewrites: JobStatus::default(),
-            started: Instant::now(),
-            started_us: wall_clock_us(),
-            random,
             long_slice: crate::executor::LONG_SLICE,
         }
     }
 
+    /// A server with this one's node state over another engine.
+    pub(crate) fn successor(&self, engine: Arc<Engine>, opening: Opening) -> Server {
+        let next = Server::new(Arc::clone(&self.node), engine, opening);
+        Server { long_slice: self.long_slice, ..next }
+    }
+
+    #[inline]
+    pub(crate) fn opening(&self) -> &Opening {
+        &self.opening
+    }
+
+    pub(crate) fn openings(&self) -> &Openings {
+        &self.node.openings
+    }
+
+    pub(crate) fn observer(&self) -> &Arc<KeyspaceObserver> {
+        &self.node.observer
+    }
+
+    #[inline]
+    pub(crate) fn router(&self) -> &Router {
+        &self.node.router
+    }
+
+    pub(crate) fn mesh(&self) -> &Mesh {
+        &self.node.mesh
+    }
+
     pub(crate) fn gates(&self) -> &Gates {
-        &self.gates
+        &self.node.gates
     }
 
     pub(crate) fn catalog(&self) -> &catalog::State {
-        &self.catalog
+        &self.node.catalog
     }
 
     pub(crate) fn settings_file(&self) -> &File {
-        &self.settings
+        &self.node.settings
     }
 
     /// Loads the libraries of functions that the store has.
     pub(crate) fn restore_functions(&self) -> Result<(), OpenError> {
-        let restored = self.scripts.restore(&self.engine, wall_clock_us() / 1000, self.shards);
+        let restored = self.node.scripts.restore(&self.engine, wall_clock_us() / 1000, self.shards);
         restored.map_err(|why| {
             let way = "FERRICSTORE_SCRIPTING=off starts without them";
             OpenError::Config(format!("cannot load the function libraries ({way}): {why}"))
@@ -179,12 +244,12 @@ impl Server {
 
     /// The file where CONFIG REWRITE keeps settings.
     pub(crate) fn settings_path(&self) -> &Path {
-        self.settings.path()
+        self.node.settings.path()
     }
 
     /// Keeps what has been changed of the configuration for the next start.
     pub(crate) fn save_settings(&self) -> std::io::Result<()> {
-        self.settings.write(self.config.changes().as_bytes())
+        self.node.settings.write(self.node.config.changes().as_bytes())
     }
 
     /// Registers a client.
@@ -193,8 +258,8 @@ impl Server {
     /// The whole reply to send before closing the connection, when it is refused: too many clients,
     /// or protected mode.
     pub fn connect(&self, peer: Peer) -> Result<Session, String> {
-        let session = self.register(self.clients.next_id(), peer)?;
-        self.stats.connected();
+        let session = self.register(self.node.clients.next_id(), peer)?;
+        self.node.stats.connected();
         Ok(session)
     }
 
@@ -214,8 +279,8 @@ impl Server {
     /// The whole reply to send before closing the connection.
     pub fn check_protected_mode(&self, peer: &Peer) -> Result<(), String> {
         let foreign = peer.transport == Transport::Tcp && !peer.loopback;
-        if foreign && self.config.protected_mode() && !self.acl.is_closed() {
-            self.stats.refused();
+        if foreign && self.node.config.protected_mode() && !self.node.acl.is_closed() {
+            self.node.stats.refused();
             return Err(protected_mode_reply());
         }
         Ok(())
@@ -223,20 +288,36 @@ impl Server {
 
     fn register(&self, id: u64, peer: Peer) -> Result<Session, String> {
         let protocol = protocol_number(initial_protocol(peer.transport));
-        let client = Arc::new(Client::new(id, peer, steady_ms(), protocol, self.acl.default()));
-        if !self.clients.add(&client, self.config.max_clients()) {
-            self.stats.refused();
+        let client =
+            Arc::new(Client::new(id, peer, steady_ms(), protocol, self.node.acl.default()));
+        if !self.node.clients.add(&client, self.node.config.max_clients()) {
+            self.node.stats.refused();
             return Err("-ERR max number of clients reached\r\n".to_owned());
         }
         // From here on the session's drop removes the client.
-        let random = self.random.hash_one(id);
+        let random = self.node.random.hash_one(id);
         let mut session = {
-            let waiters = Arc::clone(&self.blocked);
-            Session::new(client, Arc::clone(&self.clients), waiters, random)
+            let waiters = Arc::clone(&self.node.blocked);
+            Session::new(client, Arc::clone(&self.node.clients), waiters, random)
         };
         self.check_protected_mode(session.peer())?;
-        session.log_out(&self.acl);
+        session.log_out(&self.node.acl);
+        let is_open = session.is_authenticated() && session.peer().transport != Transport::Embedded;
+        if is_open && self.forwards() && !self.serves() && self.router().target().is_none() {
+            session.forward.unverified = Some(self.catalog_revision());
+        }
         Ok(session)
+    }
+
+    /// A session for a client of another node. It is listed and counted there, not here.
+    pub(crate) fn connect_remote(&self, id: u64, peer: Peer) -> Session {
+        let node = &*self.node;
+        let client = Arc::new(Client::new(id, peer, steady_ms(), 2, node.acl.default()));
+        let (clients, waiters) = (Arc::clone(&node.clients), Arc::clone(&node.blocked));
+        let mut session = Session::new(client, clients, waiters, node.random.hash_one(id));
+        session.set_own_thread(true);
+        session.forward.is_remote = true;
+        session
     }
 
     /// The engine.
@@ -246,12 +327,12 @@ impl Server {
 
     /// What an auditor is to be told.
     pub fn audit(&self) -> &Audit {
-        self.acl.audit()
+        self.node.acl.audit()
     }
 
     /// Whether clients have to log in before they can do anything.
     pub fn needs_login(&self) -> bool {
-        self.acl.is_closed()
+        self.node.acl.is_closed()
     }
 
     /// The newest entries of the slow log, at most so many.
@@ -261,19 +342,19 @@ impl Server {
 
     /// The users.
     pub(crate) fn acl(&self) -> &Arc<Acl> {
-        &self.acl
+        &self.node.acl
     }
 
     /// Whether there is such a command: a disabled one counts as none.
     #[inline]
     pub(crate) fn has(&self, entry: &CommandEntry) -> bool {
-        self.disabled.as_ref().is_none_or(|disabled| !disabled.contains(entry))
+        self.node.disabled.as_ref().is_none_or(|disabled| !disabled.contains(entry))
     }
 
     /// The error line, without its `-`, if these words name a command that is disabled.
     #[inline]
     pub(crate) fn missing(&self, args: Args<'_>) -> Option<Vec<u8>> {
-        let disabled = self.disabled.as_ref()?;
+        let disabled = self.node.disabled.as_ref()?;
         let container = lookup(args.first()?).filter(|entry| disabled.contains(entry));
         container
             .or_else(|| named_by(args).filter(|entry| disabled.contains(entry)))
@@ -293,7 +374,7 @@ impl Server {
         args: Args<'_>,
         place: CallOrigin,
     ) -> Result<(), Vec<u8>> {
-        if let Some(disabled) = &self.disabled
+        if let Some(disabled) = &self.node.disabled
             && disabled.contains(entry)
         {
             return Err(refusal::disabled(disabled, args));
@@ -302,7 +383,7 @@ impl Server {
         if account.is_unrestricted() {
             return Ok(());
         }
-        self.acl.check(account, session.client(), (entry, args), place)
+        self.node.acl.check(account, session.client(), (entry, args), place)
     }
 
     /// Whether the session's user may run this command and read any key besides.
@@ -314,22 +395,22 @@ impl Server {
 
     /// The runs of BGSAVE.
     pub(crate) fn saves(&self) -> &JobStatus {
-        &self.saves
+        &self.node.saves
     }
 
     /// The runs of BGREWRITEAOF.
     pub(crate) fn rewrites(&self) -> &JobStatus {
-        &self.rewrites
+        &self.node.rewrites
     }
 
     /// The keys that clients watch.
     pub(crate) fn watches(&self) -> &Arc<Watches> {
-        &self.watches
+        &self.node.watches
     }
 
     /// The clients that wait for a key.
     pub(crate) fn blocked(&self) -> &Arc<Blocked> {
-        &self.blocked
+        &self.node.blocked
     }
 
     /// Number of shards of the key space.
@@ -341,19 +422,19 @@ impl Server {
     /// Number of databases.
     #[inline]
     pub fn databases(&self) -> u16 {
-        self.config.databases()
+        self.node.config.databases()
     }
 
     /// The configuration.
     #[inline]
     pub fn config(&self) -> &Config {
-        &self.config
+        &self.node.config
     }
 
     /// The counters.
     #[inline]
     pub fn stats(&self) -> &Stats {
-        &self.stats
+        &self.node.stats
     }
 
     /// The hashes with fields that expire.
@@ -363,68 +444,68 @@ impl Server {
 
     /// Who is subscribed to what.
     pub fn pubsub(&self) -> &Arc<PubSub> {
-        &self.pubsub
+        &self.node.pubsub
     }
 
     /// What is noticed of commands as they run.
     pub(crate) fn observation(&self) -> &Arc<Observation> {
-        &self.observation
+        &self.node.observation
     }
 
     /// Who listens for clients.
     pub fn listeners(&self) -> &Listeners {
-        &self.listeners
+        &self.node.listeners
     }
 
     /// What CLIENT PAUSE holds up.
     #[inline]
     pub(crate) fn pause(&self) -> &Arc<Pause> {
-        &self.pause
+        &self.node.pause
     }
 
     /// The scripts it knows.
     pub(crate) fn scripts(&self) -> &Scripts {
-        &self.scripts
+        &self.node.scripts
     }
 
     /// Who tracks which keys.
     pub fn tracking(&self) -> &Arc<Tracking> {
-        &self.tracking
+        &self.node.tracking
     }
 
     /// Sends a message to its subscribers; to how many.
     pub fn publish(&self, post: Post<'_>) -> usize {
-        self.pubsub.publish(post, self.config.output_limits().pubsub(), steady_ms)
+        self.node.pubsub.publish(post, self.node.config.output_limits().pubsub(), steady_ms)
     }
 
     /// The connected clients.
     pub fn clients(&self) -> &Arc<Clients> {
-        &self.clients
+        &self.node.clients
     }
 
     /// FerricStore's version.
     pub fn version(&self) -> &str {
-        &self.version
+        &self.node.version
     }
 
     /// 40 hexadecimal digits, different in each run.
     pub fn run_id(&self) -> &str {
-        &self.run_id
+        &self.node.run_id
     }
 
     /// The largest `used_memory` that has been seen, `now` included. It is sampled once a second.
     pub(crate) fn memory_peak(&self, now: u64) -> u64 {
-        self.memory_peak.fetch_max(now, Relaxed).max(now)
+        self.node.memory_peak.fetch_max(now, Relaxed).max(now)
     }
 
     /// When the server was started.
     pub fn started(&self) -> Instant {
-        self.started
+        self.node.started
     }
 
     /// The same by the wall clock, in microseconds since 1970.
     pub fn started_us(&self) -> u64 {
-        self.started_us
+        self.node.started_us
     }
 }
 

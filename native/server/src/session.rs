@@ -15,7 +15,9 @@ use crate::acl::account::Account;
 use crate::blocked::{Blocked, Waiter, Waiting, WakeReason};
 use crate::clients::pause::{Pause, Turn};
 use crate::clients::{Client, Clients, Identity, Peer, Transport};
+use crate::clock::steady_ms;
 use crate::control::Control;
+use crate::forward::round::{Answer, Forward, RemoteWatch};
 use crate::job::{Job, Waker};
 use crate::migrate::migration::Migration;
 use crate::pubsub::{MailNotice, PubSub, Subscriptions, Topic};
@@ -88,6 +90,7 @@ pub struct Session {
     pub(crate) debugs_scripts: bool,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
+    pub(crate) forward: Forward,
 }
 
 /// What belongs to the command that runs, with all its runs.
@@ -113,6 +116,10 @@ pub(crate) struct Running {
     slept: Duration,
     /// It waits for the end of a pause.
     turn: Option<Turn>,
+    /// What the leader has answered, if the command has asked it something.
+    pub(crate) answer: Option<Box<Answer>>,
+    /// When its wait ends, if it has begun to wait under another leader.
+    pub(crate) deadline_ms: Option<u64>,
     /// Set by a command that needs whoever serves the connection to act.
     pub(crate) control: Option<Control>,
     /// Set by a command whose reply waits for the disk even when replies usually do not.
@@ -170,6 +177,7 @@ impl Session {
             debugs_scripts: false,
             reply_mode: ReplyMode::On,
             input: Input::default(),
+            forward: Forward::default(),
         }
     }
 
@@ -211,10 +219,13 @@ impl Session {
     pub(crate) fn wait(
         &mut self,
         entry: &'static CommandEntry,
-        request: BlockRequest<'_>,
+        mut request: BlockRequest<'_>,
     ) -> Fault {
         if self.acts_for_waiter() {
             return Fault::Blocked(request.expires_in_ms);
+        }
+        if let Some(end) = self.running.deadline_ms {
+            request.timeout_ms = end.saturating_sub(steady_ms()).max(1);
         }
         let silent = match &self.resumed {
             Some(before) => before.silent,
@@ -260,6 +271,9 @@ impl Session {
     /// Has `waker` called when the client waits for a key no more, from whichever thread ends that. Gives it
     /// back, uncalled, when that has happened already.
     pub fn on_unblocked(&self, waker: Waker) -> Option<Waker> {
+        if let Some(slot) = self.forward.awaited() {
+            return slot.wait(waker);
+        }
         match (&self.blocked, &self.running.turn) {
             (Some(waiter), _) => waiter.wait(waker),
             (None, Some(turn)) => turn.wait(waker),
@@ -278,6 +292,7 @@ impl Session {
 
     /// Ends the wait before its time, as CLIENT UNBLOCK does. A reply that is ready is kept.
     pub fn cancel_wait(&self) {
+        self.forward.cancel_wait();
         if !self.waiters.end(self.id(), WakeReason::Timeout) {
             self.end_wait();
         }
@@ -519,6 +534,11 @@ impl Session {
         self.authenticated = true;
     }
 
+    /// For a session that stands for a client of another node.
+    pub(crate) fn set_authenticated(&mut self, authenticated: bool) {
+        self.authenticated = authenticated;
+    }
+
     /// The client is who it was at first: the application itself, or the default user, who may have to log in.
     pub(crate) fn log_out(&mut self, acl: &Acl) {
         let embedded = self.client.peer.transport == Transport::Embedded;
@@ -534,6 +554,7 @@ impl Session {
     /// Changes them.
     pub fn identify(&mut self, change: impl FnOnce(&mut Identity)) {
         change(&mut self.client.identity.lock());
+        self.forward.outdate();
     }
 
     /// Whether the client's reads leave the access time of keys as it is (CLIENT NO-TOUCH).
@@ -647,6 +668,7 @@ impl Session {
     /// Watches nothing any more.
     pub(crate) fn unwatch(&mut self) {
         self.watch = None;
+        self.forward.watch = RemoteWatch::None;
     }
 
     /// The watched keys, with their databases.
@@ -656,7 +678,8 @@ impl Session {
 
     /// Whether the transaction must not run. Whoever asks holds the locks of the watched keys.
     pub(crate) fn is_watch_broken(&self, now_ms: u64) -> bool {
-        self.watch.as_ref().is_some_and(|watch| watch.is_broken(now_ms))
+        self.forward.watch == RemoteWatch::Lost
+            || self.watch.as_ref().is_some_and(|watch| watch.is_broken(now_ms))
     }
 
     /// What the commands of a transaction may change of the session and a new run of it must find as it
@@ -753,9 +776,12 @@ impl Session {
         self.running.job = Some(job);
     }
 
-    /// Has `waker` called when the job that the command waits for is done, from the thread that
-    /// does it. Gives it back, uncalled, when there is nothing to wait for.
+    /// Has `waker` called when the job or the node that the command waits for is done, from another
+    /// thread. Gives it back, uncalled, when there is nothing to wait for.
     pub fn wait_for_job(&self, waker: Waker) -> Option<Waker> {
+        if let Some(slot) = self.forward.awaited() {
+            return slot.wait(waker);
+        }
         match &self.running.job {
             Some(job) => job.wait(waker),
             None => Some(waker),

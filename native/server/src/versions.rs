@@ -22,7 +22,8 @@ impl Server {
         access.set_patience(PATIENCE);
         // A shard's number has 16 bits.
         let key = access.key(database, shard_of(name, engine.shards() as u16), name);
-        access.version(&key)
+        // A reopened log may have another value at the same address.
+        access.version(&key).map(|version| version ^ self.generation())
     }
 }
 

@@ -39,6 +39,8 @@ pub struct Command {
     pub long: bool,
     /// What else the executor has to know of it.
     pub traits: &'static [Trait],
+    /// Which node of a cluster runs it.
+    pub runs: Runs,
 }
 
 impl Command {
@@ -59,7 +61,23 @@ impl Command {
         subcommands: &[],
         long: false,
         traits: &[],
+        runs: Runs::Leader,
     };
+}
+
+/// Which node runs a command that a client has sent to a follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runs {
+    /// The leader: it is about data, or about the whole cluster.
+    Leader,
+    /// The node that was addressed: it is about that node or the connection.
+    Node,
+    /// That node, which replies once the leader knows the effect, as of a subscription.
+    Announced,
+    /// That node, after it has asked the leader for the current users.
+    Login,
+    /// The leader for parameters that are cluster-wide, and that node for the others.
+    ByParameter,
 }
 
 /// What the executor has to know of some commands, and COMMAND INFO does not tell.

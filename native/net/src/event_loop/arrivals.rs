@@ -70,8 +70,8 @@ impl EventLoop {
         if let Some(relay) = &self.relay {
             return relay.push(client);
         }
-        let server = Arc::downgrade(&self.server);
-        let leader = move || match server.upgrade()?.place() {
+        let server = self.current.clone();
+        let leader = move || match server.get()?.place() {
             Served::There(address) => Some(address),
             // Clients of before have to come back.
             Served::Here => Some(String::new()),

@@ -89,7 +89,10 @@ impl EventLoop {
             let mut replies = Vec::new();
             let progress = run(&server, &mut session, b"", &mut replies, true);
             host.after_commands();
-            inbox.push(News::Returned(place, Box::new(Returned { session, replies, progress })));
+            inbox.push(News::Returned(
+                place,
+                Box::new(Returned { server, session, replies, progress }),
+            ));
         });
     }
 }

@@ -140,11 +140,35 @@ impl EventLoop {
             self.awaited = 0;
             if engine.wait_failure().is_some() && !engine.is_durable(next) {
                 // Nobody knows which of the writes will be there after a restart: a reply of either kind might be a lie.
-                let held = std::mem::take(&mut self.held);
-                held.into_iter().for_each(|(_, place)| self.close(place));
+                self.fail_held();
             } else {
                 self.inbox.push(News::Synced);
             }
+        }
+    }
+
+    fn fail_held(&mut self) {
+        std::mem::take(&mut self.held).into_iter().for_each(|(_, place)| self.fail(place));
+    }
+
+    /// The log will never confirm a client's replies. Reads go to the next leader.
+    pub(super) fn fail(&mut self, place: Place) {
+        let Some(connection) = find(&mut self.connections, place) else { return };
+        if !connection.session.as_mut().is_some_and(|session| self.server.retry_reads(session)) {
+            return self.close(place);
+        }
+        (connection.held, connection.state) = (Vec::new(), State::Going);
+        self.schedule(place);
+    }
+
+    /// Goes on with the latest opening of the store, in which earlier log positions mean nothing.
+    pub(super) fn follow_store(&mut self) {
+        if self.server.is_replaced()
+            && let Some(server) = self.current.get()
+        {
+            self.release_replies();
+            self.fail_held();
+            (self.server, self.awaited) = (server, 0);
         }
     }
 }

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use ferric_cluster::machine::Peer;
 use ferric_cluster::{Command, Refusal};
+use ferric_server::forward::Busy;
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
 use rustler::{
     Binary, Encoder, Env, NewBinary, NifTaggedEnum, OwnedEnv, Resource, ResourceArc, Term,
 };
 
-use super::ClusterNode;
-use crate::atoms;
+use super::{ClusterNode, DRAIN_TIMEOUT};
+use crate::{atoms, waiting};
 
 /// How long a request from another node waits for Elixir's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ fn binary<'a>(env: Env<'a>, bytes: &[u8]) -> Term<'a> {
 }
 
 #[rustler::nif(schedule = "DirtyIo")]
-fn cluster_run(node: ResourceArc<ClusterNode>, operation: Operation) -> Outcome {
+fn cluster_run(env: Env<'_>, node: ResourceArc<ClusterNode>, operation: Operation) -> Outcome {
     let command = match operation {
         Operation::Add(name, address) => Command::Add(name, address),
         Operation::Replace(name) => Command::Replace(name),
@@ -79,7 +80,13 @@ fn cluster_run(node: ResourceArc<ClusterNode>, operation: Operation) -> Outcome 
         Operation::Finalize => Command::Finalize,
         Operation::Recover => Command::Recover,
     };
-    match node.node.run(command) {
+    let server = node.server().filter(|_| matches!(command, Command::Transfer(_)));
+    let outcome = match server.as_ref().map(|server| server.drain(DRAIN_TIMEOUT)).transpose() {
+        Ok(_drain) => node.node.run(command),
+        Err(Busy) => Err(Refusal::NotYet("a long command is still running on the leader".into())),
+    };
+    waiting::deliver_here(env);
+    match outcome {
         Ok(()) => Outcome::Ok,
         Err(Refusal::NotYet(reason)) => Outcome::NotYet(reason),
         Err(Refusal::Invalid(reason)) => Outcome::Error(reason),

@@ -142,7 +142,9 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("maxclients", ctx.caller.server.config().max_clients());
     text.field(
         "blocked_clients",
-        ctx.caller.server.blocked().len() + ctx.caller.server.pause().waiting(),
+        ctx.caller.server.blocked().len()
+            + ctx.caller.server.pause().waiting()
+            + ctx.caller.server.router().blocked_clients(),
     );
     text.field("tracking_clients", ctx.caller.server.tracking().figures().clients);
     text.field("replaying_clients", ctx.caller.server.engine().expiry_holds());

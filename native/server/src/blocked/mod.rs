@@ -125,6 +125,7 @@ impl Waiter {
         let mut state = self.state.lock();
         match &mut state.phase {
             Phase::Waiting => state.end(how),
+            Phase::Running { ending: Some(_), .. } if matches!(how, WakeReason::Again) => {}
             Phase::Running { ending, .. } => *ending = Some(how),
             Phase::Ended(_) => {}
         }
@@ -324,6 +325,12 @@ impl Blocked {
     pub(crate) fn time_has_passed(&self, waiter: &Waiter) {
         let is_over = waiter.deadline_ms.is_some() && waiter.alarm_ms() == waiter.deadline_ms;
         waiter.end(if is_over { WakeReason::Timeout } else { WakeReason::Again });
+    }
+
+    /// Has all clients run their commands again, because another node may lead.
+    pub(crate) fn recall_all(&self) {
+        let waiters: Vec<_> = self.registered.lock().by_client.values().cloned().collect();
+        waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
     }
 
     /// Ends a client's wait; false if it does not wait.

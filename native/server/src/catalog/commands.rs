@@ -112,6 +112,12 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
         }
         return Ok(());
     }
+    if ctx.caller.session.running.answer.is_some() {
+        // The leader has set the shared ones, but its catalog has only a hash of the password.
+        let password = shared.iter().find(|(name, _)| name.eq_ignore_ascii_case(b"requirepass"));
+        password.into_iter().for_each(|(_, word)| config.remember_password(word.to_vec()));
+        return Ok(config.set(&local)?);
+    }
     let password = change(ctx, |catalog| {
         // A value may be spelled in several ways, or change only a part of the parameter.
         let draft = Config::detached();

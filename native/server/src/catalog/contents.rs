@@ -132,7 +132,7 @@ impl Catalog {
         writer.finish()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Catalog> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Catalog> {
         let mut reader = Reader::new(bytes);
         let (header, forgotten) = (Header::read(&mut reader)?, reader.number()?);
         let mut catalog = Catalog { header, forgotten, ..Catalog::default() };

@@ -11,11 +11,14 @@ mod contents;
 mod encoding;
 mod items;
 mod node;
+mod pushed;
 mod startup;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_commands::slot;
 use ferric_engine::{Access, Key, Locked, Op, ReadError};
@@ -50,11 +53,24 @@ pub(crate) struct State {
     startup: Mutex<Startup>,
     /// Holds the [`startup::Record`].
     record_file: File,
+    /// Counts the installations.
+    version: AtomicU64,
+    /// The installed catalog has come from the leader, and may be newer than the store's.
+    is_pushed: AtomicBool,
+    /// It may be another one than the store's of the same revision.
+    is_suspect: AtomicBool,
 }
 
 impl State {
     pub(crate) fn new(record_file: File) -> State {
-        State { installed: Mutex::default(), startup: Mutex::default(), record_file }
+        State {
+            installed: Mutex::default(),
+            startup: Mutex::default(),
+            record_file,
+            version: AtomicU64::new(0),
+            is_pushed: AtomicBool::new(false),
+            is_suspect: AtomicBool::new(false),
+        }
     }
 }
 
@@ -104,7 +120,8 @@ impl Server {
             return Ok(Stored::Unreadable);
         };
         let installed = self.catalog().installed.lock().clone();
-        if let Some(catalog) = installed.filter(|catalog| catalog.header == header) {
+        let is_suspect = self.catalog().is_suspect.swap(false, SeqCst);
+        if let Some(catalog) = installed.filter(|catalog| catalog.header == header && !is_suspect) {
             return Ok(Stored::Installed(catalog));
         }
         if !header.is_final && !self.is_finalized() {
@@ -113,7 +130,12 @@ impl Server {
         let Some(catalog) = Catalog::decode(&bytes).map(Arc::new) else {
             return Ok(Stored::Unreadable);
         };
-        self.disconnect_revoked(&self.install(&catalog));
+        let mut installed = self.catalog().installed.lock();
+        if !self.follows_pushed_catalog() {
+            let changed = self.install_over(&mut installed, &catalog);
+            drop(installed);
+            self.disconnect_revoked(&changed);
+        }
         Ok(Stored::Installed(catalog))
     }
 
@@ -149,6 +171,8 @@ impl Server {
         catalog: &Arc<Catalog>,
     ) -> Vec<Arc<Account>> {
         let install = |old: &Items| items::install(self.acl(), self.config(), old, catalog.items());
+        self.catalog().version.fetch_add(1, SeqCst);
+        self.mesh().wake_inbound();
         match installed.replace(Arc::clone(catalog)) {
             Some(old) => install(old.items()),
             None => install(&items::capture(self.acl(), self.config())),
@@ -168,7 +192,7 @@ impl Server {
         let is_revoked = self.revoked_clients(changed);
         for client in self.clients().list() {
             if client.peer.transport != Transport::Embedded && is_revoked(&client) {
-                client.dismiss();
+                client.revoke();
             }
         }
     }

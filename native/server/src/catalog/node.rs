@@ -1,7 +1,8 @@
 //! What a node does with the catalog by itself: at a start, as a follower, as a new leader, at
 //! finalization and for a backup.
 
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::{Access, Attachment};
@@ -12,6 +13,7 @@ use super::{Stored, UNREADABLE, items};
 use crate::clock::wall_clock_us;
 use crate::config::Config;
 use crate::context::{Fault, Rerun};
+use crate::opening::Current;
 use crate::server::{Server, open_users};
 use crate::sidecars;
 
@@ -36,7 +38,7 @@ impl Server {
     /// server. Call it after [`Server::set_gate`], before the node takes part in the cluster.
     pub fn follow_catalog(self: &Arc<Server>) {
         self.open_catalog();
-        let server = Arc::downgrade(self);
+        let server = self.current();
         let thread = std::thread::Builder::new().name("ferric-catalog".into());
         if let Err(error) = thread.spawn(move || poll(&server)) {
             log::error!("cannot start the thread that follows users and settings: {error}");
@@ -91,6 +93,8 @@ impl Server {
     /// Brings the catalog up to date before a new leader serves clients.
     pub(crate) fn lead_catalog(&self) -> Result<(), String> {
         self.catalog().startup.lock().is_applied = false;
+        // What is installed may never have been committed.
+        self.catalog().is_suspect.store(true, SeqCst);
         self.refresh_catalog(true).map_err(explain)
     }
 
@@ -211,14 +215,18 @@ impl Server {
     }
 }
 
-/// Followers execute no commands, but apply protected mode and refuse HTTP requests without login.
-fn poll(server: &Weak<Server>) {
+/// Followers authenticate their clients, also before a link has brought the leader's catalog.
+fn poll(server: &Current) {
     let mut last = Ok(());
     loop {
         std::thread::sleep(POLL_INTERVAL);
-        let Some(server) = server.upgrade() else { return };
+        let Some(server) = server.get() else { return };
+        if !server.is_open() || server.follows_pushed_catalog() {
+            continue;
+        }
         let outcome = match server.refresh_catalog(server.serves()) {
-            Err(Fault::Failed) => return,
+            // The store is about to be reopened.
+            Err(Fault::Failed) => continue,
             outcome => outcome.map_err(explain),
         };
         if let Err(why) = &outcome

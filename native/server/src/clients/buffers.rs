@@ -81,7 +81,7 @@ impl Client {
         self.buffered.load(Relaxed) + self.queued.load(Relaxed)
     }
 
-    fn receives_messages(&self) -> bool {
+    pub(crate) fn receives_messages(&self) -> bool {
         self.is_subscriber() || self.monitor.load(Relaxed)
     }
 }

@@ -66,8 +66,13 @@ fn authenticate(
         return Err(Fault::Rerun(Rerun::Paused));
     }
     let user = named.unwrap_or(DEFAULT);
+    let answer = ctx.caller.session.running.answer.as_ref();
+    let holder = match answer.and_then(|answer| answer.holder_of(password)) {
+        Some(name) => name.and_then(|name| acl.find(name)),
+        None => tokens::holder(ctx, password)?,
+    };
     // Client libraries that are given a password alone may add the default user's name.
-    let holder = tokens::holder(ctx, password)?.filter(|it| user == DEFAULT || user == it.name());
+    let holder = holder.filter(|it| user == DEFAULT || user == it.name());
     let account = match holder {
         Some(holder) => Some(holder),
         // A token that has ended must not pass for the password of a user that takes any.

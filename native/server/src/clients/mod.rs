@@ -6,6 +6,7 @@ pub(crate) mod connection;
 mod forwarded;
 pub mod output_limits;
 pub(crate) mod pause;
+mod revocation;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -92,6 +93,8 @@ pub struct Client {
     abandoned: AtomicBool,
     /// See [`Client::note_draining`].
     draining: AtomicBool,
+    /// See [`Client::revoke`].
+    forwarding: AtomicU8,
     /// It waits for a key.
     blocked: AtomicBool,
     /// Commands that wait for EXEC; -1 outside of MULTI.
@@ -142,6 +145,7 @@ impl Client {
             overflown: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            forwarding: AtomicU8::new(0),
             blocked: AtomicBool::new(false),
             multi: AtomicI64::new(-1),
             multi_bytes: AtomicUsize::new(0),

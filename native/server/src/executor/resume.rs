@@ -13,6 +13,7 @@ use crate::blocked::{Waiter, WakeReason};
 use crate::clients::Transport;
 use crate::clock::steady_ms;
 use crate::control::Control;
+use crate::gate::UNKNOWN;
 use crate::refusal::Refusal;
 
 impl Batch<'_> {
@@ -26,15 +27,27 @@ impl Batch<'_> {
             };
             self.server.blocked().remove(&waiter);
             self.session.take_blocked();
+            self.unrepeatable += 1;
             let mark = self.reply.len();
             match ending {
                 WakeReason::Reply(reply, wait) => {
+                    let Some(wait) = self.server.rebase(self.session.forward.generation, wait)
+                    else {
+                        if !self.session.has_own_thread() {
+                            self.reply.error(UNKNOWN);
+                        }
+                        return Some(Next::Control(Control::Close));
+                    };
                     self.reply.raw(&reply);
                     self.served = self.served.max(wait);
                 }
                 // The reply has to be stored, and another attempt may have stored one meanwhile.
                 WakeReason::Timeout if waiter.command.entry.is(Trait::Wraps) => {
                     self.session.running.once.has_timed_out = true;
+                    self.session.resume(Some(Arc::clone(&waiter)));
+                }
+                // Only the leader can count replicas.
+                WakeReason::Timeout if !self.leads && !matches!(waiter.in_vain, InVain::Nil) => {
                     self.session.resume(Some(Arc::clone(&waiter)));
                 }
                 WakeReason::Timeout => self.reply_in_vain(&waiter),
@@ -52,6 +65,12 @@ impl Batch<'_> {
             }
         }
         let waiter = self.session.resuming()?;
+        if !self.leads {
+            // The next call gives it back, to be routed.
+            return Some(Next::Again);
+        }
+        (self.needs_lease, self.session.forward.generation) = (true, self.server.generation());
+        self.unrepeatable += 1;
         let mark = self.reply.len();
         let (entry, words) = (waiter.command.entry, waiter.command.words());
         let ran = match self.server.permit(self.session, entry, &words, CallOrigin::Top) {
@@ -108,9 +127,14 @@ impl Batch<'_> {
     pub(super) fn take_mail(&mut self, limit: usize) -> bool {
         let client = self.session.client();
         // An embedded call returns one term, so its messages stay until they are asked for.
-        client.mailbox().bytes() == 0
+        if client.mailbox().bytes() == 0
             || client.peer.transport == Transport::Embedded
-            || client.mailbox().take(&mut self.reply, limit)
+            || self.session.holds_mail()
+        {
+            return true;
+        }
+        self.unrepeatable += 1;
+        client.mailbox().take(&mut self.reply, limit)
     }
 
     /// What a command that is run again after a wait needs from disk.

@@ -21,6 +21,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::clients::Client;
 use crate::clients::output_limits::OutputLimit;
+use crate::forward::mesh::{Interest, Mesh};
 
 use mailbox::Message;
 pub use mailbox::{MailNews, MailNotice};
@@ -90,6 +91,10 @@ pub struct PubSub {
     pattern_names: AtomicUsize,
     /// Subscriptions of all kinds.
     total: AtomicUsize,
+    /// The subscriptions on other nodes.
+    mesh: Arc<Mesh>,
+    /// Held while a message goes to several nodes, so that all of them see the same order.
+    order: Mutex<()>,
 }
 
 /// Adds a subscriber; the name as it is kept, and whether it is new.
@@ -109,6 +114,10 @@ fn remove(names: &mut Subscribers, name: &[u8], id: u64) -> bool {
 }
 
 impl PubSub {
+    pub(crate) fn new(mesh: &Arc<Mesh>) -> PubSub {
+        PubSub { mesh: Arc::clone(mesh), ..PubSub::default() }
+    }
+
     /// The channels to which this is sent, or subscribed.
     fn channels(&self, shard: bool) -> &Channels {
         if shard { &self.shard_channels } else { &self.channels }
@@ -116,6 +125,7 @@ impl PubSub {
 
     fn subscribe(&self, topic: Topic, name: &[u8], client: &Arc<Client>) -> Arc<[u8]> {
         self.total.fetch_add(1, Ordering::AcqRel);
+        self.mesh.note(topic.into(), name, 1);
         if topic == Topic::Pattern {
             let (name, new) = insert(&mut self.patterns.write(), name, client);
             self.pattern_names.fetch_add(usize::from(new), Ordering::AcqRel);
@@ -137,11 +147,26 @@ impl PubSub {
             channels.names.fetch_sub(usize::from(last), Ordering::AcqRel);
         }
         self.total.fetch_sub(1, Ordering::AcqRel);
+        self.mesh.note(topic.into(), name, -1);
     }
 
     /// Sends a message to all who are subscribed now; to how many, a client counting once for its channel and once for
     /// each of its patterns. Those who have let more come together than `limit` allows are disconnected.
     pub fn publish(
+        &self,
+        post: Post<'_>,
+        limit: OutputLimit,
+        now_ms: impl Fn() -> u64 + Copy,
+    ) -> usize {
+        if !self.mesh.has_subscribers() {
+            return self.publish_here(post, limit, now_ms);
+        }
+        let _order = self.order.lock();
+        self.mesh.publish(post) + self.publish_here(post, limit, now_ms)
+    }
+
+    /// The same for this node's subscribers only.
+    pub(crate) fn publish_here(
         &self,
         post: Post<'_>,
         limit: OutputLimit,
@@ -159,7 +184,8 @@ impl PubSub {
 
     /// How many would get a message.
     pub fn receivers(&self, post: Post<'_>) -> usize {
-        self.each(post, |_, _, _| {})
+        let elsewhere = if self.mesh.has_subscribers() { self.mesh.receivers(post) } else { 0 };
+        self.each(post, |_, _, _| {}) + elsewhere
     }
 
     /// How many subscriptions there are, of all kinds.
@@ -170,11 +196,12 @@ impl PubSub {
     /// How many subscribers and patterns publishing has to look at: an estimate that costs nothing while there
     /// are at most `few` subscriptions at all.
     pub fn work(&self, post: Post<'_>, few: usize) -> usize {
-        let total = self.total();
+        let remote_patterns = self.mesh.len(Interest::Pattern);
+        let total = self.total() + remote_patterns;
         if total <= few {
             return total;
         }
-        self.pattern_names.load(Ordering::Acquire) + self.receivers(post)
+        self.pattern_names.load(Ordering::Acquire) + remote_patterns + self.each(post, |_, _, _| {})
     }
 
     /// Visits the subscribers of a message's channel, then those of each pattern that matches it, with the channel locked;
@@ -246,14 +273,28 @@ impl PubSub {
     pub(crate) fn active(&self, shard: bool, pattern: Option<&[u8]>) -> Vec<Arc<[u8]>> {
         let matches = |name: &&Arc<[u8]>| pattern.is_none_or(|glob| pattern::matches(glob, name));
         let parts = self.channels(shard).parts.iter();
-        parts
+        let elsewhere = self.mesh.names(if shard { Interest::Shard } else { Interest::Channel });
+        let names: HashSet<_> = parts
             .flat_map(|part| part.lock().names.keys().filter(matches).cloned().collect::<Vec<_>>())
-            .collect()
+            .chain(elsewhere.iter().filter(matches).cloned())
+            .collect();
+        names.into_iter().collect()
+    }
+
+    /// How many different patterns have subscribers, on any node.
+    pub(crate) fn active_patterns(&self) -> usize {
+        let (elsewhere, here) = (self.mesh.names(Interest::Pattern), self.patterns.read());
+        let others: HashSet<_> =
+            elsewhere.iter().filter(|name| !here.contains_key(*name)).collect();
+        here.len() + others.len()
     }
 
     /// How many clients are subscribed to a channel by its name.
     pub(crate) fn subscribers(&self, shard: bool, channel: &[u8]) -> usize {
+        let elsewhere =
+            self.mesh.count(if shard { Interest::Shard } else { Interest::Channel }, channel);
         self.channels(shard).part(channel).lock().names.get(channel).map_or(0, BTreeMap::len)
+            + elsewhere
     }
 }
 

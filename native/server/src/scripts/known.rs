@@ -31,6 +31,10 @@ impl Known {
         self.scripts.get(digest)
     }
 
+    pub(super) fn all(&self) -> Vec<Arc<Script>> {
+        self.scripts.values().cloned().collect()
+    }
+
     /// How many there are, and what they take, in bytes.
     pub(super) fn figures(&self) -> (usize, usize) {
         (self.scripts.len(), self.bytes)

@@ -33,6 +33,8 @@ use parking_lot::RwLock;
 use pool::Pool;
 use running::Running;
 
+use crate::forward::mesh::Mesh;
+
 pub(crate) use call::{Call, Code};
 pub(crate) use libraries::{Function, Libraries, LibraryChange};
 pub(crate) use running::{Kill, Kind, RunningFunction};
@@ -53,10 +55,12 @@ pub(crate) struct Scripts {
     running: Running,
     /// Whether scripts may call DEBUG, for tests of what they get back.
     may_debug: AtomicBool,
+    /// The other nodes get every script, so that EVALSHA works when one of them leads.
+    mesh: Arc<Mesh>,
 }
 
 impl Scripts {
-    pub(crate) fn new(enabled: bool) -> Scripts {
+    pub(crate) fn new(enabled: bool, mesh: &Arc<Mesh>) -> Scripts {
         Scripts {
             known: RwLock::default(),
             recent: Recent::new(),
@@ -65,6 +69,7 @@ impl Scripts {
             pool: Pool::new(enabled),
             running: Running::default(),
             may_debug: AtomicBool::default(),
+            mesh: Arc::clone(mesh),
         }
     }
 
@@ -102,7 +107,9 @@ impl Scripts {
             return Ok(script);
         }
         let digest = Digest::of(source);
-        let script = match self.find(&digest) {
+        let known = self.find(&digest);
+        let is_new = known.as_ref().is_none_or(|script| keep && !script.loaded.load(Relaxed));
+        let script = match known {
             Some(script) => script,
             None => self.add(Script::new(source, digest)?)?,
         };
@@ -111,7 +118,24 @@ impl Scripts {
         } else if !script.loaded.load(Relaxed) {
             self.known.write().keep(&script);
         }
+        if is_new {
+            self.mesh.share_script(source, keep);
+        }
         Ok(script)
+    }
+
+    /// Adds a script that another node has compiled. If it does not fit, clients get NOSCRIPT later.
+    pub(crate) fn adopt(&self, source: &[u8], keep: bool) {
+        let Ok(script) = Script::new(source, Digest::of(source)) else { return };
+        let mut known = self.known.write();
+        if let Some(script) = known.add(script).ok().filter(|_| keep) {
+            known.keep(&script);
+        }
+    }
+
+    /// All known scripts.
+    pub(crate) fn all(&self) -> Vec<Arc<Script>> {
+        self.known.read().all()
     }
 
     fn add(&self, script: Script) -> Result<Arc<Script>, Vec<u8>> {
@@ -130,6 +154,12 @@ impl Scripts {
 
     /// Forgets all scripts.
     pub(crate) fn flush(&self) {
+        self.mesh.flush_scripts();
+        self.flush_here();
+    }
+
+    /// The same on this node only.
+    pub(crate) fn flush_here(&self) {
         let old = std::mem::take(&mut *self.known.write());
         drop(old);
         self.pool.flush();

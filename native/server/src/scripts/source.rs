@@ -1,5 +1,6 @@
 //! A script that the server knows.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_lua::{Chunk, Digest, Interpreter};
@@ -52,6 +53,11 @@ impl Script {
             used: AtomicU64::new(0),
             hints: Hints::default(),
         })
+    }
+
+    /// Its text, and whether SCRIPT LOAD has brought it; `None` if it is forgotten.
+    pub(crate) fn cached(&self) -> Option<(&[u8], bool)> {
+        (!self.forgotten.load(Relaxed)).then(|| (&*self.source, self.loaded.load(Relaxed)))
     }
 
     /// Compiles it.

@@ -13,18 +13,30 @@ use parking_lot::Mutex;
 
 use crate::clients::output_limits::OutputLimit;
 use crate::clients::{Client, Transport};
+use crate::forward::mesh::{Interest, Mesh};
 use crate::redaction;
 use crate::statistics::observation::Observation;
 
 /// The clients that watch.
 #[derive(Default)]
 pub(crate) struct Monitors {
-    /// How many; while it is 0 commands cost one load.
+    /// How many, counting another node's as one; while it is 0 commands cost one load.
     active: AtomicUsize,
     clients: Mutex<Vec<Arc<Client>>>,
+    mesh: Arc<Mesh>,
 }
 
 impl Monitors {
+    pub(crate) fn new(mesh: &Arc<Mesh>) -> Monitors {
+        Monitors { mesh: Arc::clone(mesh), ..Monitors::default() }
+    }
+
+    /// To be called when those of any node have changed.
+    pub(crate) fn recount(&self) {
+        let clients = self.clients.lock();
+        self.active.store(clients.len() + self.mesh.len(Interest::Monitor), Ordering::Relaxed);
+    }
+
     /// Whether anybody watches.
     #[inline]
     pub(crate) fn any(&self) -> bool {
@@ -33,20 +45,26 @@ impl Monitors {
 
     /// Shows a client all commands from now on.
     fn add(&self, client: &Arc<Client>) {
-        let mut clients = self.clients.lock();
-        clients.push(Arc::clone(client));
-        self.active.store(clients.len(), Ordering::Relaxed);
+        self.clients.lock().push(Arc::clone(client));
+        self.mesh.note(Interest::Monitor, b"", 1);
+        self.recount();
     }
 
     /// Shows it none any more.
     fn remove(&self, client: &Client) {
-        let mut clients = self.clients.lock();
-        clients.retain(|other| other.id != client.id);
-        self.active.store(clients.len(), Ordering::Relaxed);
+        self.clients.lock().retain(|other| other.id != client.id);
+        self.mesh.note(Interest::Monitor, b"", -1);
+        self.recount();
     }
 
     /// Shows a line to all who watch; see [`line`].
     pub(crate) fn show(&self, line: &Arc<[u8]>, limit: OutputLimit, now_ms: u64) {
+        self.mesh.show(line);
+        self.show_here(line, limit, now_ms);
+    }
+
+    /// The same for this node's clients only.
+    pub(crate) fn show_here(&self, line: &Arc<[u8]>, limit: OutputLimit, now_ms: u64) {
         for client in self.clients.lock().iter() {
             client.deliver(line, limit, now_ms);
         }

@@ -1,5 +1,6 @@
 //! What is noticed of commands as they run: those that take long, and all of them while somebody watches.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::Args;
@@ -7,6 +8,7 @@ use ferric_commands::table::{CommandEntry, Flag};
 
 use crate::clients::Client;
 use crate::config::tunables::Tunables;
+use crate::forward::mesh::Mesh;
 use crate::statistics::hot_keys::HotKeys;
 use crate::statistics::latency::{LatencyMonitor, Sample};
 use crate::statistics::monitors::Monitors;
@@ -22,6 +24,10 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
+    pub(crate) fn new(mesh: &Arc<Mesh>) -> Observation {
+        Observation { monitors: Monitors::new(mesh), ..Observation::default() }
+    }
+
     /// A client's command has taken so long. It is kept if that is longer than somebody wants to know of.
     #[inline]
     pub(crate) fn took(

@@ -25,6 +25,7 @@ use crate::clients::output_limits::OutputLimit;
 use crate::clients::{Client, Clients};
 use crate::clock::steady_ms;
 use crate::config::Config;
+use crate::forward::mesh::{Interest, Mesh};
 
 pub use mode::{Mode, Options};
 
@@ -49,6 +50,8 @@ pub struct Tracking {
     items: AtomicUsize,
     /// Clients that are told of all keys with a prefix, whatever they have read.
     prefixes: RwLock<Prefixes>,
+    /// Other nodes keep their clients' keys themselves, and are told of all changes.
+    mesh: Arc<Mesh>,
 }
 
 /// A key that was changed.
@@ -93,8 +96,13 @@ pub struct Figures {
 
 impl Tracking {
     /// Nobody tracks yet; these are the clients that may.
-    pub(crate) fn new(clients: &Arc<Clients>) -> Tracking {
-        Tracking { clients: Arc::clone(clients), ..Tracking::default() }
+    pub(crate) fn new(clients: &Arc<Clients>, mesh: &Arc<Mesh>) -> Tracking {
+        Tracking { clients: Arc::clone(clients), mesh: Arc::clone(mesh), ..Tracking::default() }
+    }
+
+    /// Whether changes matter to this node's clients or to another's.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.is_active() || self.mesh.len(Interest::Tracking) > 0
     }
 
     /// Whether any client tracks, or has keys left from when it did: if it tracks again, it must not be told of what was
@@ -141,9 +149,10 @@ impl Tracking {
     /// Whether somebody is to be told of changes of this key. Asked under the lock of its shard.
     #[inline]
     pub(crate) fn concerns(&self, key: &[u8]) -> bool {
-        self.is_active()
-            && (self.part(key).lock().contains_key(key)
-                || self.prefixes.read().keys().any(|prefix| key.starts_with(prefix)))
+        self.mesh.len(Interest::Tracking) > 0
+            || self.is_active()
+                && (self.part(key).lock().contains_key(key)
+                    || self.prefixes.read().keys().any(|prefix| key.starts_with(prefix)))
     }
 
     /// The client is about to read this key. False if it was registered already.
@@ -183,6 +192,12 @@ impl Tracking {
 
     /// Tells who is to be told that these keys have been changed.
     pub(crate) fn invalidate(&self, written: &[Written<'_>], sending: Sending) {
+        self.mesh.invalidate(written);
+        self.invalidate_here(written, sending);
+    }
+
+    /// The same for this node's clients only.
+    pub(crate) fn invalidate_here(&self, written: &[Written<'_>], sending: Sending) {
         if !self.is_active() || written.is_empty() {
             return;
         }
@@ -225,6 +240,12 @@ impl Tracking {
 
     /// Tells all clients that track that every key may have been changed.
     pub(crate) fn invalidate_all(&self, sending: Sending) {
+        self.mesh.invalidate_all();
+        self.invalidate_all_here(sending);
+    }
+
+    /// The same for this node's clients only.
+    pub(crate) fn invalidate_all_here(&self, sending: Sending) {
         if !self.is_active() {
             return;
         }
@@ -299,6 +320,7 @@ impl Enabled {
     /// From now on changes of keys are looked at.
     pub(crate) fn new(tracking: &Arc<Tracking>, client: &Arc<Client>) -> Enabled {
         tracking.active.fetch_add(1, Ordering::AcqRel);
+        tracking.mesh.note(Interest::Tracking, b"", 1);
         Enabled {
             tracking: Arc::clone(tracking),
             client: Arc::clone(client),
@@ -341,5 +363,6 @@ impl Drop for Enabled {
         }
         self.client.tracking().set_off();
         self.tracking.active.fetch_sub(1, Ordering::AcqRel);
+        self.tracking.mesh.note(Interest::Tracking, b"", -1);
     }
 }

@@ -141,6 +141,11 @@ impl Watches {
         }
     }
 
+    /// Any key may have been changed.
+    pub(crate) fn break_all(&self) {
+        mark(self.databases.lock().values().flat_map(HashMap::values).flatten());
+    }
+
     /// Whether any key is watched.
     #[inline]
     pub(crate) fn are_any(&self) -> bool {

@@ -1,7 +1,7 @@
 //! ACL.
 
-use crate::table::Command;
 use crate::table::Flag::{Admin, Loading, NoScript, Stale};
+use crate::table::{Command, Runs};
 
 /// A subcommand that everybody may need.
 const ROW: Command = Command {
@@ -10,6 +10,7 @@ const ROW: Command = Command {
     group: "server",
     since: "6.0.0",
     complexity: "O(1)",
+    runs: Runs::Node,
     ..Command::BLANK
 };
 
@@ -45,6 +46,7 @@ static SUBCOMMANDS: &[Command] = &[
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         summary: "Removes users, and closes their connections.",
         of_server: true,
+        runs: Runs::Leader,
         ..ADMIN_ROW
     },
     Command {
@@ -79,6 +81,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "Replaces all users by those of their file.",
         of_server: true,
         long: true,
+        runs: Runs::Leader,
         ..ADMIN_ROW
     },
     Command {
@@ -103,6 +106,7 @@ static SUBCOMMANDS: &[Command] = &[
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         summary: "Makes a user, or changes its rules: by all those given, or none.",
         of_server: true,
+        runs: Runs::Leader,
         ..ADMIN_ROW
     },
     Command {

@@ -1,7 +1,7 @@
 //! CLIENT.
 
 use crate::table::Flag::{Admin, Loading, NoScript, Stale};
-use crate::table::{Command, Flag};
+use crate::table::{Command, Flag, Runs};
 
 const OWN: &[Flag] = &[NoScript, Loading, Stale];
 const ADMIN: &[Flag] = &[Admin, NoScript, Loading, Stale];
@@ -15,6 +15,7 @@ const ROW: Command = Command {
     categories: OWN_CATEGORIES,
     group: "connection",
     complexity: "O(1)",
+    runs: Runs::Node,
     ..Command::BLANK
 };
 
@@ -160,6 +161,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "Has the client told when keys are changed that it may have in a cache.",
         complexity: "O(1); O(N) for N prefixes",
         of_server: true,
+        runs: Runs::Announced,
         ..ROW
     },
     Command {

@@ -1,13 +1,14 @@
 //! Commands about Redis Cluster.
 
 use crate::table::Flag::{Admin, Fast, Loading, NoAsyncLoading, NoScript, Stale};
-use crate::table::{Command, Flag};
+use crate::table::{Command, Flag, Runs};
 
 const CLUSTER: Command = Command {
     group: "cluster",
     since: "3.0.0",
     complexity: "O(1)",
     of_server: true,
+    runs: Runs::Node,
     ..Command::BLANK
 };
 

@@ -1,14 +1,19 @@
 //! Commands about connections.
 
 use crate::table::Flag::{AllowBusy, Fast, Loading, NoAuth, NoScript, Stale};
-use crate::table::{Command, Flag, Trait};
+use crate::table::{Command, Flag, Runs, Trait};
 
 /// Commands that a client may always run.
 const ALWAYS: &[Flag] = &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy];
 const CATEGORIES: &[&str] = &["fast", "connection"];
 
-const ROW: Command =
-    Command { categories: CATEGORIES, group: "connection", complexity: "O(1)", ..Command::BLANK };
+const ROW: Command = Command {
+    categories: CATEGORIES,
+    group: "connection",
+    complexity: "O(1)",
+    runs: Runs::Node,
+    ..Command::BLANK
+};
 
 /// Its rows of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -19,6 +24,7 @@ pub static COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Proves to the server that the client may use it.",
         of_server: true,
+        runs: Runs::Login,
         ..ROW
     },
     Command {
@@ -28,6 +34,7 @@ pub static COMMANDS: &[Command] = &[
         since: "6.0.0",
         summary: "Agrees on the protocol version, optionally with authentication and a name.",
         of_server: true,
+        runs: Runs::Login,
         ..ROW
     },
     Command {
@@ -39,6 +46,7 @@ pub static COMMANDS: &[Command] = &[
         since: "1.0.0",
         summary: "Answers PONG, or the message it was given: the server is alive.",
         of_server: true,
+        runs: Runs::Leader,
         ..ROW
     },
     Command {

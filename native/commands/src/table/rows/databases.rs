@@ -1,7 +1,7 @@
 //! Commands about databases.
 
 use crate::table::Flag::{Fast, Loading, Readonly, Stale, Write};
-use crate::table::{Command, Trait};
+use crate::table::{Command, Runs, Trait};
 
 const WHOLE: &[&str] = &["keyspace", "write", "slow", "dangerous"];
 const TO_ALL: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
@@ -18,6 +18,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Chooses the database that the connection's commands work on.",
         complexity: "O(1)",
         of_server: true,
+        runs: Runs::Node,
         ..Command::BLANK
     },
     Command {

@@ -1,7 +1,7 @@
 //! Commands about looking after the store.
 
-use crate::table::Command;
 use crate::table::Flag::{Admin, Loading, NoMulti, NoScript, Stale};
+use crate::table::{Command, Runs};
 
 const ROW: Command = Command {
     flags: &[Admin, NoScript],
@@ -9,6 +9,7 @@ const ROW: Command = Command {
     group: "server",
     since: "0.1.0",
     complexity: "O(1)",
+    runs: Runs::Node,
     ..Command::BLANK
 };
 
@@ -23,6 +24,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Writes a copy of the store, as of now, with saved users and settings, to a new or empty directory.",
         complexity: "O(N) with N bytes that cannot be linked",
         of_server: true,
+        runs: Runs::Leader,
         ..JOB
     },
     Command {
@@ -54,6 +56,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 2,
         summary: "Runs this connection's commands as Redis runs its log: nothing expires.",
         of_server: true,
+        runs: Runs::Announced,
         ..JOB
     },
     Command {
@@ -91,10 +94,18 @@ static TOKEN: &[Command] = &[
         arity: -3,
         summary: "Makes a token for a user.",
         of_server: true,
+        runs: Runs::Leader,
         ..JOB
     },
     HELP,
-    Command { name: "revoke", arity: 3, summary: "Ends a token.", of_server: true, ..JOB },
+    Command {
+        name: "revoke",
+        arity: 3,
+        summary: "Ends a token.",
+        of_server: true,
+        runs: Runs::Leader,
+        ..JOB
+    },
 ];
 
 static MERGE: &[Command] = &[

@@ -1,12 +1,13 @@
 //! Commands about Pub/Sub.
 
 use crate::table::Flag::{Fast, Loading, MayReplicate, NoScript, Pubsub, Stale};
-use crate::table::{Begin, Command, Find, KeySpec, Trait};
+use crate::table::{Begin, Command, Find, KeySpec, Runs, Trait};
 
 const ROW: Command = Command {
     flags: &[Pubsub, NoScript, Loading, Stale],
     categories: &["pubsub", "slow"],
     group: "pubsub",
+    runs: Runs::Announced,
     ..Command::BLANK
 };
 
@@ -15,6 +16,7 @@ const PUBLISH: Command = Command {
     flags: &[MayReplicate, Pubsub, Loading, Stale, Fast],
     categories: &["pubsub", "fast"],
     of_server: true,
+    runs: Runs::Leader,
     ..ROW
 };
 

@@ -4,7 +4,7 @@ use crate::table::Flag::{
     AllowBusy, DenyOom, Loading, MayReplicate, MovableKeys, NoMandatoryKeys, NoScript, Readonly,
     SkipMonitor, Stale, Write,
 };
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs, Trait};
 
 const WRITES: &[Flag] = &[MayReplicate, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys];
 const READS: &[Flag] = &[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys];
@@ -146,6 +146,7 @@ const SCRIPT: &[Command] = &[
         summary: "Sets whether scripts are debugged.",
         complexity: "O(1)",
         of_server: true,
+        runs: Runs::Node,
         ..PART
     },
     Command {

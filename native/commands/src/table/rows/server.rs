@@ -3,15 +3,20 @@
 use crate::table::Flag::{
     Admin, AllowBusy, Fast, Loading, NoAsyncLoading, NoMulti, NoScript, Readonly, Stale,
 };
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs};
 
 const ADMIN: &[Flag] = &[Admin, NoScript, Loading, Stale];
 const ANY_TIME: &[Flag] = &[Loading, Stale];
 const ADMIN_CATEGORIES: &[&str] = &["admin", "slow", "dangerous"];
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 
-const ROW: Command =
-    Command { group: "server", since: "1.0.0", complexity: "O(1)", ..Command::BLANK };
+const ROW: Command = Command {
+    group: "server",
+    since: "1.0.0",
+    complexity: "O(1)",
+    runs: Runs::Node,
+    ..Command::BLANK
+};
 
 /// A subcommand or command for administrators.
 const ADMIN_ROW: Command = Command { flags: ADMIN, categories: ADMIN_CATEGORIES, ..ROW };
@@ -89,6 +94,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Commands for testing clients and the server itself.",
         complexity: "Depends on the subcommand.",
         of_server: true,
+        runs: Runs::Leader,
         ..ADMIN_ROW
     },
     Command {
@@ -158,6 +164,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 1,
         summary: "Shows the connection every command that the server runs.",
         of_server: true,
+        runs: Runs::Announced,
         ..ADMIN_ROW
     },
     Command { name: "psync", arity: -3, since: "2.8.0", ..FROM_REPLICAS },
@@ -217,6 +224,7 @@ pub static COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "The server's clock, in seconds and microseconds.",
         of_server: true,
+        runs: Runs::Leader,
         ..ROW
     },
 ];
@@ -267,6 +275,7 @@ static CONFIG: &[Command] = &[
         summary: "Changes parameters while the server runs: all of those given, or none.",
         complexity: "O(N) with N parameters",
         of_server: true,
+        runs: Runs::ByParameter,
         ..ADMIN_ROW
     },
 ];
@@ -334,6 +343,7 @@ static MEMORY: &[Command] = &[
         since: "4.0.0",
         summary: "How many bytes a key and its value take.",
         of_server: true,
+        runs: Runs::Leader,
         ..ROW
     },
 ];

@@ -1,7 +1,7 @@
 //! Commands about transactions.
 
 use crate::table::Flag::{AllowBusy, Fast, Loading, NoScript, SkipSlowlog, Stale};
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs, Trait};
 
 const FLAGS: &[Flag] = &[NoScript, Loading, Stale, Fast, AllowBusy];
 
@@ -11,6 +11,7 @@ const ROW: Command = Command {
     categories: &["fast", "transaction"],
     group: "transactions",
     complexity: "O(1)",
+    runs: Runs::Node,
     ..Command::BLANK
 };
 
@@ -33,6 +34,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Runs the commands of the transaction, all at once.",
         complexity: "That of the commands together",
         of_server: true,
+        runs: Runs::Leader,
         ..ROW
     },
     Command {
@@ -58,6 +60,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Has the next transaction run only if these keys are not changed before.",
         complexity: "O(1) for every key",
         of_server: true,
+        runs: Runs::Leader,
         ..ROW
     },
     Command {

@@ -110,7 +110,10 @@ fn unblock(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => return Err(SYNTAX),
     };
     let id = parse_i64_or_fault(args[2])?;
-    let ended = u64::try_from(id).is_ok_and(|id| ctx.caller.server.blocked().end(id, ending));
+    let (server, with_error) = (ctx.caller.server, matches!(ending, WakeReason::Error));
+    let ended = u64::try_from(id).is_ok_and(|id| {
+        server.blocked().end(id, ending) || server.router().unblock(id, with_error)
+    });
     ctx.reply.integer(i64::from(ended));
     Ok(())
 }

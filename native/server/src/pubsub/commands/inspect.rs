@@ -38,7 +38,8 @@ pub(super) fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
     };
     let registry = ctx.caller.server.pubsub();
-    ctx.bound(registry.len(if shard { Topic::Shard } else { Topic::Channel }), MANY)?;
+    let topic = if shard { Topic::Shard } else { Topic::Channel };
+    ctx.bound(registry.len(topic) + ctx.caller.server.mesh().len(topic.into()), MANY)?;
     let names = registry.active(shard, pattern);
     ctx.reply.array(names.len());
     names.iter().for_each(|name| ctx.reply.bulk(name));
@@ -46,7 +47,8 @@ pub(super) fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 pub(super) fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let count = ctx.caller.server.pubsub().len(Topic::Pattern);
+    ctx.bound(ctx.caller.server.mesh().len(Topic::Pattern.into()), MANY)?;
+    let count = ctx.caller.server.pubsub().active_patterns();
     ctx.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     Ok(())
 }

@@ -9,13 +9,15 @@
 mod tests;
 
 use ferric_commands::stored::MAX_KEYS;
-use ferric_commands::table::{CommandEntry, Trait, keys_of};
+use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
 use crate::acl::CallOrigin;
 use crate::catalog;
 use crate::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::forward::is_for_leader;
+use crate::forward::round::replies_in;
 use crate::nested::{nested, refuse};
 use crate::once;
 use crate::transactions::{Multi, Shards, Words};
@@ -123,7 +125,8 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         ctx.bound(usize::MAX, MAX_KEYS)?;
         ctx.caller.server.engine().stats();
     }
-    let attempt = once::prepare_transaction(ctx, multi)?;
+    let is_answered = ctx.caller.session.running.answer.is_some();
+    let attempt = if is_answered { None } else { once::prepare_transaction(ctx, multi)? };
     begin(ctx, multi, attempt.as_ref())?;
     cold::limit_restarts(ctx)?;
     // Before the watches are checked, which the first attempt may have broken.
@@ -152,6 +155,9 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     let start = ctx.reply.len();
     ctx.reply.array(multi.len());
     let mut queue = multi.queue();
+    // On a follower, the leader has run its commands. What is left are those about this node.
+    let answer = ctx.caller.session.running.answer.as_ref().map(|it| it.exec_reply().to_vec());
+    let mut answered = answer.as_deref().map(replies_in);
     for number in 0..multi.len() {
         if number % MAX_COMMANDS == 0 && ctx.access.may_block() {
             note_next(ctx, queue.clone());
@@ -160,6 +166,13 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             }
         }
         let Some((entry, words)) = queue.next() else { break };
+        if let Some(replies) = answered.as_mut().filter(|_| is_for_leader(entry, &words)) {
+            let reply = replies.next().unwrap_or(b"-ERR internal error\r\n");
+            if entry.command.runs != Runs::Node {
+                ctx.reply.raw(reply);
+                continue;
+            }
+        }
         once::prepare_reply(ctx, entry);
         match ctx.caller.server.permit(ctx.caller.session, entry, &words, CallOrigin::Exec) {
             Ok(()) => nested(ctx, entry, &words).inspect_err(|fault| {
@@ -169,7 +182,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             })?,
             Err(text) => refuse(ctx, entry, &text),
         }
-        if ctx.reply.len() - start > ctx.caller.session.max_exec_reply {
+        if ctx.reply.len() - start > ctx.caller.session.max_exec_reply && answer.is_none() {
             return Err(REPLIES_TOO_LARGE);
         }
     }

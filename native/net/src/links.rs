@@ -1,0 +1,365 @@
+//! The links on which nodes forward commands: one thread for each end of each.
+//!
+//! [`ferric_server::forward`] has the protocol. These threads only move its bytes and keep time.
+
+use std::collections::HashMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{Builder, JoinHandle};
+use std::time::{Duration, Instant};
+
+use ferric_server::Server;
+use ferric_server::clock::steady_ms;
+use ferric_server::forward::{Broken, Endpoint, HEARTBEAT_MS, Inbound, Outbound, Spawn, Wake};
+use ferric_server::opening::Current;
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token, Waker};
+use parking_lot::{Condvar, Mutex};
+
+use crate::stream::unless_blocked;
+use crate::workers::Workers;
+
+const SOCKET: Token = Token(0);
+const WAKER: Token = Token(1);
+const HEARTBEAT: Duration = Duration::from_millis(HEARTBEAT_MS);
+/// Commands wait for a leader, and links for a sign of life, for so many election timeouts.
+const ELECTIONS: u32 = 4;
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// A node that stops keeps its links for at least this long, so that commands that are on their way
+/// are declined, and at most for the second.
+const LINGER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const READ_SIZE: usize = 64 << 10;
+/// Reads in a row, after which timers and replies get their turn.
+const MAX_READS: usize = 16;
+
+/// A connection that does not block. What is written may wait in it until a flush succeeds.
+pub trait PeerStream: Read + Write + AsRawFd + Send {}
+
+impl<T: Read + Write + AsRawFd + Send> PeerStream for T {}
+
+/// The other nodes.
+pub trait Peers: Send + Sync {
+    /// Their names and addresses.
+    fn list(&self) -> Vec<(String, String)>;
+
+    /// Opens an authenticated connection to the [`Links::serve`] of one. May wait.
+    ///
+    /// # Errors
+    /// It cannot be reached.
+    fn connect(&self, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>>;
+
+    /// See [`crate::Host::after_commands`].
+    fn after_commands(&self);
+}
+
+/// A node's links. They end when this is dropped.
+pub struct Links(Arc<Shared>);
+
+struct Shared {
+    server: Current,
+    peers: Arc<dyn Peers>,
+    workers: Workers,
+    is_stopping: AtomicBool,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    wants_review: bool,
+    /// How many links of other nodes are being served.
+    served: usize,
+}
+
+impl Links {
+    /// Has a cluster node forward commands, as soon as its cluster is finalized.
+    ///
+    /// # Errors
+    /// The system has no thread to give.
+    pub fn start(
+        server: &Arc<Server>,
+        peers: Arc<dyn Peers>,
+        election: Duration,
+    ) -> io::Result<Links> {
+        server.enable_forwarding((election * ELECTIONS).max(MIN_TIMEOUT).as_millis() as u64);
+        let shared = Arc::new(Shared {
+            server: server.current(),
+            peers,
+            workers: Workers::start(crate::Options::default().threads)?,
+            is_stopping: AtomicBool::new(false),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
+        let supervisor = Arc::clone(&shared);
+        Builder::new().name("ferric-router".into()).spawn(move || supervisor.supervise())?;
+        Ok(Links(shared))
+    }
+
+    /// To be called when this node's role has changed. It does not wait.
+    pub fn review(&self) {
+        self.0.state.lock().wants_review = true;
+        self.0.changed.notify_all();
+    }
+
+    /// Serves a connection that the node with this name has opened, until it ends.
+    pub fn serve(self: Arc<Links>, name: &str, stream: Box<dyn PeerStream>) {
+        let shared = Arc::clone(&self.0);
+        drop(self);
+        let for_workers = Arc::clone(&shared);
+        let spawn: Spawn = Arc::new(move |job| {
+            let peers = Arc::clone(&for_workers.peers);
+            for_workers.workers.run(move || {
+                job();
+                peers.after_commands();
+            });
+        });
+        shared.state.lock().served += 1;
+        let begin =
+            |server: &Arc<Server>, wake| Inbound::new(server, name, wake, spawn, steady_ms());
+        let ended = shared.run(stream, begin, &AtomicBool::new(true));
+        report(ended, "from", name);
+        shared.state.lock().served -= 1;
+        shared.changed.notify_all();
+    }
+
+    /// Ends all links, and waits briefly for the other nodes to get their replies.
+    pub fn stop(&self) {
+        self.0.stop();
+        let mut state = self.0.state.lock();
+        self.0.changed.wait_while_for(&mut state, |state| state.served > 0, 2 * LINGER.1);
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Raft's own connections report a peer that is down.
+fn report(ended: io::Result<()>, direction: &str, name: &str) {
+    match ended {
+        Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::InvalidData) => {
+            log::warn!("closed the forwarding link {direction} {name}: {error}");
+        }
+        Err(error) => log::debug!("the forwarding link {direction} {name} has ended: {error}"),
+        Ok(()) => {}
+    }
+}
+
+fn explain(broken: Broken) -> io::Error {
+    match broken {
+        Broken::Malformed => io::Error::new(ErrorKind::InvalidData, "it sent an invalid message"),
+        Broken::Silent => io::Error::new(ErrorKind::TimedOut, "it has stopped responding"),
+        Broken::Ended => ErrorKind::ConnectionAborted.into(),
+    }
+}
+
+/// The thread that keeps a link to one peer, for as long as the flag is set.
+struct Dialer(JoinHandle<()>, Arc<AtomicBool>);
+
+impl Drop for Dialer {
+    fn drop(&mut self) {
+        self.1.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    fn stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.changed.notify_all();
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Keeps track of the leader, and a link to every peer: any of them may be the next one.
+    fn supervise(self: &Arc<Shared>) {
+        let mut dialers = HashMap::new();
+        while let Some(server) = self.server.get().filter(|_| !self.is_stopping()) {
+            server.review_leader(steady_ms());
+            self.peers.after_commands();
+            let peers = if server.forwards() { self.peers.list() } else { Vec::new() };
+            drop(server);
+            dialers.retain(|peer, Dialer(thread, _)| peers.contains(peer) && !thread.is_finished());
+            for peer in peers {
+                if !dialers.contains_key(&peer) {
+                    dialers.extend(self.dial(peer.clone()).map(|dialer| (peer, dialer)));
+                }
+            }
+            let mut state = self.state.lock();
+            if !state.wants_review {
+                self.changed.wait_for(&mut state, HEARTBEAT);
+            }
+            state.wants_review = false;
+        }
+    }
+
+    fn dial(self: &Arc<Shared>, (name, address): (String, String)) -> Option<Dialer> {
+        let is_wanted = Arc::new(AtomicBool::new(true));
+        let (shared, flag) = (Arc::clone(self), Arc::clone(&is_wanted));
+        let keep = move || {
+            while flag.load(Ordering::Relaxed) {
+                let began = Instant::now();
+                if let Ok(stream) = shared.peers.connect(&name, &address) {
+                    let begin =
+                        |server: &Arc<Server>, wake| Outbound::new(server, wake, steady_ms());
+                    report(shared.run(stream, begin, &flag), "to", &name);
+                }
+                std::thread::sleep(HEARTBEAT.saturating_sub(began.elapsed()));
+            }
+        };
+        // Without a thread, the next review tries again.
+        let thread = Builder::new().name("ferric-forward".into()).spawn(keep).ok()?;
+        Some(Dialer(thread, is_wanted))
+    }
+
+    /// Runs one end of a link until it breaks or is no longer wanted.
+    fn run<E: Endpoint>(
+        &self,
+        stream: Box<dyn PeerStream>,
+        begin: impl FnOnce(&Arc<Server>, Wake) -> E,
+        is_wanted: &AtomicBool,
+    ) -> io::Result<()> {
+        let Some(server) = self.server.get().filter(|_| !self.is_stopping()) else { return Ok(()) };
+        let mut socket = Socket::new(stream)?;
+        let mut endpoint = begin(&server, socket.alarm.wake());
+        drop(server);
+        let ended = self.pump(&mut socket, &mut endpoint, is_wanted);
+        drop(endpoint);
+        self.peers.after_commands();
+        ended
+    }
+
+    fn pump(
+        &self,
+        socket: &mut Socket,
+        endpoint: &mut impl Endpoint,
+        is_wanted: &AtomicBool,
+    ) -> io::Result<()> {
+        let mut stopping_since = None;
+        loop {
+            socket.alarm.is_due.store(false, Ordering::SeqCst);
+            // First, so that a pause of this process is not taken for the peer's silence.
+            socket.receive(endpoint)?;
+            let mut timeout = Duration::from_millis(endpoint.poll(steady_ms()).map_err(explain)?);
+            let is_sent = socket.send(endpoint)?;
+            self.peers.after_commands();
+            if self.is_stopping() || !is_wanted.load(Ordering::Relaxed) {
+                let waited = stopping_since.get_or_insert_with(Instant::now).elapsed();
+                if endpoint.wind_down() && is_sent && waited >= LINGER.0 || waited >= LINGER.1 {
+                    return Ok(());
+                }
+                timeout = timeout.min(LINGER.0 / 5);
+            }
+            socket.wait(timeout)?;
+        }
+    }
+}
+
+/// How other threads get a link's thread to look at its endpoint.
+struct Alarm {
+    is_due: AtomicBool,
+    is_asleep: AtomicBool,
+    waker: Waker,
+}
+
+impl Alarm {
+    fn wake(self: &Arc<Alarm>) -> Wake {
+        let alarm = Arc::clone(self);
+        Arc::new(move || {
+            // The thread says that it sleeps before it looks at this: one of both sees the other.
+            alarm.is_due.store(true, Ordering::SeqCst);
+            if alarm.is_asleep.swap(false, Ordering::SeqCst) {
+                // It fails only where a pipe is full, and then the thread is being woken already.
+                let _ = alarm.waker.wake();
+            }
+        })
+    }
+}
+
+struct Socket {
+    stream: Box<dyn PeerStream>,
+    poll: Poll,
+    events: Events,
+    alarm: Arc<Alarm>,
+    /// Events are edge-triggered, so this is remembered.
+    is_readable: bool,
+    input: Vec<u8>,
+    output: Vec<u8>,
+    /// Bytes of `output` that have been written.
+    written: usize,
+}
+
+impl Socket {
+    fn new(stream: Box<dyn PeerStream>) -> io::Result<Socket> {
+        let poll = Poll::new()?;
+        let interests = Interest::READABLE | Interest::WRITABLE;
+        poll.registry().register(&mut SourceFd(&stream.as_raw_fd()), SOCKET, interests)?;
+        let waker = Waker::new(poll.registry(), WAKER)?;
+        Ok(Socket {
+            stream,
+            poll,
+            events: Events::with_capacity(4),
+            alarm: Arc::new(Alarm { is_due: false.into(), is_asleep: false.into(), waker }),
+            is_readable: true,
+            input: vec![0; READ_SIZE],
+            output: Vec::new(),
+            written: 0,
+        })
+    }
+
+    fn receive(&mut self, endpoint: &mut impl Endpoint) -> io::Result<()> {
+        for _ in 0..MAX_READS {
+            if !self.is_readable {
+                break;
+            }
+            match unless_blocked(|| self.stream.read(&mut self.input))? {
+                None => self.is_readable = false,
+                Some(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Some(len) => endpoint.receive(&self.input[..len], steady_ms()).map_err(explain)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the socket is full.
+    fn send(&mut self, endpoint: &mut impl Endpoint) -> io::Result<bool> {
+        if self.written == self.output.len() {
+            endpoint.take_output(&mut self.output);
+            self.written = 0;
+        } else {
+            // More may have gathered behind this.
+            self.alarm.is_due.store(true, Ordering::SeqCst);
+        }
+        while self.written < self.output.len() {
+            match unless_blocked(|| self.stream.write(&self.output[self.written..]))? {
+                Some(0) => return Err(ErrorKind::WriteZero.into()),
+                Some(len) => self.written += len,
+                None => return Ok(false),
+            }
+        }
+        Ok(unless_blocked(|| self.stream.flush())?.is_some())
+    }
+
+    fn wait(&mut self, timeout: Duration) -> io::Result<()> {
+        self.alarm.is_asleep.store(true, Ordering::SeqCst);
+        // While the socket is full, its next event comes soon, or the peer is not reading anyway.
+        let is_due = self.alarm.is_due.load(Ordering::SeqCst) && self.written == self.output.len();
+        let timeout = if is_due || self.is_readable { Duration::ZERO } else { timeout };
+        let polled = self.poll.poll(&mut self.events, Some(timeout));
+        self.alarm.is_asleep.store(false, Ordering::SeqCst);
+        let mut events = self.events.iter().filter(|event| event.token() == SOCKET);
+        self.is_readable |=
+            events.any(|it| it.is_readable() || it.is_read_closed() || it.is_error());
+        match polled {
+            // A signal may have stopped the process for long.
+            Err(error) if error.kind() == ErrorKind::Interrupted => self.is_readable = true,
+            polled => polled?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,32 @@
+//! Gives the forwarding links their connections; see `ferric_net::Links`.
+
+use std::io::{self, ErrorKind};
+use std::sync::Weak;
+
+use ferric_cluster::Node;
+use ferric_cluster::machine::Peer;
+use ferric_net::{PeerStream, Peers};
+use rustler::types::LocalPid;
+
+use crate::waiting;
+
+pub(super) struct Members {
+    pub node: Weak<Node>,
+    pub messenger: LocalPid,
+}
+
+impl Peers for Members {
+    fn list(&self) -> Vec<(String, String)> {
+        let status = self.node.upgrade().map(|node| node.status()).filter(|it| !it.is_removed);
+        status.into_iter().flat_map(|it| it.peers).map(|peer| (peer.name, peer.address)).collect()
+    }
+
+    fn connect(&self, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>> {
+        let node = self.node.upgrade().ok_or(ErrorKind::NotConnected)?;
+        Ok(Box::new(node.open_channel(&Peer { name: name.into(), address: address.into() })?))
+    }
+
+    fn after_commands(&self) {
+        waiting::deliver(self.messenger);
+    }
+}

@@ -1,0 +1,32 @@
+//! Disconnecting a client whose user is gone, without losing the reply to the command that did it.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Client;
+
+const IDLE: u8 = 0;
+const FORWARDING: u8 = 1;
+const REVOKED: u8 = 2;
+
+impl Client {
+    /// Closes the connection, after the leader's replies if it waits for some.
+    pub(crate) fn revoke(&self) {
+        let marked = self.forwarding.compare_exchange(FORWARDING, REVOKED, Relaxed, Relaxed);
+        if marked.is_err() || self.is_blocked() {
+            self.dismiss();
+        }
+    }
+
+    pub(crate) fn begin_forwarding(&self) {
+        self.forwarding.store(FORWARDING, Relaxed);
+    }
+
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.forwarding.load(Relaxed) == REVOKED
+    }
+
+    /// Returns true if the client has been revoked since it began.
+    pub(crate) fn end_forwarding(&self) -> bool {
+        self.forwarding.swap(IDLE, Relaxed) == REVOKED
+    }
+}

@@ -1,0 +1,400 @@
+//! Decides where a command runs on a node of a finalized cluster; see [`crate::forward`].
+
+use std::sync::Arc;
+
+use ferric_commands::Args;
+use ferric_commands::table::{self, CommandEntry, Flag, Runs, Trait, keys_of};
+use ferric_values::pattern::is_option;
+
+use super::{Batch, Next, Ran, find};
+use crate::acl::tokens;
+use crate::clients::Transport;
+use crate::control::Control;
+use crate::forward::round::{Purpose, Question, RemoteWatch};
+use crate::forward::router::{Link, Route};
+use crate::forward::{
+    has_effects, is_cluster_wide, is_for_leader, is_solitary, waits_for_replicas,
+};
+use crate::gate::UNKNOWN;
+use crate::once;
+use crate::refusal::Refusal;
+use crate::session::ReplyMode;
+
+const NO_LEADER: &str = "CLUSTERDOWN This node cannot reach a leader";
+const WRITES_IN_DOUBT: &str =
+    "ERR the leader has failed since this connection wrote, so those writes may have been lost";
+
+impl Batch<'_> {
+    /// Handles a command that needs no admission: it joins a round, has to wait for one, or has
+    /// been admitted before it asked the leader.
+    pub(super) fn intercept(&mut self, args: Args<'_>) -> Option<Ran> {
+        self.unrepeatable += 1;
+        if self.session.forward.is_remote {
+            // Nothing is forwarded a second time.
+            self.session.forward.is_declined = !self.leads;
+            return (!self.leads).then_some(Ran::Stopped(Next::Waiting));
+        }
+        if self.session.forward.is_collecting() {
+            let Some(entry) = self.may_join(args) else { return Some(Ran::Stopped(Next::Waiting)) };
+            self.session.note_command(entry.index);
+            self.enqueue(entry, args);
+            return Some(Ran::Done);
+        }
+        let index = self.session.running.answer.as_ref()?.index;
+        let Some(entry) = find(args).ok().filter(|entry| entry.index == index) else {
+            // An embedded caller has given up its command.
+            self.session.command_done();
+            return None;
+        };
+        let mark = self.reply.len();
+        let ran = self.finish_answered(entry, args);
+        if self.session.reply_mode != ReplyMode::On && !matches!(ran, Ran::Stopped(_)) {
+            self.drop_reply(mark, args);
+        }
+        Some(ran)
+    }
+
+    /// The command, if it can go to the leader with those before it. One that this node would
+    /// refuse waits for their replies.
+    fn may_join(&self, args: Args<'_>) -> Option<&'static CommandEntry> {
+        let (server, session, account) = (self.server, &*self.session, self.session.account());
+        let is_possible = session.forward.has_space(session.reply_mode)
+            && !session.is_monitor()
+            && !server.pause().is_active()
+            && server.missing(args).is_none();
+        find(args).ok().filter(|entry| {
+            is_possible
+                && entry.command.runs == Runs::Leader
+                && !is_solitary(entry, args)
+                && entry.accepts(args.len())
+                && (account.is_unrestricted() || account.user().check(entry, args).is_ok())
+        })
+    }
+
+    /// Runs an admitted command here, sends it to the leader, or has it wait for one.
+    pub(super) fn route(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        let runs = self.runs(entry, args);
+        if self.leads {
+            return self.lead(entry, args, runs);
+        }
+        match runs {
+            Runs::Node => self.execute(entry, args),
+            Runs::Announced => self.announce(entry, args),
+            Runs::Login => self.log_in(entry, args),
+            Runs::Leader | Runs::ByParameter => self.forward(entry, args),
+        }
+    }
+
+    /// What the table says, but for calls that turn out to need no leader.
+    fn runs(&self, entry: &CommandEntry, args: Args<'_>) -> Runs {
+        let session = &*self.session;
+        let is_local = match entry.command.runs {
+            Runs::Leader if entry.is(Trait::RunsTransaction) => {
+                let watches =
+                    session.watching().is_some() || session.forward.watch != RemoteWatch::None;
+                session.multi().is_none_or(|multi| {
+                    let mut queue = multi.queue();
+                    multi.refused || !watches && !queue.any(|(it, words)| is_for_leader(it, &words))
+                })
+            }
+            // WATCH is an error in a transaction, and a subscriber's PING has another form.
+            Runs::Leader => {
+                session.multi().is_some()
+                    || entry.is(Trait::ForSubscribers) && session.is_subscriber()
+            }
+            Runs::Login => password_in(entry, args).is_none(),
+            Runs::ByParameter => {
+                let pairs: Vec<_> = args[2..].chunks_exact(2).map(|it| (it[0], it[1])).collect();
+                !args.len().is_multiple_of(2)
+                    || !is_for_leader(entry, args)
+                    || self.server.config().asked_of_listeners(&pairs).is_err()
+            }
+            Runs::Node | Runs::Announced => false,
+        };
+        if is_local { Runs::Node } else { entry.command.runs }
+    }
+
+    fn lead(&mut self, entry: &'static CommandEntry, args: Args<'_>, runs: Runs) -> Ran {
+        if runs == Runs::Login {
+            self.session.forward.unverified = None;
+        }
+        if runs != Runs::Node {
+            self.session.forward.unbind();
+            self.session.forward.generation = self.server.generation();
+            if let Some(ran) = self.check_leader(entry, self.server.reign()) {
+                return ran;
+            }
+            self.needs_lease |= runs != Runs::Announced;
+        }
+        if runs == Runs::Leader {
+            self.note_write(entry);
+            let is_read =
+                !has_effects(entry) && !is_solitary(entry, args) && !entry.is(Trait::Immediate);
+            let tracks = self.session.client().tracking().is_on();
+            if is_read && !tracks && self.session.reply_mode == ReplyMode::On {
+                self.unrepeatable -= 1;
+            }
+        }
+        self.execute(entry, args)
+    }
+
+    /// Ends or refuses what cannot go on under the leader of this reign.
+    fn check_leader(&mut self, entry: &CommandEntry, reign: u64) -> Option<Ran> {
+        let (server, session) = (self.server, &mut *self.session);
+        if session.forward.is_remote {
+            return None;
+        }
+        if let Some(revision) = session.forward.unverified.take()
+            && revision != server.catalog_revision()
+            && (server.acl().is_closed() || !Arc::ptr_eq(session.account(), server.acl().default()))
+        {
+            session.client().log_disconnect("it logged in while this node had outdated users");
+            return Some(Ran::Control(Control::Close));
+        }
+        let before = std::mem::replace(&mut session.forward.reign, reign);
+        if before != reign && before != 0 {
+            if session.is_replaying() {
+                session.client().log_disconnect("the leader has changed during its replay");
+                return Some(Ran::Control(Control::Close));
+            }
+            let has_written = std::mem::take(&mut session.forward.has_written);
+            session.forward.may_have_lost_writes |=
+                has_written && !server.router().was_drained(before);
+        }
+        if session.forward.may_have_lost_writes && waits_for_replicas(entry) {
+            session.forward.may_have_lost_writes = false;
+            return Some(self.fail(entry, WRITES_IN_DOUBT.as_bytes()));
+        }
+        None
+    }
+
+    fn note_write(&mut self, entry: &CommandEntry) {
+        if self.server.config().is_async() {
+            self.session.forward.has_written |=
+                has_effects(entry) || entry.is(Trait::RunsTransaction);
+        }
+    }
+
+    fn fail(&mut self, entry: &CommandEntry, text: &[u8]) -> Ran {
+        if entry.is(Trait::RunsTransaction) {
+            self.session.leave_multi();
+        }
+        self.refuse(Refusal { index: Some(entry.index), text: text.to_vec() });
+        Ran::Done
+    }
+
+    /// The link to the leader; else how the command waits for one, or `None` if it has in vain.
+    fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
+        match self.server.route() {
+            Route::Link(link) => Ok(link),
+            Route::Hold(slot) => {
+                self.session.forward.held = Some(slot);
+                self.session.end_turn();
+                Err(Some(Ran::Stopped(Next::Waiting)))
+            }
+            Route::Down => Err(None),
+        }
+    }
+
+    fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        if self.session.job().is_some() || self.session.running.migration.is_some() {
+            // It has begun here, while this node led.
+            return self.fail(entry, UNKNOWN.as_bytes());
+        }
+        let link = match self.link() {
+            Ok(link) => link,
+            Err(held) => return held.unwrap_or_else(|| self.fail(entry, NO_LEADER.as_bytes())),
+        };
+        if let Some(ran) = self.check_leader(entry, link.reign()) {
+            return ran;
+        }
+        if self.is_for_nobody(entry, args) {
+            return Ran::Control(Control::Close);
+        }
+        self.session.bind(link);
+        if entry.is(Trait::RunsTransaction) {
+            return self.forward_transaction(entry, args);
+        }
+        if entry.command.runs == Runs::ByParameter {
+            let shared = args[2..].chunks_exact(2).filter(|pair| is_cluster_wide(pair[0]));
+            let words: Vec<_> = args[..2].iter().chain(shared.flatten()).copied().collect();
+            return self.ask(entry, Question::Parameters, [(entry, &words[..])]);
+        }
+        self.session.begin_round(Purpose::Commands, entry);
+        self.session.command_done();
+        self.enqueue(entry, args);
+        if is_solitary(entry, args) {
+            self.session.forward.seal();
+        }
+        Ran::Done
+    }
+
+    fn enqueue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
+        self.session.forward.add(entry, args);
+        self.note_write(entry);
+        self.sample(entry, args);
+        let client = self.session.client();
+        if client.tracking().is_on() {
+            if client.tracking().registers() {
+                self.register_reads(entry, args);
+            }
+            self.session.end_caching_choice(entry);
+        }
+    }
+
+    /// Registers a tracking client under the keys that the leader may read for it.
+    fn register_reads(&self, entry: &CommandEntry, args: Args<'_>) {
+        if entry.has(Flag::Readonly) || entry.is(Trait::RunsScript) {
+            for key in keys_of(entry, args).unwrap_or_default() {
+                self.server.tracking().register(self.session.id(), args[key.position]);
+            }
+            self.server.limit_tracking();
+        }
+    }
+
+    /// Sends commands on the session's stream, possibly none, and stops the one that asks. It is
+    /// dispatched again with the answer, or without one if it has to ask again.
+    fn ask<'a>(
+        &mut self,
+        entry: &CommandEntry,
+        question: Question,
+        commands: impl IntoIterator<Item = (&'static CommandEntry, Args<'a>)>,
+    ) -> Ran {
+        self.session.begin_round(Purpose::Question(question), entry);
+        self.session.end_turn();
+        commands.into_iter().for_each(|(entry, args)| self.session.forward.add(entry, args));
+        Ran::Stopped(Next::Waiting)
+    }
+
+    fn forward_transaction(&mut self, exec: &'static CommandEntry, args: Args<'_>) -> Ran {
+        if self.session.watching().is_some() {
+            // The keys were watched while this node led.
+            self.session.forward.watch = RemoteWatch::Lost;
+        }
+        let Some(multi) = self.session.take_multi() else { return self.execute(exec, args) };
+        let mode = self.session.client().tracking();
+        let chooses = || multi.entries().any(|entry| entry.full_name == "client|caching");
+        let registers = mode.registers() || mode.is_on() && chooses();
+        let waiting = self.ask(exec, Question::Transaction, []);
+        // ONCE stores the whole reply.
+        let is_whole = once::is_marked(&multi);
+        for (entry, words) in
+            multi.queue().filter(|(it, words)| is_whole || is_for_leader(it, words))
+        {
+            self.session.forward.add(entry, &words);
+            if registers {
+                self.register_reads(entry, &words);
+            }
+        }
+        self.session.forward.add(exec, args);
+        self.session.set_multi(Some(multi));
+        self.note_write(exec);
+        waiting
+    }
+
+    /// Completes a command with the leader's answer.
+    fn finish_answered(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        let Some(answer) = &self.session.running.answer else { return self.execute(entry, args) };
+        let is_revoked = answer.is_revoked;
+        let final_reply = match answer.question {
+            Question::Login => {
+                self.session.forward.unverified = None;
+                None
+            }
+            Question::Parameters => Some(&answer.replies[..]).filter(|it| it.starts_with(b"-")),
+            Question::Transaction => {
+                let (reply, multi) = (answer.exec_reply(), self.session.multi());
+                let has_run = reply.starts_with(b"*") && !reply.starts_with(b"*-");
+                let is_mixed = multi.is_some_and(|multi| {
+                    !once::is_marked(multi)
+                        && multi.entries().any(|it| it.command.runs != Runs::Leader)
+                });
+                Some(reply).filter(|_| !(has_run && is_mixed))
+            }
+        };
+        let ran = match final_reply {
+            None => self.execute(entry, args),
+            Some(reply) => {
+                self.reply.raw(reply);
+                self.meter.begin(entry.index);
+                self.meter.end();
+                if entry.is(Trait::RunsTransaction) {
+                    self.session.leave_multi();
+                }
+                self.session.command_done();
+                self.session.end_caching_choice(entry);
+                Ran::Done
+            }
+        };
+        if is_revoked && matches!(ran, Ran::Done) { Ran::Control(Control::Close) } else { ran }
+    }
+
+    /// Runs a command whose reply must wait until the leader knows its effect, such as SUBSCRIBE.
+    fn announce(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        let link = match self.server.route() {
+            Route::Link(link) => link,
+            // An application cannot connect elsewhere, and gets messages again with a leader.
+            Route::Down if self.session.peer().transport != Transport::Embedded => {
+                return self.fail(entry, NO_LEADER.as_bytes());
+            }
+            _ if self.session.forward.unverified.is_some() => return self.announce_later(entry),
+            _ => return self.execute(entry, args),
+        };
+        if let Some(ran) = self.check_leader(entry, link.reign()) {
+            return ran;
+        }
+        let mark = self.reply.len();
+        let ran = self.execute(entry, args);
+        if matches!(ran, Ran::Done) && self.session.reply_mode == ReplyMode::On {
+            self.session.bind(link);
+            self.session.begin_round(Purpose::Confirmation, entry);
+            self.session.forward.keep(&self.reply.as_slice()[mark..]);
+            self.reply.truncate(mark);
+        }
+        ran
+    }
+
+    /// A subscriber sends no further command, so its login has to be verified first.
+    fn announce_later(&mut self, entry: &CommandEntry) -> Ran {
+        match self.link() {
+            Ok(_) => Ran::Stopped(Next::Again),
+            Err(held) => held.unwrap_or_else(|| self.fail(entry, NO_LEADER.as_bytes())),
+        }
+    }
+
+    fn log_in(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        let link = match self.link() {
+            Ok(link) => link,
+            Err(Some(held)) => return held,
+            Err(None) => {
+                // An operator must be able to log in to a node that is cut off.
+                self.session.forward.unverified = Some(self.server.catalog_revision());
+                return self.execute(entry, args);
+            }
+        };
+        self.session.bind(link);
+        // Tokens are data, which this node may not have yet.
+        let token = password_in(entry, args).filter(|word| tokens::is_token(word));
+        let words = token.map(|token| [&b"AUTH"[..], token]);
+        let auth = table::lookup(b"auth").zip(words.as_ref().map(|words| &words[..]));
+        self.ask(entry, Question::Login, auth)
+    }
+
+    /// Sends the round that this call has begun, if any; how the call then ends.
+    #[inline]
+    pub(super) fn send_round(&mut self) -> Option<Next> {
+        if !self.session.forward.is_collecting() {
+            return None;
+        }
+        self.session.send_round(self.server, self.long || !self.session.has_own_thread());
+        Some(Next::Waiting)
+    }
+}
+
+/// The password or token of an AUTH or HELLO.
+fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
+    if entry.command.name == "auth" {
+        return args.last().copied();
+    }
+    args.get(2..)?.windows(3).find(|words| is_option(words[0], "auth")).map(|words| words[2])
+}

@@ -1,0 +1,117 @@
+//! Whether a call may run data commands, and how a leader stops without failing any.
+
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::{Duration, Instant};
+
+use super::router::Router;
+use super::wire::Role;
+use crate::clock::steady_ms;
+use crate::server::Server;
+use crate::session::Session;
+
+const POLL_INTERVAL: Duration = Duration::from_micros(200);
+
+/// What one call of the executor may do.
+pub(crate) struct Permit<'s> {
+    /// Commands are routed: this is a node of a finalized cluster.
+    pub routes: bool,
+    /// Data commands may run here.
+    pub leads: bool,
+    /// Counts the call, so that a drain waits for it.
+    counted: Option<&'s Router>,
+}
+
+impl Drop for Permit<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(router) = self.counted {
+            router.running.fetch_sub(1, SeqCst);
+        }
+    }
+}
+
+/// While this exists, data commands wait or go to another leader.
+pub struct Drain<'s>(&'s Server);
+
+/// A command was still running when the time was up.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Busy;
+
+impl Drop for Drain<'_> {
+    fn drop(&mut self) {
+        if self.0.serves() {
+            self.0.opening().is_drained.store(false, Relaxed);
+        }
+        self.0.router().drains.fetch_sub(1, SeqCst);
+        self.0.mesh().wake_inbound();
+        self.0.review_leader(steady_ms());
+    }
+}
+
+impl Server {
+    #[inline]
+    pub(crate) fn permit_call(&self, session: &Session) -> Permit<'_> {
+        if !self.forwards() && !session.forward.is_remote {
+            return Permit { routes: false, leads: true, counted: None };
+        }
+        // Before looking, so that a drain either sees this call or is seen by it.
+        self.router().running.fetch_add(1, SeqCst);
+        let permit = Permit { routes: true, leads: true, counted: Some(self.router()) };
+        if self.leads() && !session.forward.is_recalled {
+            return permit;
+        }
+        Permit { routes: true, leads: false, counted: None }
+    }
+
+    /// Whether this node takes data commands.
+    pub(crate) fn leads(&self) -> bool {
+        self.router().drains.load(SeqCst) == 0 && self.serves()
+    }
+
+    pub(super) fn role(&self) -> Role {
+        let is_drained = &self.opening().is_drained;
+        if self.leads() {
+            is_drained.store(false, Relaxed);
+            Role::Leads
+        } else if is_drained.load(Relaxed) {
+            Role::Drained
+        } else {
+            Role::Follows
+        }
+    }
+
+    /// Prepares a leadership transfer: takes no more data commands, and waits for up to `timeout`
+    /// until those that have begun are committed. A log that cannot commit is no reason to stay.
+    ///
+    /// # Errors
+    /// See [`Busy`]. The node then goes on as before.
+    pub fn drain(&self, timeout: Duration) -> Result<Drain<'_>, Busy> {
+        self.router().drains.fetch_add(1, SeqCst);
+        let drain = Drain(self);
+        if !self.forwards() || !self.serves() {
+            return Ok(drain);
+        }
+        self.mesh().wake_inbound();
+        let deadline = Instant::now() + timeout;
+        let wait_until = |is_done: &dyn Fn() -> bool| {
+            while !is_done() && Instant::now() < deadline {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            is_done()
+        };
+        if !wait_until(&|| self.router().running.load(SeqCst) == 0) {
+            return Err(Busy);
+        }
+        let engine = self.engine();
+        let last = engine.hold_reply(engine.written());
+        engine.sync_soon();
+        wait_until(&|| engine.is_durable(last) || engine.wait_failure().is_some());
+        if engine.is_durable(last) {
+            self.opening().released.store(last, Relaxed);
+            self.opening().is_drained.store(true, Relaxed);
+            self.review_leader(steady_ms());
+            self.mesh().wake_inbound();
+        }
+        Ok(drain)
+    }
+}

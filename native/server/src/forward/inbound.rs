@@ -1,0 +1,255 @@
+//! The leader's end of a link: it runs each stream's rounds through the ordinary executor.
+
+mod streams;
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use ferric_engine::Lsn;
+use parking_lot::Mutex;
+
+use super::mesh::Interest;
+use super::outbox::Outbox;
+use super::wire::{Frames, Message, Role};
+use super::{Broken, Endpoint, HEARTBEAT_MS, SUSPECT_MS, Wake};
+use crate::opening::Current;
+use crate::scripts::Script;
+use crate::server::Server;
+use streams::{Returned, Stream};
+
+/// Cached scripts are sent to a new peer while fewer bytes than this wait for it.
+const SCRIPT_BYTES: usize = 1 << 20;
+
+/// Runs a long command on another thread.
+pub type Spawn = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
+
+/// What other threads report. A stream waits for one thing at a time, which bounds their number.
+enum Event {
+    Woken(u64),
+    Returned(u64, Box<Returned>),
+    Synced,
+}
+
+#[derive(Clone)]
+struct Events(Arc<(Mutex<Vec<Event>>, Wake)>);
+
+impl Events {
+    fn push(&self, event: Event) {
+        self.0.0.lock().push(event);
+        (self.0.1)();
+    }
+
+    fn take(&self) -> Vec<Event> {
+        std::mem::take(&mut *self.0.0.lock())
+    }
+}
+
+/// A link that another node has opened to this one.
+pub struct Inbound {
+    server: Arc<Server>,
+    current: Current,
+    /// The link's number in the mesh.
+    number: u64,
+    outbox: Arc<Outbox>,
+    frames: Frames,
+    events: Events,
+    spawn: Spawn,
+    streams: HashMap<u64, Stream>,
+    /// Streams that go on when the others have had their turn.
+    ready: VecDeque<u64>,
+    /// Streams whose replies wait until the log is committed up to here.
+    held: Vec<(Lsn, u64)>,
+    /// The position that the log reports when it is committed, or 0.
+    awaited: Lsn,
+    timers: BTreeSet<(u64, u64)>,
+    /// Scripts that the peer has yet to get.
+    scripts: Vec<Arc<Script>>,
+    /// What the peer has been told last.
+    status: Option<(Role, u64)>,
+    catalog_version: u64,
+    now_ms: u64,
+    received_ms: u64,
+    heartbeat_ms: u64,
+}
+
+impl Inbound {
+    /// Begins a link from the node with this name.
+    pub fn new(server: &Arc<Server>, name: &str, wake: Wake, spawn: Spawn, now_ms: u64) -> Inbound {
+        let outbox = Outbox::new(Arc::clone(&wake));
+        Inbound {
+            server: Arc::clone(server),
+            current: server.current(),
+            number: server.mesh().add_inbound(name, &outbox),
+            outbox,
+            frames: Frames::default(),
+            events: Events(Arc::new((Mutex::default(), wake))),
+            spawn,
+            streams: HashMap::new(),
+            ready: VecDeque::new(),
+            held: Vec::new(),
+            awaited: 0,
+            timers: BTreeSet::new(),
+            scripts: server.scripts().all(),
+            status: None,
+            catalog_version: 0,
+            now_ms,
+            received_ms: now_ms,
+            heartbeat_ms: now_ms,
+        }
+    }
+
+    /// Continues with the latest opening of the store.
+    fn refresh(&mut self, now_ms: u64) -> Result<(), Broken> {
+        self.now_ms = now_ms;
+        if self.outbox.is_closed() {
+            return Err(Broken::Ended);
+        }
+        if self.server.is_replaced() {
+            self.release_replies();
+            self.fail_held();
+            (self.server, self.awaited) = (self.current.get().ok_or(Broken::Ended)?, 0);
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, message: Message<'_>) -> Result<(), Broken> {
+        match message {
+            Message::Heartbeat {} => {}
+            Message::Interest { kind, name, count } => {
+                self.server.mesh().set_remote(self.number, kind, name, count);
+                if kind == Interest::Monitor {
+                    self.server.observation().monitors.recount();
+                }
+            }
+            Message::Open { .. } => self.open(message)?,
+            Message::Run { .. } => self.begin_round(message)?,
+            Message::Resume { stream } => self.resume(stream),
+            Message::Unblock { stream, with_error } => self.unblock(stream, with_error),
+            Message::Close { stream } => self.close(stream),
+            _ => return Err(Broken::Malformed),
+        }
+        Ok(())
+    }
+
+    /// Tells the peer if this node's role has changed.
+    fn announce(&mut self) {
+        let (role, reign) = (self.server.role(), self.server.reign());
+        if role == Role::Leads {
+            self.send_catalog();
+        }
+        if self.status.replace((role, reign)) != Some((role, reign)) {
+            self.outbox.push(Message::Status { role, reign });
+        }
+    }
+
+    /// Called before every reply, so that a client sees its change of a user on its own node.
+    fn send_catalog(&mut self) {
+        if let Some(encoded) = self.server.catalog_since(&mut self.catalog_version) {
+            self.outbox.push(Message::Catalog { encoded: &encoded });
+        }
+    }
+
+    fn send_scripts(&mut self) {
+        while !self.scripts.is_empty() && self.outbox.len() < SCRIPT_BYTES {
+            if let Some((source, is_loaded)) =
+                self.scripts.pop().as_deref().and_then(Script::cached)
+            {
+                self.outbox.push(Message::Script { is_loaded, source });
+            }
+        }
+    }
+
+    /// Sends the replies that have waited for the log, as far as it is committed.
+    fn release_replies(&mut self) {
+        if self.held.is_empty() {
+            return;
+        }
+        let engine = Arc::clone(self.server.engine());
+        let due = self.held.extract_if(.., |(position, _)| engine.is_durable(*position));
+        due.collect::<Vec<_>>().into_iter().for_each(|(_, id)| self.proceed(id));
+        let Some(next) = self.held.iter().map(|(position, _)| *position).min() else { return };
+        if self.awaited >= next {
+            return;
+        }
+        self.awaited = next;
+        let events = self.events.clone();
+        if engine.wait_durable(next, Box::new(move |_| events.push(Event::Synced))).is_some() {
+            if engine.wait_failure().is_some() && !engine.is_durable(next) {
+                self.fail_held();
+            }
+            self.events.push(Event::Synced);
+        }
+    }
+
+    fn fail_held(&mut self) {
+        std::mem::take(&mut self.held).into_iter().for_each(|(_, id)| self.fail(id));
+    }
+}
+
+impl Endpoint for Inbound {
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken> {
+        self.refresh(now_ms)?;
+        self.received_ms = now_ms;
+        let mut frames = std::mem::take(&mut self.frames);
+        let handled = frames.receive(bytes, |message| self.handle(message));
+        self.frames = frames;
+        handled
+    }
+
+    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken> {
+        self.refresh(now_ms)?;
+        if now_ms >= self.heartbeat_ms {
+            (self.heartbeat_ms, self.status) = (now_ms + HEARTBEAT_MS, None);
+            let silence = now_ms.saturating_sub(self.received_ms);
+            if silence > self.server.router().timeout_ms() {
+                return Err(Broken::Silent);
+            }
+            if silence > SUSPECT_MS {
+                self.recall_blocked();
+            }
+        }
+        self.announce();
+        self.send_scripts();
+        while let Some((_, id)) = self.timers.first().copied().filter(|(at, _)| *at <= now_ms) {
+            self.timers.pop_first();
+            self.time_out(id);
+        }
+        for event in self.events.take() {
+            match event {
+                Event::Woken(id) => self.wake(id),
+                Event::Returned(id, returned) => self.take_back(id, *returned),
+                Event::Synced => self.awaited = 0,
+            }
+        }
+        for _ in 0..self.ready.len() {
+            let Some(id) = self.ready.pop_front() else { break };
+            self.execute(id, b"");
+        }
+        self.release_replies();
+        let timer = self.timers.first().map_or(u64::MAX, |(at, _)| *at);
+        let next = if self.ready.is_empty() { timer.min(self.heartbeat_ms) } else { now_ms };
+        Ok(next.saturating_sub(now_ms))
+    }
+
+    fn take_output(&mut self, buffer: &mut Vec<u8>) {
+        self.outbox.take(buffer);
+    }
+
+    fn wind_down(&mut self) -> bool {
+        self.recall_blocked();
+        self.streams.values().all(Stream::is_idle) && self.outbox.len() == 0
+    }
+}
+
+impl Drop for Inbound {
+    fn drop(&mut self) {
+        self.outbox.close();
+        self.streams.clear();
+        self.server.mesh().remove_inbound(self.number);
+        self.server.observation().monitors.recount();
+        if !self.held.is_empty() {
+            // Nobody else is going to have these writes synced.
+            self.server.engine().sync_soon();
+        }
+    }
+}

@@ -1,0 +1,402 @@
+//! One forwarded client on the leader: its session, and how far its round has come.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_engine::Missing;
+use ferric_resp::{Decoder, Protocol};
+
+use super::{Event, Inbound};
+use crate::blocked::WakeReason;
+use crate::clients::{Client, Peer, Transport};
+use crate::control::Control;
+use crate::executor::{Next, Progress};
+use crate::forward::Broken;
+use crate::forward::mesh::client_id;
+use crate::forward::round::{RemoteWatch, deadline_after, encode, time_until};
+use crate::forward::wire::{Message, Stage};
+use crate::server::Server;
+use crate::session::Session;
+use crate::transactions::Multi;
+
+/// After so many bytes of replies, a round waits until its client has taken them.
+const WINDOW: usize = 1 << 20;
+/// A buffer for replies that is larger than this is not kept.
+const KEPT_REPLIES: usize = 4 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// No round is in progress.
+    Idle,
+    /// It is ready, its replies are held, or a worker has it.
+    Running,
+    /// It waits for [`Message::Resume`].
+    Paused,
+    /// It waits for the store, or sleeps.
+    Waiting,
+    Blocked,
+}
+
+pub(super) struct Stream {
+    /// `None` while a worker has it.
+    session: Option<Session>,
+    client: Arc<Client>,
+    state: State,
+    is_login: bool,
+    replies: Vec<u8>,
+    /// What to do when the replies have been sent.
+    next: Next,
+    missing: Missing,
+    took: Duration,
+    unacknowledged: usize,
+    timer: Option<u64>,
+}
+
+/// What a worker has left.
+pub(super) struct Returned {
+    server: Arc<Server>,
+    session: Session,
+    replies: Vec<u8>,
+    progress: Option<Progress>,
+}
+
+impl Stream {
+    pub(super) fn is_idle(&self) -> bool {
+        self.state == State::Idle
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        // A worker may still have the session.
+        self.client.kill();
+    }
+}
+
+/// `None` after a panic, which leaves the session unusable.
+fn run(
+    server: &Server,
+    session: &mut Session,
+    (bytes, replies): (&[u8], &mut Vec<u8>),
+    long: bool,
+) -> Option<Progress> {
+    catch_unwind(AssertUnwindSafe(|| server.execute(session, bytes, replies, long))).ok()
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+impl Inbound {
+    pub(super) fn open(&mut self, message: Message<'_>) -> Result<(), Broken> {
+        let Message::Open {
+            stream: id,
+            address,
+            local,
+            is_unix,
+            is_embedded,
+            is_loopback: loopback,
+            user,
+            is_trusted,
+            is_authenticated,
+            name,
+            db,
+            is_resp3,
+            no_touch,
+            is_replaying,
+            debugs_scripts,
+            max_exec_reply,
+        } = message
+        else {
+            return Err(Broken::Malformed);
+        };
+        let (server, acl) = (&self.server, self.server.acl());
+        let account = if is_trusted { Some(Arc::clone(acl.trusted())) } else { acl.find(user) };
+        let db = u16::try_from(db).ok().filter(|db| *db < server.databases());
+        let Some((account, db)) = account.zip(db) else {
+            log::warn!("refusing forwarded client {}: no such user or database", text(address));
+            // Its round finds no stream, which closes its connection.
+            self.close(id);
+            return Ok(());
+        };
+        let stream = self.streams.entry(id).or_insert_with(|| {
+            let transport = match (is_embedded, is_unix) {
+                (true, _) => Transport::Embedded,
+                (false, true) => Transport::Unix,
+                (false, false) => Transport::Tcp,
+            };
+            let peer = Peer { address: text(address), local: text(local), transport, loopback };
+            let session = server.connect_remote(client_id(self.number, id), peer);
+            Stream {
+                client: Arc::clone(session.client()),
+                session: Some(session),
+                state: State::Idle,
+                is_login: false,
+                replies: Vec::new(),
+                next: Next::Read,
+                missing: Missing::default(),
+                took: Duration::ZERO,
+                unacknowledged: 0,
+                timer: None,
+            }
+        });
+        let is_idle = stream.is_idle();
+        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(Broken::Malformed)?;
+        // Taken before logging in ends the previous one.
+        let hold = is_replaying.then(|| server.engine().hold_expiry());
+        session.log_in(account);
+        session.set_authenticated(is_authenticated);
+        session.set_replay(hold);
+        session.identify(|identity| identity.name = text(name));
+        session.select(db);
+        session.set_protocol(if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
+        session.set_no_touch(no_touch);
+        session.debugs_scripts = debugs_scripts;
+        session.max_exec_reply = usize::try_from(max_exec_reply).unwrap_or(usize::MAX);
+        Ok(())
+    }
+
+    pub(super) fn begin_round(&mut self, message: Message<'_>) -> Result<(), Broken> {
+        let Message::Run { stream: id, is_transaction, is_login, watch, timeout_ms, commands } =
+            message
+        else {
+            return Err(Broken::Malformed);
+        };
+        let Some(stream) = self.streams.get_mut(&id) else {
+            self.reply(id, Stage::Closed, &[], None);
+            return Ok(());
+        };
+        let is_idle = stream.is_idle();
+        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(Broken::Malformed)?;
+        if watch != RemoteWatch::Active {
+            session.unwatch();
+        }
+        session.forward.watch = watch;
+        if is_transaction {
+            session.set_multi(Some(Multi::default()));
+        }
+        session.forward.is_recalled = false;
+        session.running.deadline_ms = deadline_after(timeout_ms);
+        (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);
+        if commands.is_empty() {
+            // The entry node only wants to be up to date with the leader.
+            session.forward.is_declined = !self.server.leads();
+            stream.next = Next::Read;
+            self.proceed(id);
+        } else {
+            self.execute(id, commands);
+        }
+        Ok(())
+    }
+
+    pub(super) fn execute(&mut self, id: u64, bytes: &[u8]) {
+        let Some(Stream { session: Some(session), replies, .. }) = self.streams.get_mut(&id) else {
+            return;
+        };
+        let progress = run(&self.server, session, (bytes, replies), false);
+        self.settle(id, progress);
+    }
+
+    /// Sends the replies of a call, now or when the log is committed.
+    fn settle(&mut self, id: u64, progress: Option<Progress>) {
+        let Some(Progress { wait, next, missing, took, .. }) = progress else {
+            self.close(id);
+            return self.reply(id, Stage::Closed, &[], None);
+        };
+        if let Some(stream) = self.streams.get_mut(&id) {
+            (stream.next, stream.missing) = (next, missing);
+            stream.took += took;
+        }
+        if wait == 0 || self.server.engine().is_durable(wait) {
+            self.proceed(id);
+        } else {
+            self.held.push((wait, id));
+        }
+    }
+
+    /// The log will never confirm a stream's replies.
+    pub(super) fn fail(&mut self, id: u64) {
+        let Some(Stream { session: Some(session), replies, .. }) = self.streams.get_mut(&id) else {
+            return;
+        };
+        replies.clear();
+        if self.server.retry_reads(session) {
+            self.ready.push_back(id);
+        } else {
+            self.close(id);
+            self.reply(id, Stage::Closed, &[], None);
+        }
+    }
+
+    /// Sends a stream's replies, and ends its round or goes on with it.
+    pub(super) fn proceed(&mut self, id: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(session) = &mut stream.session else { return };
+        if std::mem::take(&mut session.forward.is_declined) {
+            let (rest, deadline) = (session.input.decoder.pending(), session.running.deadline_ms);
+            let rest = rest.to_vec();
+            stream.state = State::Idle;
+            // First, so that the entry node does not send them straight back.
+            self.announce();
+            self.reply(id, Stage::Declined, &rest, deadline);
+            if let Some(Stream { session: Some(session), .. }) = self.streams.get_mut(&id) {
+                session.input.decoder = Decoder::new();
+                session.set_multi(None);
+                session.command_done();
+            }
+            return;
+        }
+        match stream.next {
+            Next::Read => {
+                let user = stream.is_login.then(|| session.account().name().to_vec());
+                stream.state = State::Idle;
+                self.send_catalog();
+                self.reply(id, Stage::Done, &user.unwrap_or_default(), None);
+            }
+            Next::Control(Control::Close | Control::Shutdown { .. }) => {
+                self.reply(id, Stage::Closed, &[], None);
+                self.close(id);
+            }
+            _ if stream.replies.is_empty() => self.wait(id),
+            _ if stream.unacknowledged + stream.replies.len() >= WINDOW => {
+                stream.state = State::Paused;
+                self.reply(id, Stage::Paused, &[], None);
+            }
+            _ => {
+                stream.unacknowledged += stream.replies.len();
+                self.reply(id, Stage::Partial, &[], None);
+                self.wait(id);
+            }
+        }
+    }
+
+    fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], deadline_ms: Option<u64>) {
+        let (mut replies, mut left, mut took) = (&mut Vec::new(), 0, Duration::ZERO);
+        if let Some(stream) = self.streams.get_mut(&id) {
+            left = stream.session.as_ref().map_or(0, |it| it.input.decoder.buffered() as u64);
+            (replies, took) = (&mut stream.replies, std::mem::take(&mut stream.took));
+        }
+        let (took_ns, timeout_ms) = (took.as_nanos() as u64, time_until(deadline_ms));
+        let message =
+            Message::Reply { stream: id, stage, left, took_ns, timeout_ms, replies, extra };
+        self.outbox.push(message);
+        replies.clear();
+        replies.shrink_to(KEPT_REPLIES);
+    }
+
+    /// Arranges for a stream to go on when what its next command needs has happened.
+    fn wait(&mut self, id: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(session) = &stream.session else { return };
+        let (engine, events) = (self.server.engine(), self.events.clone());
+        let wake = move || events.push(Event::Woken(id));
+        let (mut blocked, mut timeout_ms) = (None, None);
+        stream.state = State::Waiting;
+        let is_ready = match stream.next {
+            Next::Long => return self.hand_over(id),
+            Next::Busy => engine.wait_room(Box::new(move |_| wake())).is_some(),
+            // What is missing may belong to an earlier opening of the store.
+            Next::Cold if session.forward.generation == self.server.generation() => {
+                engine.fetch(std::mem::take(&mut stream.missing), Box::new(wake));
+                false
+            }
+            Next::Waiting => session.wait_for_job(Box::new(wake)).is_some(),
+            Next::Control(Control::Sleep(ms)) => {
+                timeout_ms = Some(ms);
+                false
+            }
+            Next::Control(Control::Block(ms)) => {
+                let mut command = Vec::new();
+                let waiter = session.blocked();
+                waiter.inspect(|waiter| encode(&mut command, &waiter.command.words()));
+                blocked = Some((command, waiter.and_then(|waiter| waiter.deadline_ms)));
+                (stream.state, timeout_ms) = (State::Blocked, ms);
+                session.on_unblocked(Box::new(wake)).is_some()
+            }
+            _ => true,
+        };
+        if is_ready {
+            return self.wake(id);
+        }
+        // The clock is in whole milliseconds, and a wait must not end early.
+        stream.timer = timeout_ms.map(|ms| self.now_ms.saturating_add(ms).saturating_add(1));
+        self.timers.extend(stream.timer.map(|at| (at, id)));
+        if let Some((command, deadline_ms)) = blocked {
+            self.reply(id, Stage::Blocked, &command, deadline_ms);
+        }
+    }
+
+    pub(super) fn wake(&mut self, id: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if matches!(stream.state, State::Waiting | State::Blocked) {
+            stream.state = State::Running;
+            stream.timer.take().map(|at| self.timers.remove(&(at, id)));
+            self.ready.push_back(id);
+        }
+    }
+
+    pub(super) fn time_out(&mut self, id: u64) {
+        match self.streams.get(&id) {
+            // Whoever ends the wait first wakes the stream.
+            Some(Stream { state: State::Blocked, session: Some(session), .. }) => {
+                session.end_wait()
+            }
+            _ => self.wake(id),
+        }
+    }
+
+    pub(super) fn resume(&mut self, id: u64) {
+        if let Some(stream) = self.streams.get_mut(&id).filter(|it| it.state == State::Paused) {
+            stream.unacknowledged = 0;
+            self.wait(id);
+        }
+    }
+
+    pub(super) fn unblock(&mut self, id: u64, with_error: bool) {
+        let how = if with_error { WakeReason::Error } else { WakeReason::Timeout };
+        self.server.blocked().end(client_id(self.number, id), how);
+    }
+
+    /// Declines the commands that are blocked, so that nothing is popped for a peer that is gone.
+    pub(super) fn recall_blocked(&mut self) {
+        for stream in self.streams.values_mut().filter(|stream| stream.state == State::Blocked) {
+            let Some(session) = &mut stream.session else { continue };
+            session.forward.is_recalled = true;
+            if !self.server.blocked().end(stream.client.id, WakeReason::Again) {
+                session.end_wait();
+            }
+        }
+    }
+
+    pub(super) fn close(&mut self, id: u64) {
+        if let Some(at) = self.streams.remove(&id).and_then(|stream| stream.timer) {
+            self.timers.remove(&(at, id));
+        }
+    }
+
+    /// Has a worker run the next command.
+    fn hand_over(&mut self, id: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Some(mut session) = stream.session.take() else { return };
+        stream.state = State::Running;
+        let (server, events) = (Arc::clone(&self.server), self.events.clone());
+        (self.spawn)(Box::new(move || {
+            let mut replies = Vec::new();
+            let progress = run(&server, &mut session, (b"", &mut replies), true);
+            let returned = Returned { server, session, replies, progress };
+            events.push(Event::Returned(id, Box::new(returned)));
+        }));
+    }
+
+    pub(super) fn take_back(&mut self, id: u64, returned: Returned) {
+        let Returned { server, session, replies, progress } = returned;
+        if let Some(stream) = self.streams.get_mut(&id) {
+            (stream.session, stream.replies) = (Some(session), replies);
+        }
+        match progress.map(|progress| self.server.take_over(&server, progress)) {
+            Some(None) => self.fail(id),
+            progress => self.settle(id, progress.flatten()),
+        }
+    }
+}

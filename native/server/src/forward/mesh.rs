@@ -1,0 +1,255 @@
+//! Notifications between nodes: published messages, invalidations, MONITOR's lines and scripts.
+//!
+//! Clients subscribe on their own node, which tells all others how many want what. A node that
+//! becomes the leader therefore already knows whom to notify, and sends each message once per node.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use ferric_commands::notifications::Post;
+use ferric_values::pattern;
+use parking_lot::{Mutex, RwLock};
+
+use super::outbox::Outbox;
+use super::wire::Message;
+use crate::pubsub::Topic;
+use crate::tracking::Written;
+
+/// A forwarded client's ID on the leader is its own, below a number for its link.
+const STREAM_BITS: u32 = 40;
+const LINKS: u64 = 1 << 22;
+
+/// What clients want to be told. The last two have an empty name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interest {
+    Channel,
+    Pattern,
+    Shard,
+    Monitor,
+    Tracking,
+}
+
+impl Interest {
+    const ALL: [Interest; 5] = [
+        Interest::Channel,
+        Interest::Pattern,
+        Interest::Shard,
+        Interest::Monitor,
+        Interest::Tracking,
+    ];
+}
+
+impl From<Topic> for Interest {
+    fn from(topic: Topic) -> Interest {
+        match topic {
+            Topic::Channel => Interest::Channel,
+            Topic::Pattern => Interest::Pattern,
+            Topic::Shard => Interest::Shard,
+        }
+    }
+}
+
+/// Numbers of clients by name, for each kind of interest.
+type Counts = [HashMap<Box<[u8]>, u64>; Interest::ALL.len()];
+
+/// The interests of this node's clients and of the other nodes'.
+#[derive(Default)]
+pub(crate) struct Mesh {
+    is_enabled: AtomicBool,
+    own: Mutex<Own>,
+    peers: RwLock<Vec<Peer>>,
+    /// How many names the peers have of each kind. While it is 0, nothing is locked.
+    names: [AtomicUsize; Interest::ALL.len()],
+    links: AtomicU64,
+}
+
+#[derive(Default)]
+struct Own {
+    counts: Counts,
+    /// The links that this node has opened.
+    outboxes: Vec<Arc<Outbox>>,
+}
+
+/// A node that has opened a link to this one.
+struct Peer {
+    name: String,
+    link: u64,
+    outbox: Arc<Outbox>,
+    counts: Counts,
+}
+
+impl Peer {
+    fn count(&self, kind: Interest, name: &[u8]) -> u64 {
+        self.counts[kind as usize].get(name).copied().unwrap_or(0)
+    }
+
+    fn receivers(&self, post: Post<'_>) -> u64 {
+        if post.shard {
+            return self.count(Interest::Shard, post.channel);
+        }
+        let patterns = self.counts[Interest::Pattern as usize].iter();
+        let matching = patterns.filter(|(glob, _)| pattern::matches(glob, post.channel));
+        self.count(Interest::Channel, post.channel) + matching.map(|(_, count)| count).sum::<u64>()
+    }
+}
+
+/// The ID that the client of a stream has on the leader.
+pub(super) fn client_id(link: u64, stream: u64) -> u64 {
+    link << STREAM_BITS | stream & ((1 << STREAM_BITS) - 1)
+}
+
+fn set(counts: &mut Counts, kind: Interest, name: &[u8], count: u64) {
+    let names = &mut counts[kind as usize];
+    match names.get_mut(name) {
+        _ if count == 0 => _ = names.remove(name),
+        Some(known) => *known = count,
+        None => _ = names.insert(name.into(), count),
+    }
+}
+
+impl Mesh {
+    /// To be called on a cluster node before it has clients.
+    pub(crate) fn enable(&self) {
+        self.is_enabled.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes that a client of this node has gained (1) or given up (-1) an interest.
+    pub(crate) fn note(&self, kind: Interest, name: &[u8], change: i64) {
+        if !self.is_enabled.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut own = self.own.lock();
+        let before = own.counts[kind as usize].get(name).copied().unwrap_or(0);
+        let count = before.saturating_add_signed(change);
+        set(&mut own.counts, kind, name, count);
+        own.outboxes.iter().for_each(|it| it.send(Message::Interest { kind, name, count }));
+    }
+
+    /// Sends this node's interests on a new link, and keeps doing so.
+    pub(super) fn add_outbound(&self, outbox: &Arc<Outbox>) {
+        let mut own = self.own.lock();
+        for kind in Interest::ALL {
+            for (name, &count) in &own.counts[kind as usize] {
+                outbox.push(Message::Interest { kind, name, count });
+            }
+        }
+        own.outboxes.push(Arc::clone(outbox));
+    }
+
+    pub(super) fn remove_outbound(&self, outbox: &Arc<Outbox>) {
+        self.own.lock().outboxes.retain(|other| !Arc::ptr_eq(other, outbox));
+    }
+
+    /// Adds a peer's link and returns its number. Its earlier link is closed: commands that are
+    /// still on their way there must not run after later ones.
+    pub(super) fn add_inbound(&self, name: &str, outbox: &Arc<Outbox>) -> u64 {
+        let link = self.links.fetch_add(1, Ordering::Relaxed) % LINKS + 1;
+        let (name, outbox) = (name.to_owned(), Arc::clone(outbox));
+        self.change_peers(|peers| {
+            peers.extract_if(.., |peer| peer.name == name).for_each(|peer| peer.outbox.close());
+            peers.push(Peer { name, link, outbox, counts: Counts::default() });
+        });
+        link
+    }
+
+    pub(super) fn remove_inbound(&self, link: u64) {
+        self.change_peers(|peers| peers.retain(|peer| peer.link != link));
+    }
+
+    pub(super) fn set_remote(&self, link: u64, kind: Interest, name: &[u8], count: u64) {
+        self.change_peers(|peers| {
+            if let Some(peer) = peers.iter_mut().find(|peer| peer.link == link) {
+                set(&mut peer.counts, kind, name, count);
+            }
+        });
+    }
+
+    fn change_peers(&self, change: impl FnOnce(&mut Vec<Peer>)) {
+        let mut peers = self.peers.write();
+        change(&mut peers);
+        for (kind, names) in self.names.iter().enumerate() {
+            names.store(peers.iter().map(|peer| peer.counts[kind].len()).sum(), Ordering::SeqCst);
+        }
+    }
+
+    /// How many names of this kind other nodes have, a name counting once per node.
+    #[inline]
+    pub(crate) fn len(&self, kind: Interest) -> usize {
+        self.names[kind as usize].load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(crate) fn has_subscribers(&self) -> bool {
+        Topic::ALL.into_iter().any(|topic| self.len(topic.into()) > 0)
+    }
+
+    /// These names.
+    pub(crate) fn names(&self, kind: Interest) -> Vec<Arc<[u8]>> {
+        let peers = self.peers.read();
+        let names = peers.iter().flat_map(|peer| peer.counts[kind as usize].keys());
+        names.map(|name| Arc::from(&**name)).collect()
+    }
+
+    /// How many clients of other nodes have this interest.
+    pub(crate) fn count(&self, kind: Interest, name: &[u8]) -> usize {
+        self.peers.read().iter().map(|peer| peer.count(kind, name) as usize).sum()
+    }
+
+    /// How many clients of other nodes would get a message.
+    pub(crate) fn receivers(&self, post: Post<'_>) -> usize {
+        self.peers.read().iter().map(|peer| peer.receivers(post) as usize).sum()
+    }
+
+    /// Sends it to them, and returns their number.
+    pub(crate) fn publish(&self, post: Post<'_>) -> usize {
+        let (Post { shard, channel, message }, mut total) = (post, 0);
+        for peer in self.peers.read().iter() {
+            let receivers = peer.receivers(post);
+            if receivers > 0 {
+                peer.outbox.notify(Message::Publish { shard, channel, message });
+            }
+            total += receivers as usize;
+        }
+        total
+    }
+
+    fn each_with(&self, kind: Interest, visit: impl FnMut(&Peer)) {
+        if self.len(kind) > 0 {
+            self.peers.read().iter().filter(|peer| peer.count(kind, b"") > 0).for_each(visit);
+        }
+    }
+
+    pub(crate) fn show(&self, line: &[u8]) {
+        self.each_with(Interest::Monitor, |peer| peer.outbox.notify(Message::Monitor { line }));
+    }
+
+    pub(crate) fn invalidate(&self, written: &[Written<'_>]) {
+        self.each_with(Interest::Tracking, |peer| {
+            let stream_of = |id: u64| id.checked_sub(client_id(peer.link, 0));
+            for (number, &Written { key, by, .. }) in written.iter().enumerate() {
+                let by = by.and_then(stream_of).filter(|id| id >> STREAM_BITS == 0).unwrap_or(0);
+                let is_last = number + 1 == written.len();
+                peer.outbox.notify(Message::Invalidate { key, by, is_last });
+            }
+        });
+    }
+
+    pub(crate) fn invalidate_all(&self) {
+        self.each_with(Interest::Tracking, |peer| peer.outbox.notify(Message::InvalidateAll {}));
+    }
+
+    pub(crate) fn share_script(&self, source: &[u8], is_loaded: bool) {
+        let message = Message::Script { is_loaded, source };
+        self.peers.read().iter().for_each(|peer| peer.outbox.notify(message));
+    }
+
+    pub(crate) fn flush_scripts(&self) {
+        self.peers.read().iter().for_each(|peer| peer.outbox.send(Message::ScriptsFlushed {}));
+    }
+
+    /// Has the peers told at once if this node's role or catalog has changed.
+    pub(crate) fn wake_inbound(&self) {
+        self.peers.read().iter().for_each(|peer| peer.outbox.wake());
+    }
+}

@@ -1,0 +1,147 @@
+//! The entry node's end of a link: replies go to their clients, notifications to its registries.
+
+use std::sync::Arc;
+
+use ferric_commands::notifications::Post;
+
+use super::outbox::Outbox;
+use super::router::Link;
+use super::wire::{Frames, Message};
+use super::{Broken, Endpoint, HEARTBEAT_MS, SUSPECT_MS, Wake};
+use crate::catalog::Catalog;
+use crate::opening::Current;
+use crate::server::Server;
+use crate::tracking::{Sending, Written};
+
+/// A link that this node has opened to another one.
+pub struct Outbound {
+    server: Current,
+    link: Arc<Link>,
+    frames: Frames,
+    /// Keys that have changed together, and by whom, until the last one has arrived.
+    changed: Vec<(Box<[u8]>, u64)>,
+    now_ms: u64,
+    received_ms: u64,
+    heartbeat_ms: u64,
+    is_silent: bool,
+}
+
+impl Outbound {
+    /// Begins a link.
+    pub fn new(server: &Arc<Server>, wake: Wake, now_ms: u64) -> Outbound {
+        let outbox = Outbox::new(wake);
+        server.mesh().add_outbound(&outbox);
+        Outbound {
+            link: server.router().add(outbox),
+            server: server.current(),
+            frames: Frames::default(),
+            changed: Vec::new(),
+            now_ms,
+            received_ms: now_ms,
+            heartbeat_ms: now_ms,
+            is_silent: false,
+        }
+    }
+
+    fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), Broken> {
+        let sending = || Sending::now(server.config());
+        match message {
+            Message::Reply { stream, stage, left, took_ns, timeout_ms, replies, extra } => {
+                // The client may be gone.
+                let Some(slot) = self.link.streams.lock().get(&stream).cloned() else {
+                    return Ok(());
+                };
+                slot.put(stage, |update| {
+                    if !replies.is_empty() {
+                        update.replies.extend_from_slice(replies);
+                        update.left = left as usize;
+                    }
+                    update.took_ns += took_ns;
+                    (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
+                });
+            }
+            Message::Status { role, reign } => {
+                if server.router().note_status(&self.link, role, reign) {
+                    server.review_leader(self.now_ms);
+                }
+            }
+            Message::Catalog { encoded } => {
+                let catalog = Catalog::decode(encoded).ok_or(Broken::Malformed)?;
+                server.router().note_catalog(&self.link, catalog);
+                server.review_leader(self.now_ms);
+            }
+            Message::Script { is_loaded, source } => server.scripts().adopt(source, is_loaded),
+            Message::ScriptsFlushed {} => server.scripts().flush_here(),
+            Message::Publish { shard, channel, message } => {
+                let Sending { limit, now_ms } = sending();
+                server.pubsub().publish_here(Post { shard, channel, message }, limit, || now_ms);
+            }
+            Message::Monitor { line } => {
+                let Sending { limit, now_ms } = sending();
+                server.observation().monitors.show_here(&line.into(), limit, now_ms);
+            }
+            Message::Invalidate { key, by, is_last } => {
+                self.changed.push((key.into(), by));
+                if is_last {
+                    let changed = std::mem::take(&mut self.changed);
+                    let written = changed.iter().map(|(key, by)| Written {
+                        key,
+                        by: Some(*by).filter(|by| *by != 0),
+                        known: false,
+                    });
+                    server.tracking().invalidate_here(&written.collect::<Vec<_>>(), sending());
+                }
+            }
+            Message::InvalidateAll {} => server.tracking().invalidate_all_here(sending()),
+            Message::Overflow {} => {
+                log::warn!(
+                    "disconnecting subscribers: the leader publishes faster than it can send"
+                );
+                server.tracking().invalidate_all_here(sending());
+                server.disconnect_listeners();
+            }
+            _ => return Err(Broken::Malformed),
+        }
+        Ok(())
+    }
+}
+
+impl Endpoint for Outbound {
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken> {
+        (self.now_ms, self.received_ms) = (now_ms, now_ms);
+        let server = self.server.get().ok_or(Broken::Ended)?;
+        let mut frames = std::mem::take(&mut self.frames);
+        let handled = frames.receive(bytes, |message| self.handle(&server, message));
+        self.frames = frames;
+        handled
+    }
+
+    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken> {
+        self.now_ms = now_ms;
+        if now_ms >= self.heartbeat_ms {
+            self.heartbeat_ms = now_ms + HEARTBEAT_MS;
+            self.link.outbox.push(Message::Heartbeat {});
+            let server = self.server.get().ok_or(Broken::Ended)?;
+            let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
+            let is_superseded = silence > SUSPECT_MS
+                && router.has_other_leader(&self.link)
+                && !self.link.streams.lock().is_empty();
+            self.is_silent = is_superseded || silence > router.timeout_ms();
+        }
+        if self.is_silent { Err(Broken::Silent) } else { Ok(self.heartbeat_ms - now_ms) }
+    }
+
+    fn take_output(&mut self, buffer: &mut Vec<u8>) {
+        self.link.outbox.take(buffer);
+    }
+}
+
+impl Drop for Outbound {
+    fn drop(&mut self) {
+        let silent_since = self.is_silent.then_some(self.received_ms);
+        match self.server.get() {
+            Some(server) => server.end_link(&self.link, silent_since, self.now_ms),
+            None => self.link.end(),
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! What becomes of a round on the entry node: replies, another attempt, or an unknown outcome.
+
+use std::time::Duration;
+
+use ferric_resp::Encoder;
+
+use super::round::{
+    Answer, Phase, Purpose, Question, RemoteWatch, Round, deadline_after, encode, with_first,
+};
+use super::slot::Update;
+use super::wire::{Message, Stage};
+use crate::clock::{steady_ms, wall_clock_us};
+use crate::control::Control;
+use crate::executor::Next;
+use crate::server::Server;
+use crate::session::Session;
+
+/// The buffers of a round that are larger than this are not kept for the next one.
+const KEPT_BYTES: usize = 4 << 10;
+/// Bytes of messages that one call writes.
+const MAX_MAIL: usize = 1 << 20;
+
+/// How a call of the executor goes on.
+pub(crate) enum Resumed {
+    /// With the session's next command.
+    Ready,
+    /// The same, after a round has been answered.
+    Answered,
+    /// It ends like this.
+    Stopped(Next),
+    /// A command may or may not have run.
+    Unknown,
+}
+
+impl Server {
+    /// Appends the replies that have arrived for a session to `out`, after the messages that have
+    /// if `takes_mail`. On a node that has stopped leading, takes back a blocked command.
+    pub(crate) fn resume_forwarded(
+        &self,
+        session: &mut Session,
+        leads: bool,
+        out: &mut Vec<u8>,
+        takes_mail: bool,
+    ) -> Resumed {
+        session.forward.held = None;
+        session.forward.reads.clear();
+        if !leads && let Some(waiter) = session.resuming() {
+            let mut command = Vec::new();
+            encode(&mut command, &waiter.command.words());
+            session.resume(None);
+            session.give_back(command, waiter.silent, waiter.deadline_ms);
+        }
+        let (update, unblock) = match &session.forward.stream {
+            Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
+            _ => return Resumed::Ready,
+        };
+        let Update { stage, replies, left, took_ns, timeout_ms, extra } = update;
+        if !replies.is_empty() {
+            session.forward.round.blocked = None;
+        }
+        if takes_mail && !session.holds_mail() {
+            take_mail(session, out);
+        }
+        if !replies.is_empty() {
+            self.note_answered(session, left, Duration::from_nanos(took_ns), replies.len());
+            let round = &mut session.forward.round;
+            match round.purpose {
+                Purpose::Commands if round.is_silent => {}
+                Purpose::Commands if out.is_empty() && replies.len() > KEPT_BYTES => *out = replies,
+                Purpose::Commands => out.extend_from_slice(&replies),
+                _ => round.kept.extend_from_slice(&replies),
+            }
+        }
+        let round = &mut session.forward.round;
+        round.deadline_ms = deadline_after(timeout_ms).or(round.deadline_ms);
+        let resumed = match stage {
+            Some(stage @ (Stage::Done | Stage::Declined | Stage::Closed | Stage::Lost)) => {
+                let unblock = unblock.or(session.forward.unblock);
+                session.forward.unblock = unblock.filter(|_| stage != Stage::Done);
+                return end_round(session, stage, extra, out);
+            }
+            stage => go_on(session, stage, extra),
+        };
+        if takes_mail && !session.holds_mail() {
+            take_mail(session, out);
+        }
+        resumed
+    }
+
+    /// Counts the commands of a round but for its last `left` bytes, as if they had run here.
+    fn note_answered(&self, session: &mut Session, left: usize, took: Duration, bytes_out: usize) {
+        let round = &session.forward.round;
+        let end = round.bytes.len().saturating_sub(left);
+        let (first, last) = (round.answered, round.commands.partition_point(|(_, at)| *at <= end));
+        session.forward.round.answered = last.max(first);
+        let round = &session.forward.round;
+        if round.purpose != Purpose::Commands || last <= first {
+            return;
+        }
+        let (each, tunables) = (took / (last - first) as u32, self.config().tunables());
+        let is_slow = (0..=each.as_micros() as i64).contains(&tunables.slowlog_slower_than.get());
+        let mut start = first.checked_sub(1).map_or(0, |before| round.commands[before].1);
+        let mut watches = false;
+        for &(entry, end) in &round.commands[first..last] {
+            self.stats().executed(entry.index, 1, 0, each);
+            watches |= entry.command.name == "watch";
+            if is_slow || tunables.latency_threshold.get() > 0 {
+                with_first(&round.bytes[start..end], |args| {
+                    let (client, now_us) = (session.client(), wall_clock_us());
+                    self.observation().took(client, (entry, args), each, now_us, tunables);
+                });
+            }
+            start = end;
+        }
+        self.stats().batch(steady_ms(), (last - first) as u64, 0, bytes_out);
+        if watches && session.forward.watch == RemoteWatch::None {
+            session.forward.watch = RemoteWatch::Active;
+        }
+    }
+
+    /// To be called when the log will never confirm the replies of a session's last call. If that
+    /// only read, and this node no longer leads, has it repeated by the next call and returns true.
+    pub fn retry_reads(&self, session: &mut Session) -> bool {
+        !self.serves() && session.repeat_reads()
+    }
+}
+
+impl Session {
+    /// Gives back the commands of the last call, if they only read.
+    pub(crate) fn repeat_reads(&mut self) -> bool {
+        let reads = std::mem::take(&mut self.forward.reads);
+        let repeats = !reads.is_empty();
+        if repeats {
+            self.give_back(reads, false, None);
+        }
+        repeats
+    }
+}
+
+fn take_mail(session: &Session, out: &mut Vec<u8>) {
+    let mailbox = session.client().mailbox();
+    if mailbox.bytes() > 0 {
+        let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
+        if !mailbox.take(&mut reply, MAX_MAIL) {
+            mailbox.tell(crate::pubsub::MailNews::Arrived);
+        }
+        *out = reply.into_inner();
+    }
+}
+
+/// The round has not ended.
+fn go_on(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed {
+    let id = session.id();
+    let forward = &mut session.forward;
+    match (stage, &forward.stream) {
+        (Some(Stage::Paused), Some(stream)) => {
+            stream.link.outbox.send(Message::Resume { stream: id })
+        }
+        (Some(Stage::Blocked), Some(stream)) => {
+            forward.unblock.take().map(|with_error| stream.link.unblock(id, with_error));
+            forward.round.blocked = Some(extra);
+        }
+        _ => {}
+    }
+    let is_blocked = forward.round.blocked.is_some();
+    session.client().set_blocked(is_blocked);
+    Resumed::Stopped(match is_blocked {
+        true if session.client().is_revoked() => Next::Control(Control::Close),
+        // The leader keeps the time.
+        true => Next::Control(Control::Block(None)),
+        false => Next::Waiting,
+    })
+}
+
+fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<u8>) -> Resumed {
+    let mut round = std::mem::take(&mut session.forward.round);
+    session.client().set_blocked(false);
+    let is_revoked = session.client().end_forwarding();
+    if matches!(stage, Stage::Closed | Stage::Lost) {
+        session.forward.unbind();
+    }
+    let resumed = match (round.purpose, stage) {
+        (Purpose::Question(question), Stage::Done) => {
+            if question == Question::Login && !round.bytes.is_empty() {
+                session.forward.outdate();
+            }
+            let (index, commands, replies) = (round.index, round.bytes, round.kept);
+            let (count, user) = (round.commands.len(), extra);
+            let answer = Answer { question, index, count, commands, replies, user, is_revoked };
+            session.running.answer = Some(Box::new(answer));
+            return Resumed::Ready;
+        }
+        (Purpose::Commands, Stage::Done) => Resumed::Answered,
+        // The next leader knows the client's interests as well.
+        (Purpose::Confirmation, _) => {
+            out.extend_from_slice(&round.kept);
+            Resumed::Answered
+        }
+        (_, Stage::Closed | Stage::Lost) if round.is_in_doubt() => {
+            if round.purpose == Purpose::Question(Question::Transaction) {
+                session.leave_multi();
+            }
+            session.forward.unblock = None;
+            session.command_done();
+            Resumed::Unknown
+        }
+        (_, Stage::Closed) => Resumed::Stopped(Next::Control(Control::Close)),
+        (Purpose::Question(_), _) => Resumed::Ready,
+        (Purpose::Commands, stage) => {
+            let commands = unanswered(&mut round, stage, extra);
+            if round.is_chosen && round.answered == 0 {
+                session.client().tracking().choose();
+            }
+            session.give_back(commands, round.is_silent, round.deadline_ms);
+            Resumed::Ready
+        }
+    };
+    if round.bytes.capacity() <= KEPT_BYTES {
+        round.bytes.clear();
+        round.commands.clear();
+        let Round { bytes, commands, .. } = round;
+        session.forward.round = Round { bytes, commands, ..Round::default() };
+    }
+    if is_revoked { Resumed::Stopped(Next::Control(Control::Close)) } else { resumed }
+}
+
+/// The commands to send again.
+fn unanswered(round: &mut Round, stage: Stage, extra: Vec<u8>) -> Vec<u8> {
+    if stage == Stage::Declined || !extra.is_empty() {
+        return extra;
+    }
+    // The leader's version of a blocked XREAD has an ID in place of `$`.
+    round.blocked.take().filter(|command| !command.is_empty()).unwrap_or_else(|| {
+        let start = round.answered.checked_sub(1).map_or(0, |last| round.commands[last].1);
+        round.bytes[start..].to_vec()
+    })
+}

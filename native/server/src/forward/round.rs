@@ -1,0 +1,406 @@
+//! A session's part in forwarding: its stream to the leader, and the round that it sends there.
+
+use std::sync::Arc;
+
+use ferric_commands::Args;
+use ferric_commands::table::CommandEntry;
+use ferric_resp::{Decoder, Encoder, Limits, Protocol, Step};
+
+use super::has_effects;
+use super::router::Link;
+use super::slot::Slot;
+use super::wire::{Message, Stage};
+use crate::acl::Account;
+use crate::clients::Transport;
+use crate::clock::steady_ms;
+use crate::server::Server;
+use crate::session::{ReplyMode, Session};
+
+/// No further command joins a round that has so many bytes.
+const MAX_ROUND_BYTES: usize = 256 << 10;
+
+/// What a round is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Commands whose replies go to the client.
+    #[default]
+    Commands,
+    /// Nothing. A reply waits until the leader has received everything that was sent before.
+    Confirmation,
+    /// The command stays in the input, and is dispatched again with the leader's [`Answer`].
+    Question(Question),
+}
+
+/// What a command asks the leader before it runs here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// To run the transaction.
+    Transaction,
+    /// For the current users, and whose token it is if there is an AUTH.
+    Login,
+    /// To set the cluster-wide parameters.
+    Parameters,
+}
+
+/// The leader's answer to a [`Question`].
+pub(crate) struct Answer {
+    pub question: Question,
+    /// The index of the command that has asked.
+    pub index: usize,
+    /// How many commands were sent, the commands, and their replies.
+    pub count: usize,
+    pub commands: Vec<u8>,
+    pub replies: Vec<u8>,
+    /// Who is logged in after a login.
+    pub user: Vec<u8>,
+    /// The connection is to be closed after the command.
+    pub is_revoked: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    #[default]
+    Idle,
+    /// More commands may join.
+    Open,
+    Full,
+    Sent,
+}
+
+#[derive(Default)]
+pub(super) struct Round {
+    pub phase: Phase,
+    pub purpose: Purpose,
+    /// The index of the command that asks a question.
+    pub index: usize,
+    pub bytes: Vec<u8>,
+    /// The commands, each with where it ends in `bytes`.
+    pub commands: Vec<(&'static CommandEntry, usize)>,
+    /// How many of them are answered.
+    pub answered: usize,
+    /// Replies that the client does not get yet.
+    pub kept: Vec<u8>,
+    /// CLIENT REPLY has turned the replies off.
+    pub is_silent: bool,
+    /// CLIENT CACHING was called for the first command.
+    pub is_chosen: bool,
+    /// The leader has said that the command waits, and how to send it again if for a key.
+    pub blocked: Option<Vec<u8>>,
+    pub deadline_ms: Option<u64>,
+}
+
+impl Round {
+    /// Whether a command may have had an effect that the client has not been told of.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        // A transaction runs at its end, whichever of its commands are answered.
+        let first = if self.purpose == Purpose::Commands { self.answered } else { 0 };
+        self.commands[first..].iter().any(|(entry, _)| has_effects(entry))
+    }
+}
+
+/// Whether the leader watches keys for the client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RemoteWatch {
+    #[default]
+    None,
+    Active,
+    /// It did, in a session that is gone. The next transaction fails.
+    Lost,
+}
+
+/// What the leader's session has been set to.
+struct Mirrored {
+    account: Arc<Account>,
+    settings: (u16, Protocol, [bool; 4]),
+}
+
+/// The client's session on another node.
+pub(super) struct Stream {
+    id: u64,
+    pub link: Arc<Link>,
+    pub slot: Arc<Slot>,
+    mirrored: Option<Mirrored>,
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.link.streams.lock().remove(&self.id);
+        self.link.outbox.send(Message::Close { stream: self.id });
+    }
+}
+
+/// What a session knows about forwarding.
+#[derive(Default)]
+pub(crate) struct Forward {
+    /// On the leader: the session stands for a client of another node.
+    pub is_remote: bool,
+    /// It is to run nothing more of its round.
+    pub is_recalled: bool,
+    /// The rest of its input has not run, and goes back to that node.
+    pub is_declined: bool,
+    /// The opening of the store in which it has last run a data command.
+    pub generation: u64,
+    /// The leader's reign at its last data command, or 0.
+    pub reign: u64,
+    /// With `async` durability: it has written in that reign.
+    pub has_written: bool,
+    /// A leader has failed since it wrote, which its next WAIT has to say.
+    pub may_have_lost_writes: bool,
+    /// It has logged in while no leader was known, against this revision of the users.
+    pub unverified: Option<u64>,
+    pub watch: RemoteWatch,
+    /// Says when to look for a leader again.
+    pub held: Option<Arc<Slot>>,
+    /// Commands that have not run, and come before the session's input.
+    pub again: Vec<u8>,
+    /// The commands of the last call, if they only read and their replies await the log.
+    pub reads: Vec<u8>,
+    /// A CLIENT UNBLOCK for the command in `again`.
+    pub(super) unblock: Option<bool>,
+    pub(super) stream: Option<Stream>,
+    pub(super) round: Round,
+}
+
+impl Forward {
+    /// Whether a round has begun in this call, so that nothing else may be answered in it.
+    #[inline]
+    pub(crate) fn is_collecting(&self) -> bool {
+        matches!(self.round.phase, Phase::Open | Phase::Full)
+    }
+
+    /// Whether another command, with or without a reply, may join that round.
+    pub(crate) fn has_space(&self, mode: ReplyMode) -> bool {
+        self.round.phase == Phase::Open && self.round.is_silent == (mode != ReplyMode::On)
+    }
+
+    /// What says when the session can go on, if it waits for another node.
+    pub(crate) fn awaited(&self) -> Option<&Arc<Slot>> {
+        let stream = self.stream.as_ref().filter(|_| self.round.phase == Phase::Sent);
+        self.held.as_ref().or(stream.map(|stream| &stream.slot))
+    }
+
+    /// Ends the wait for a key on another node, as a timeout does.
+    pub(crate) fn cancel_wait(&self) {
+        if let Some(stream) = &self.stream {
+            stream.link.unblock(stream.id, false);
+        }
+    }
+
+    /// The leader's session has to be updated before the next round.
+    pub(crate) fn outdate(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.mirrored = None;
+        }
+    }
+
+    /// Ends the session on another node, if there is one.
+    #[inline]
+    pub(crate) fn unbind(&mut self) {
+        if self.stream.take().is_some() && self.watch == RemoteWatch::Active {
+            self.watch = RemoteWatch::Lost;
+        }
+    }
+
+    /// Adds a command to the round that has begun.
+    pub(crate) fn add(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
+        let round = &mut self.round;
+        encode(&mut round.bytes, args);
+        round.commands.push((entry, round.bytes.len()));
+        if round.bytes.len() >= MAX_ROUND_BYTES {
+            round.phase = Phase::Full;
+        }
+    }
+
+    /// Lets no further command join it.
+    pub(crate) fn seal(&mut self) {
+        self.round.phase = Phase::Full;
+    }
+
+    /// Keeps the reply that a [`Purpose::Confirmation`] delays.
+    pub(crate) fn keep(&mut self, reply: &[u8]) {
+        self.round.kept.extend_from_slice(reply);
+    }
+}
+
+impl Session {
+    /// Makes sure that the client's stream is on this link.
+    pub(crate) fn bind(&mut self, link: Arc<Link>) {
+        if self.forward.stream.as_ref().is_some_and(|stream| Arc::ptr_eq(&stream.link, &link)) {
+            return;
+        }
+        self.forward.unbind();
+        let (id, slot) = (self.id(), Arc::<Slot>::default());
+        link.streams.lock().insert(id, Arc::clone(&slot));
+        self.forward.stream = Some(Stream { id, link, slot, mirrored: None });
+    }
+
+    /// Begins a round on the stream, for the command that is being dispatched.
+    pub(crate) fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
+        let is_chosen = self.client().tracking().is_chosen();
+        let round = &mut self.forward.round;
+        round.phase = if purpose == Purpose::Commands { Phase::Open } else { Phase::Full };
+        (round.purpose, round.index, round.is_chosen) = (purpose, entry.index, is_chosen);
+        round.is_silent = self.reply_mode != ReplyMode::On;
+        round.deadline_ms = self.running.deadline_ms;
+    }
+
+    /// Sends the round that has begun. Unless `wakes`, it waits for [`Server::flush_forwarded`].
+    pub(crate) fn send_round(&mut self, server: &Server, wakes: bool) {
+        let Some(mut stream) = self.forward.stream.take() else { return };
+        self.mirror(server, &mut stream);
+        self.client().begin_forwarding();
+        let round = &mut self.forward.round;
+        round.phase = Phase::Sent;
+        let is_sent = stream.link.outbox.push(Message::Run {
+            stream: stream.id,
+            is_transaction: round.purpose == Purpose::Question(Question::Transaction),
+            is_login: round.purpose == Purpose::Question(Question::Login),
+            watch: self.forward.watch,
+            timeout_ms: time_until(round.deadline_ms),
+            commands: &round.bytes,
+        });
+        if !is_sent {
+            stream.slot.put(Stage::Declined, |update| update.extra = round.bytes.clone());
+        } else if wakes {
+            stream.link.outbox.wake();
+        }
+        self.forward.stream = Some(stream);
+    }
+
+    /// Tells the leader who the client is and what it has selected, if that has changed.
+    fn mirror(&self, server: &Server, stream: &mut Stream) {
+        let flags =
+            [self.is_authenticated(), self.no_touch(), self.is_replaying(), self.debugs_scripts];
+        let (account, settings) = (self.account(), (self.db(), self.protocol(), flags));
+        let is_same = |it: &Mirrored| Arc::ptr_eq(&it.account, account) && it.settings == settings;
+        if stream.mirrored.as_ref().is_some_and(is_same) {
+            return;
+        }
+        stream.mirrored = Some(Mirrored { account: Arc::clone(account), settings });
+        let peer = self.peer();
+        stream.link.outbox.push(Message::Open {
+            stream: stream.id,
+            address: peer.address.as_bytes(),
+            local: peer.local.as_bytes(),
+            is_unix: peer.transport == Transport::Unix,
+            is_embedded: peer.transport == Transport::Embedded,
+            is_loopback: peer.loopback,
+            user: account.name(),
+            is_trusted: Arc::ptr_eq(account, server.acl().trusted()),
+            is_authenticated: self.is_authenticated(),
+            name: self.identity().name.as_bytes(),
+            db: self.db().into(),
+            is_resp3: self.protocol() == Protocol::Resp3,
+            no_touch: self.no_touch(),
+            is_replaying: self.is_replaying(),
+            debugs_scripts: self.debugs_scripts,
+            max_exec_reply: self.max_exec_reply as u64,
+        });
+    }
+
+    /// Whether messages must not get ahead of a reply that has yet to be written: the confirmation
+    /// of a subscription, or a value that an invalidation is about.
+    pub(crate) fn holds_mail(&self) -> bool {
+        let round = &self.forward.round;
+        let is_pending = round.phase != Phase::Idle && round.blocked.is_none();
+        self.running.answer.is_some()
+            || is_pending
+                && (round.purpose == Purpose::Confirmation || self.client().tracking().is_on())
+    }
+
+    /// Has commands that did not run dispatched again.
+    pub(crate) fn give_back(&mut self, commands: Vec<u8>, is_silent: bool, deadline: Option<u64>) {
+        self.command_done();
+        self.running.deadline_ms = deadline;
+        if is_silent && self.reply_mode == ReplyMode::On {
+            self.reply_mode = ReplyMode::Skip;
+        }
+        self.forward.again = commands;
+    }
+
+    /// Puts the commands that were given back in front of the input.
+    pub(crate) fn requeue(&mut self, limits: &Limits) {
+        if self.forward.again.is_empty() {
+            return;
+        }
+        let mut input = std::mem::take(&mut self.forward.again);
+        let mut before = std::mem::take(&mut self.input.decoder);
+        input.extend_from_slice(before.pending());
+        if before.buffered() == 0 && matches!(before.feed(&[], limits).next(), Step::Error(_)) {
+            // The decoder has dropped the malformed input that must still end the connection.
+            input.extend_from_slice(b"*?\r\n");
+        }
+        drop(self.input.decoder.feed(&input, limits));
+    }
+}
+
+/// Appends a command as clients send it.
+pub(crate) fn encode(out: &mut Vec<u8>, args: Args<'_>) {
+    let mut encoder = Encoder::with_buffer(std::mem::take(out), Protocol::Resp2);
+    encoder.array(args.len());
+    args.iter().for_each(|word| encoder.bulk(word));
+    *out = encoder.into_inner();
+}
+
+/// Calls `visit` with the arguments of the first command in what [`encode`] has written.
+pub(crate) fn with_first<T>(bytes: &[u8], visit: impl FnOnce(Args<'_>) -> T) -> T {
+    let limits = Limits { max_bulk: usize::MAX, max_query: usize::MAX, ..Limits::authenticated() };
+    let mut decoder = Decoder::new();
+    let mut feed = decoder.feed(bytes, &limits);
+    feed.next();
+    let visited = visit(&feed.args().iter().collect::<Vec<_>>());
+    feed.discard();
+    visited
+}
+
+/// A deadline as it is sent: the time that is left, or 0 for none.
+pub(super) fn time_until(deadline_ms: Option<u64>) -> u64 {
+    deadline_ms.map_or(0, |end| end.saturating_sub(steady_ms()).max(1))
+}
+
+/// The reverse.
+pub(super) fn deadline_after(timeout_ms: u64) -> Option<u64> {
+    (timeout_ms > 0).then(|| steady_ms().saturating_add(timeout_ms))
+}
+
+impl Answer {
+    /// The reply to EXEC. Each command before it has been answered by one line.
+    pub(crate) fn exec_reply(&self) -> &[u8] {
+        let mut rest = &self.replies[..];
+        for _ in 1..self.count {
+            rest = memchr::memchr(b'\n', rest).map_or(rest, |end| &rest[end + 1..]);
+        }
+        rest
+    }
+
+    /// If the leader was asked about this token: the name of its user, if it is valid.
+    pub(crate) fn holder_of(&self, token: &[u8]) -> Option<Option<&[u8]>> {
+        let is_asked = self.question == Question::Login
+            && self.count > 0
+            && with_first(&self.commands, |args| args.last() == Some(&token));
+        is_asked.then(|| self.replies.starts_with(b"+").then_some(&self.user[..]))
+    }
+}
+
+/// The replies within that to an EXEC.
+pub(crate) fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]);
+    std::iter::from_fn(move || {
+        let (start, mut missing) = (rest, 1_usize);
+        // Without recursion or a limit on depth, which `ferric_resp::Value` has.
+        while missing > 0 {
+            let line = rest.split_off(..=memchr::memchr(b'\n', rest)?)?;
+            let number =
+                || std::str::from_utf8(line.get(1..)?).ok()?.trim_end().parse::<usize>().ok();
+            missing -= 1;
+            match (line[0], number()) {
+                (b'$' | b'=' | b'!', Some(len)) => _ = rest.split_off(..len + 2)?,
+                (b'*' | b'~' | b'>', Some(len)) => missing += len,
+                (b'%', Some(len)) => missing += 2 * len,
+                (b'|', Some(len)) => missing += 2 * len + 1,
+                _ => {}
+            }
+        }
+        Some(&start[..start.len() - rest.len()])
+    })
+}

@@ -1,0 +1,307 @@
+//! Which node leads, as far as this one knows from its own lease and from its links.
+//!
+//! This does not depend on the node's store, so its clients are served while that is reopened,
+//! repaired or replaced.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+
+use super::outbox::Outbox;
+use super::slot::Slot;
+use super::wire::{Message, Role, Stage};
+use crate::catalog::Catalog;
+use crate::clients::Transport;
+use crate::server::Server;
+use crate::tracking::Sending;
+
+/// How many of the latest drained reigns are remembered.
+const MAX_DRAINED: usize = 64;
+
+/// A link that this node has opened.
+pub(crate) struct Link {
+    pub(super) outbox: Arc<Outbox>,
+    /// By client ID.
+    pub(super) streams: Mutex<HashMap<u64, Arc<Slot>>>,
+    /// The reign that the peer has announced last.
+    reign: AtomicU64,
+}
+
+impl Link {
+    pub(crate) fn reign(&self) -> u64 {
+        self.reign.load(Ordering::Relaxed)
+    }
+
+    /// Ends a client's wait for a key. False if it does not wait.
+    pub(super) fn unblock(&self, stream: u64, with_error: bool) -> bool {
+        let is_blocked =
+            self.streams.lock().get(&stream).is_some_and(|slot| slot.note_unblock(with_error));
+        if is_blocked {
+            self.outbox.send(Message::Unblock { stream, with_error });
+        }
+        is_blocked
+    }
+}
+
+/// Where a command goes that this node cannot run.
+pub(crate) enum Route {
+    Link(Arc<Link>),
+    /// No leader is known. The slot says when to ask again.
+    Hold(Arc<Slot>),
+    /// No leader has been known for too long.
+    Down,
+}
+
+#[derive(Default)]
+pub(crate) struct Router {
+    /// How long commands wait for a leader, and a link for a sign of life. 0 without forwarding.
+    timeout_ms: AtomicU64,
+    /// The link to the leader.
+    target: ArcSwapOption<Link>,
+    /// Calls of the executor that may run data commands, and drains that wait for them.
+    pub(super) running: AtomicUsize,
+    pub(super) drains: AtomicUsize,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The peer that has last begun to lead comes last.
+    peers: Vec<Peer>,
+    /// The leader's reign.
+    reign: Option<u64>,
+    leaderless_since: Option<u64>,
+    /// Since when Raft knows a leader that no link confirms.
+    elected_since: Option<u64>,
+    is_down: bool,
+    /// One per waiting client; emptied at every review.
+    held: Vec<Arc<Slot>>,
+    drained: VecDeque<u64>,
+}
+
+struct Peer {
+    link: Arc<Link>,
+    leads: bool,
+    catalog: Option<Arc<Catalog>>,
+}
+
+impl State {
+    fn note_role(&mut self, role: Role, reign: u64) {
+        if role == Role::Leads {
+            self.drained.retain(|other| *other != reign);
+        } else if role == Role::Drained && !self.drained.contains(&reign) {
+            self.drained.truncate(MAX_DRAINED - 1);
+            self.drained.push_front(reign);
+        }
+    }
+
+    fn position(&self, link: &Arc<Link>) -> Option<usize> {
+        self.peers.iter().position(|peer| Arc::ptr_eq(&peer.link, link))
+    }
+
+    /// Returns true if the node has just given up waiting for a leader.
+    fn note_leaderless(&mut self, is_elected: bool, timeout_ms: u64, now_ms: u64) -> bool {
+        let is_over = |since: u64| now_ms.saturating_sub(since) >= timeout_ms;
+        self.elected_since = is_elected.then(|| self.elected_since.unwrap_or(now_ms));
+        let is_down = is_over(*self.leaderless_since.get_or_insert(now_ms))
+            && self.elected_since.is_none_or(is_over);
+        !std::mem::replace(&mut self.is_down, is_down) && is_down
+    }
+}
+
+impl Router {
+    #[inline]
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.timeout_ms.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add(&self, outbox: Arc<Outbox>) -> Arc<Link> {
+        let link = Arc::new(Link { outbox, streams: Mutex::default(), reign: AtomicU64::new(0) });
+        self.state.lock().peers.push(Peer { link: Arc::clone(&link), leads: false, catalog: None });
+        link
+    }
+
+    /// `silent_since` is when the peer was last heard, if that is why the link ends.
+    pub(super) fn remove(&self, link: &Arc<Link>, silent_since: Option<u64>) {
+        let mut state = self.state.lock();
+        let peer = state.position(link).map(|at| state.peers.remove(at));
+        if peer.is_some_and(|peer| peer.leads) {
+            state.leaderless_since = state.leaderless_since.or(silent_since);
+        }
+    }
+
+    /// Returns true if that changes anything.
+    pub(super) fn note_status(&self, link: &Arc<Link>, role: Role, reign: u64) -> bool {
+        let (mut state, leads) = (self.state.lock(), role == Role::Leads);
+        state.note_role(role, reign);
+        let Some(at) = state.position(link) else { return false };
+        let is_same = link.reign.swap(reign, Ordering::Relaxed) == reign;
+        if is_same && state.peers[at].leads == leads {
+            return false;
+        }
+        let peer = state.peers.remove(at);
+        state.peers.push(Peer { leads, ..peer });
+        true
+    }
+
+    pub(super) fn note_catalog(&self, link: &Arc<Link>, catalog: Catalog) {
+        let mut state = self.state.lock();
+        if let Some(at) = state.position(link) {
+            state.peers[at].catalog = Some(Arc::new(catalog));
+        }
+    }
+
+    /// Whether the leader is known, and is not the peer of this link.
+    pub(super) fn has_other_leader(&self, link: &Arc<Link>) -> bool {
+        let state = self.state.lock();
+        state.reign.is_some() && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
+    }
+
+    /// Whether everything that was acknowledged in a reign is known to be committed.
+    pub(crate) fn was_drained(&self, reign: u64) -> bool {
+        self.state.lock().drained.contains(&reign)
+    }
+
+    /// The link to the leader.
+    pub(crate) fn target(&self) -> Option<Arc<Link>> {
+        self.target.load_full()
+    }
+
+    fn links(&self) -> Vec<Arc<Link>> {
+        self.state.lock().peers.iter().map(|peer| Arc::clone(&peer.link)).collect()
+    }
+
+    /// CLIENT UNBLOCK for a client that waits on another node.
+    pub(crate) fn unblock(&self, client: u64, with_error: bool) -> bool {
+        self.links().iter().any(|link| link.unblock(client, with_error))
+    }
+
+    /// How many clients wait for a key on another node.
+    pub(crate) fn blocked_clients(&self) -> usize {
+        let count = |link: &Link| link.streams.lock().values().filter(|it| it.is_blocked()).count();
+        self.links().iter().map(|link| count(link)).sum()
+    }
+}
+
+impl Server {
+    /// Has this node forward commands once its cluster is finalized. They wait up to `timeout_ms`
+    /// for a leader, and a link may be silent for as long.
+    pub fn enable_forwarding(&self, timeout_ms: u64) {
+        self.router().timeout_ms.store(timeout_ms.max(1), Ordering::Relaxed);
+    }
+
+    /// Whether this node forwards commands instead of connections.
+    #[inline]
+    pub fn forwards(&self) -> bool {
+        self.router().timeout_ms() != 0 && self.is_finalized()
+    }
+
+    /// Sends the commands that sessions [with their own thread] have queued for the leader. One call
+    /// after many clients makes one write of them all.
+    ///
+    /// [with their own thread]: crate::Session::set_own_thread
+    #[inline]
+    pub fn flush_forwarded(&self) {
+        if self.router().timeout_ms() != 0
+            && let Some(link) = &*self.router().target.load()
+            && link.outbox.len() > 0
+        {
+            link.outbox.wake();
+        }
+    }
+
+    pub(crate) fn route(&self) -> Route {
+        let router = self.router();
+        if let Some(link) = router.target() {
+            return Route::Link(link);
+        }
+        let mut state = router.state.lock();
+        let slot = Arc::<Slot>::default();
+        if router.target.load().is_some() || self.leads() {
+            slot.release();
+        } else if state.is_down {
+            return Route::Down;
+        } else {
+            state.held.push(Arc::clone(&slot));
+        }
+        Route::Hold(slot)
+    }
+
+    /// Finds out who leads, and tells the clients that this concerns. To be called every
+    /// [`HEARTBEAT_MS`](super::HEARTBEAT_MS), and when the node's role changes.
+    pub fn review_leader(&self, now_ms: u64) {
+        if !self.forwards() {
+            return;
+        }
+        let router = self.router();
+        let mut state = router.state.lock();
+        if self.is_replaced() {
+            return;
+        }
+        let serves = self.serves();
+        state.note_role(self.role(), self.reign());
+        let leader = state.peers.iter().rev().find(|peer| peer.leads && !serves);
+        if let Some(catalog) = leader.and_then(|peer| peer.catalog.as_ref()) {
+            self.install_from_leader(catalog);
+        }
+        let link = leader.map(|peer| Arc::clone(&peer.link));
+        let reign = if serves { Some(self.reign()) } else { link.as_ref().map(|it| it.reign()) };
+        let address = |link: &Option<Arc<Link>>| link.as_ref().map(Arc::as_ptr);
+        let has_changed = std::mem::replace(&mut state.reign, reign) != reign
+            || address(&router.target.load()) != address(&link);
+        if has_changed {
+            // Invalidations may have been lost with the link or the leader.
+            self.tracking().invalidate_all_here(Sending::now(self.config()));
+            // Commands may still wait there for `flush_forwarded`.
+            router.target.swap(link).inspect(|before| before.outbox.wake());
+        }
+        let is_cut_off = if reign.is_some() {
+            (state.leaderless_since, state.elected_since, state.is_down) = (None, None, false);
+            false
+        } else {
+            state.note_leaderless(self.knows_leader(), router.timeout_ms(), now_ms)
+        };
+        let held = std::mem::take(&mut state.held);
+        drop(state);
+        if has_changed {
+            self.mesh().wake_inbound();
+        }
+        if !serves {
+            self.blocked().recall_all();
+        }
+        if is_cut_off {
+            log::warn!("no leader can be reached: commands fail, and subscribers are disconnected");
+            self.disconnect_listeners();
+        }
+        held.iter().for_each(|slot| slot.release());
+    }
+
+    /// Closes the connections that only wait for messages, and would not notice that none come.
+    pub(super) fn disconnect_listeners(&self) {
+        for client in self.clients().list() {
+            if client.receives_messages() && client.peer.transport != Transport::Embedded {
+                client.dismiss();
+            }
+        }
+    }
+
+    /// Fails the rounds that are in flight on a link.
+    pub(super) fn end_link(&self, link: &Arc<Link>, silent_since: Option<u64>, now_ms: u64) {
+        self.mesh().remove_outbound(&link.outbox);
+        self.router().remove(link, silent_since);
+        self.review_leader(now_ms);
+        link.end();
+    }
+}
+
+impl Link {
+    pub(super) fn end(&self) {
+        // First, so that a round is either refused by the outbox or found below.
+        self.outbox.close();
+        let streams = std::mem::take(&mut *self.streams.lock());
+        streams.values().for_each(|slot| slot.put(Stage::Lost, |_| {}));
+    }
+}

@@ -1,0 +1,85 @@
+//! Where a link's thread leaves what has arrived for one client.
+
+use parking_lot::Mutex;
+
+use super::wire::Stage;
+use crate::job::Waker;
+
+/// What has arrived since the client last looked.
+#[derive(Default)]
+pub(super) struct Update {
+    /// The latest one; `None` if nothing has arrived.
+    pub stage: Option<Stage>,
+    pub replies: Vec<u8>,
+    /// Bytes of the round's commands that are unanswered after `replies`.
+    pub left: usize,
+    pub took_ns: u64,
+    pub timeout_ms: u64,
+    pub extra: Vec<u8>,
+}
+
+#[derive(Default)]
+pub(crate) struct Slot(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    update: Update,
+    waker: Option<Waker>,
+    /// The client waits for a key on the leader.
+    is_blocked: bool,
+    /// CLIENT UNBLOCK has been called for that wait, with or without ERROR.
+    unblock: Option<bool>,
+}
+
+impl Slot {
+    /// Adds to what has arrived, and wakes the client.
+    pub(super) fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
+        let mut state = self.0.lock();
+        let has_ended =
+            matches!(state.update.stage, Some(Stage::Done | Stage::Declined | Stage::Closed));
+        if stage == Stage::Lost && has_ended {
+            return;
+        }
+        state.update.stage = Some(stage);
+        add(&mut state.update);
+        state.is_blocked = stage == Stage::Blocked && !state.update.extra.is_empty();
+        let waker = state.waker.take();
+        drop(state);
+        if let Some(wake) = waker {
+            wake();
+        }
+    }
+
+    /// Wakes a client that waits for a leader.
+    pub(super) fn release(&self) {
+        self.put(Stage::Declined, |_| {});
+    }
+
+    /// Also returns a CLIENT UNBLOCK that the round has ended without obeying.
+    pub(super) fn take(&self) -> (Update, Option<bool>) {
+        let mut state = self.0.lock();
+        let unblock = if state.is_blocked { None } else { state.unblock.take() };
+        (std::mem::take(&mut state.update), unblock)
+    }
+
+    /// Has `waker` called when something arrives. Gives it back if something has.
+    pub(crate) fn wait(&self, waker: Waker) -> Option<Waker> {
+        let mut state = self.0.lock();
+        if state.update.stage.is_some() {
+            return Some(waker);
+        }
+        state.waker = Some(waker);
+        None
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.0.lock().is_blocked
+    }
+
+    /// Notes a CLIENT UNBLOCK. False if the client is not blocked.
+    pub(super) fn note_unblock(&self, with_error: bool) -> bool {
+        let mut state = self.0.lock();
+        state.unblock = state.is_blocked.then_some(with_error);
+        state.is_blocked
+    }
+}

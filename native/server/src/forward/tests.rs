@@ -1,0 +1,1 @@
+//! Nodes joined by links that a test controls.

@@ -1,0 +1,263 @@
+//! The messages on a link.
+//!
+//! A frame is a length of five bytes, a tag, and the fields in order. Numbers are LEB128, and byte
+//! strings follow their length. Later fields are ignored, so a version may add some.
+
+use super::Broken;
+use super::mesh::Interest;
+use super::round::RemoteWatch;
+
+const HEADER: usize = 5;
+/// A buffer that has grown beyond this is not kept once it is empty.
+pub(super) const KEPT_BYTES: usize = 256 << 10;
+
+trait Field<'a>: Sized {
+    fn put(self, out: &mut Vec<u8>);
+    fn take(input: &mut &'a [u8]) -> Option<Self>;
+}
+
+impl Field<'_> for u64 {
+    fn put(mut self, out: &mut Vec<u8>) {
+        while self >= 0x80 {
+            out.push(self as u8 | 0x80);
+            self >>= 7;
+        }
+        out.push(self as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<u64> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = *input.split_off_first()?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(number);
+            }
+        }
+        None
+    }
+}
+
+impl<'a> Field<'a> for &'a [u8] {
+    fn put(self, out: &mut Vec<u8>) {
+        (self.len() as u64).put(out);
+        out.extend_from_slice(self);
+    }
+
+    fn take(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+        let len = usize::try_from(u64::take(input)?).ok()?;
+        input.split_off(..len)
+    }
+}
+
+/// A field that is one of a few values, which are listed in the order of their numbers.
+macro_rules! choice {
+    ($type:ty: $($value:expr),*) => {
+        impl Field<'_> for $type {
+            fn put(self, out: &mut Vec<u8>) {
+                out.push(self as u8);
+            }
+
+            fn take(input: &mut &[u8]) -> Option<$type> {
+                [$($value),*].get(usize::from(*input.split_off_first()?)).copied()
+            }
+        }
+    };
+}
+
+/// What a node says about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Follows,
+    Leads,
+    /// It has stopped leading, and everything that it has acknowledged is committed.
+    Drained,
+}
+
+/// How far a round has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// More replies follow.
+    Partial,
+    /// More replies follow after [`Message::Resume`].
+    Paused,
+    /// The next command waits. If it waits for a key, `extra` is how to send it again.
+    Blocked,
+    /// All commands are answered. After a login, `extra` is the user.
+    Done,
+    /// The commands in `extra` have not run, and never will.
+    Declined,
+    /// The leader has closed the session. Unanswered commands may have run.
+    Closed,
+    /// Never sent: the link has ended. Unanswered commands may have run.
+    Lost,
+}
+
+choice!(bool: false, true);
+choice!(RemoteWatch: RemoteWatch::None, RemoteWatch::Active, RemoteWatch::Lost);
+choice!(Role: Role::Follows, Role::Leads, Role::Drained);
+choice!(Stage: Stage::Partial, Stage::Paused, Stage::Blocked, Stage::Done, Stage::Declined,
+    Stage::Closed);
+choice!(Interest: Interest::Channel, Interest::Pattern, Interest::Shard, Interest::Monitor,
+    Interest::Tracking);
+
+macro_rules! messages {
+    ($($(#[$doc:meta])* $tag:literal $name:ident { $($field:ident: $type:ty),* })*) => {
+        /// A stream is one client of the entry node, and has that client's ID. A `timeout_ms` is
+        /// what is left for a command that has been blocked before, or 0.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Message<'a> {
+            $($(#[$doc])* $name { $($field: $type),* }),*
+        }
+
+        impl<'a> Message<'a> {
+            pub(super) fn encode(self, out: &mut Vec<u8>) {
+                let start = out.len();
+                out.extend_from_slice(&[0; HEADER]);
+                match self {
+                    $(Message::$name { $($field),* } => {
+                        out.push($tag);
+                        $($field.put(out);)*
+                    })*
+                }
+                let len = (out.len() - start - HEADER) as u64;
+                out[start..start + HEADER].copy_from_slice(&len.to_le_bytes()[..HEADER]);
+            }
+
+            fn decode(mut body: &'a [u8]) -> Option<Message<'a>> {
+                match *body.split_off_first()? {
+                    $($tag => Some(Message::$name { $($field: Field::take(&mut body)?),* }),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+messages! {
+    /// From the entry node, like all messages with a tag below 32.
+    1 Heartbeat {}
+    /// How many of its clients have this interest now.
+    2 Interest { kind: Interest, name: &'a [u8], count: u64 }
+    /// Opens a stream, or updates its session.
+    3 Open {
+        stream: u64, address: &'a [u8], local: &'a [u8], is_unix: bool, is_embedded: bool,
+        is_loopback: bool, user: &'a [u8], is_trusted: bool, is_authenticated: bool,
+        name: &'a [u8], db: u64, is_resp3: bool, no_touch: bool, is_replaying: bool,
+        debugs_scripts: bool, max_exec_reply: u64
+    }
+    /// Begins a round. A transaction comes without its MULTI.
+    4 Run {
+        stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
+        commands: &'a [u8]
+    }
+    /// The client has taken its replies.
+    5 Resume { stream: u64 }
+    /// Ends a wait, as CLIENT UNBLOCK does.
+    6 Unblock { stream: u64, with_error: bool }
+    /// The client is gone.
+    7 Close { stream: u64 }
+
+    /// Also serves as the heartbeat. `reign` differs for every time that a node leads.
+    32 Status { role: Role, reign: u64 }
+    /// `left` is how many bytes of the round's commands are unanswered after these replies.
+    33 Reply {
+        stream: u64, stage: Stage, left: u64, took_ns: u64, timeout_ms: u64, replies: &'a [u8],
+        extra: &'a [u8]
+    }
+    /// The users and cluster-wide settings.
+    34 Catalog { encoded: &'a [u8] }
+    /// A script has been cached.
+    35 Script { is_loaded: bool, source: &'a [u8] }
+    /// SCRIPT FLUSH has run.
+    36 ScriptsFlushed {}
+    /// A message for subscribers.
+    37 Publish { shard: bool, channel: &'a [u8], message: &'a [u8] }
+    /// A line for MONITOR.
+    38 Monitor { line: &'a [u8] }
+    /// A key has changed. `by` is the stream that did it, or 0. Keys that changed together follow
+    /// each other.
+    39 Invalidate { key: &'a [u8], by: u64, is_last: bool }
+    /// Any key may have changed.
+    40 InvalidateAll {}
+    /// Notifications have been dropped, because the link was too slow for them.
+    41 Overflow {}
+}
+
+/// Received bytes that do not make a whole frame yet.
+#[derive(Default)]
+pub(super) struct Frames(Vec<u8>);
+
+impl Frames {
+    /// Adds `bytes`, and passes every message that is complete to `handle`.
+    pub(super) fn receive(
+        &mut self,
+        bytes: &[u8],
+        mut handle: impl FnMut(Message<'_>) -> Result<(), Broken>,
+    ) -> Result<(), Broken> {
+        if self.0.is_empty() {
+            let used = each(bytes, &mut handle)?;
+            self.0.extend_from_slice(&bytes[used..]);
+            return Ok(());
+        }
+        self.0.extend_from_slice(bytes);
+        let used = each(&self.0, &mut handle)?;
+        if used > 0 {
+            self.0.drain(..used);
+            self.0.shrink_to(KEPT_BYTES);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the length of the whole frames.
+fn each(
+    bytes: &[u8],
+    handle: &mut impl FnMut(Message<'_>) -> Result<(), Broken>,
+) -> Result<usize, Broken> {
+    let mut rest = bytes;
+    while let Some((header, after)) = rest.split_first_chunk::<HEADER>() {
+        let mut len = [0; 8];
+        len[..HEADER].copy_from_slice(header);
+        let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| Broken::Malformed)?;
+        let Some((body, after)) = after.split_at_checked(len) else { break };
+        handle(Message::decode(body).ok_or(Broken::Malformed)?)?;
+        rest = after;
+    }
+    Ok(bytes.len() - rest.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_survive_being_split_anywhere() {
+        let messages = [
+            Message::Status { role: Role::Drained, reign: u64::MAX },
+            Message::Heartbeat {},
+            Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
+        ];
+        let mut bytes = Vec::new();
+        messages.iter().for_each(|message| message.encode(&mut bytes));
+        for size in 1..=bytes.len() {
+            let (mut frames, mut expected) = (Frames::default(), messages.iter());
+            for piece in bytes.chunks(size) {
+                let received = frames.receive(piece, |message| {
+                    assert_eq!(Some(&message), expected.next());
+                    Ok(())
+                });
+                assert_eq!(received, Ok(()));
+            }
+            assert_eq!(expected.next(), None);
+        }
+    }
+
+    #[test]
+    fn a_malformed_frame_breaks_the_link() {
+        for body in [&[][..], &[99], &[32, 3, 0], &[38, 5, b'x'], &[5, 0x80]] {
+            let frame = [&[body.len() as u8, 0, 0, 0, 0], body].concat();
+            assert_eq!(Frames::default().receive(&frame, |_| Ok(())), Err(Broken::Malformed));
+        }
+    }
+}

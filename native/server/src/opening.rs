@@ -1,0 +1,184 @@
+//! Reopening the store under a running node.
+//!
+//! A [`Server`] has one engine for its whole life. When a cluster node has to reopen its store, a
+//! new `Server` takes over the node's state: clients, users, subscriptions, scripts, counters.
+//! Sessions belong to that state, so they only have to be given to the new one. A log position
+//! means something only in the *generation* that it comes from.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Engine, Lsn, Missing, OpenError, Options};
+use parking_lot::{Mutex, RwLock};
+
+use crate::executor::{Next, Progress};
+use crate::server::Server;
+use crate::statistics::Others;
+
+/// For so many earlier generations it is known what they have committed.
+const MAX_ENDS: usize = 256;
+
+/// What belongs to one opening of the store.
+#[derive(Default)]
+pub(crate) struct Opening {
+    generation: u64,
+    /// Differs from that of every other opening on any node, and is never 0.
+    reign: u64,
+    is_placeholder: bool,
+    is_replaced: AtomicBool,
+    /// It has begun to lead. A store that has led is reopened before it follows.
+    pub has_led: AtomicBool,
+    /// It takes no commands, and everything that it has acknowledged is committed.
+    pub is_drained: AtomicBool,
+    /// The last position or ticket that a drain has seen released.
+    pub released: AtomicU64,
+}
+
+impl Opening {
+    pub(crate) fn new(generation: u64, is_placeholder: bool) -> Opening {
+        let reign = getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)).max(1);
+        Opening { generation, reign, is_placeholder, ..Opening::default() }
+    }
+}
+
+/// How far an earlier generation had come when it was closed.
+struct End {
+    generation: u64,
+    durable: Lsn,
+    written: Lsn,
+    released: Lsn,
+}
+
+/// Is called when a server has been replaced, until it returns false.
+pub type Watcher = Box<dyn Fn() -> bool + Send>;
+
+/// A node's openings.
+#[derive(Default)]
+pub(crate) struct Openings {
+    current: Current,
+    ends: Mutex<VecDeque<End>>,
+    watchers: Mutex<Vec<Watcher>>,
+}
+
+/// Finds the latest server of a node, without keeping it alive.
+#[derive(Clone, Default)]
+pub struct Current(Arc<RwLock<Weak<Server>>>);
+
+impl Current {
+    /// `None` when the node is gone.
+    pub fn get(&self) -> Option<Arc<Server>> {
+        self.0.read().upgrade()
+    }
+}
+
+impl Server {
+    /// Counts the openings of the store, from 0.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.opening().generation
+    }
+
+    /// Names the time in which this opening leads.
+    pub(crate) fn reign(&self) -> u64 {
+        self.opening().reign
+    }
+
+    /// False between [`Server::retire`] and [`Server::reopen`], when the engine is empty and closed.
+    pub fn is_open(&self) -> bool {
+        !self.opening().is_placeholder
+    }
+
+    /// Whether [`Server::current`] leads to a later one.
+    #[inline]
+    pub fn is_replaced(&self) -> bool {
+        self.opening().is_replaced.load(Acquire)
+    }
+
+    /// The way to this server's successors.
+    pub fn current(self: &Arc<Server>) -> Current {
+        let current = &self.openings().current;
+        let mut latest = current.0.write();
+        if !self.is_replaced() {
+            *latest = Arc::downgrade(self);
+        }
+        current.clone()
+    }
+
+    /// Has `watcher` called after each replacement, so that idle threads let go of the old engine.
+    pub fn on_replaced(&self, watcher: Watcher) {
+        self.openings().watchers.lock().push(watcher);
+    }
+
+    /// Replaces a server whose engine has been closed by one without a store, so that the old
+    /// engine's memory is free before the new one needs it.
+    ///
+    /// # Errors
+    /// The system has no thread or memory to give.
+    pub fn retire(&self) -> Result<Arc<Server>, OpenError> {
+        let mut options = Options::new("closed", Arc::new(SimIo::new()));
+        (options.shards, options.segment_size) = (self.shards(), 1 << 20);
+        let engine = Engine::open(Server::for_values(options, self.databases()))?;
+        // It has nothing to lose.
+        let _ = engine.close();
+        Ok(self.replace(engine, true))
+    }
+
+    /// Opens the store again, and replaces this server by one over it.
+    ///
+    /// # Errors
+    /// See [`OpenError`]. This server stays in place then.
+    pub fn reopen(&self, options: Options) -> Result<Arc<Server>, OpenError> {
+        Ok(self.replace(Server::open_engine(options, self.observer())?, false))
+    }
+
+    fn replace(&self, engine: Arc<Engine>, is_placeholder: bool) -> Arc<Server> {
+        let opening = Opening::new(self.generation() + 1, is_placeholder);
+        let (next, openings) = (Arc::new(self.successor(engine, opening)), self.openings());
+        let mut ends = openings.ends.lock();
+        ends.truncate(MAX_ENDS - 1);
+        ends.push_front(End {
+            generation: self.generation(),
+            durable: self.engine().durable(),
+            written: self.engine().written(),
+            released: self.opening().released.load(Relaxed),
+        });
+        drop(ends);
+        // Other leaders may change keys without this node's engine reporting it.
+        self.watches().break_all();
+        self.stats().reset_others(Others::default());
+        let mut current = openings.current.0.write();
+        *current = Arc::downgrade(&next);
+        self.opening().is_replaced.store(true, Release);
+        drop(current);
+        self.blocked().recall_all();
+        self.mesh().wake_inbound();
+        openings.watchers.lock().retain(|watcher| watcher());
+        next
+    }
+
+    /// What a reply has to wait for in this generation, if it had to wait for `wait` in that one.
+    /// `None` if its outcome will never be known.
+    #[inline]
+    pub fn rebase(&self, generation: u64, wait: Lsn) -> Option<Lsn> {
+        if wait == 0 || generation == self.generation() {
+            return Some(wait);
+        }
+        let ends = self.openings().ends.lock();
+        let end = ends.iter().find(|end| end.generation == generation)?;
+        // Tickets are above all positions.
+        (wait <= end.durable || wait > end.written && wait <= end.released).then_some(0)
+    }
+
+    /// The same for the result of a call to `earlier`, which may be this server.
+    pub fn take_over(&self, earlier: &Server, progress: Progress) -> Option<Progress> {
+        if earlier.generation() == self.generation() {
+            return Some(progress);
+        }
+        let next = if progress.next == Next::Cold { Next::Again } else { progress.next };
+        let is_committed = progress.wait == 0 || earlier.engine().is_durable(progress.wait);
+        is_committed.then(|| Progress { wait: 0, next, missing: Missing::default(), ..progress })
+    }
+}
