@@ -231,11 +231,13 @@ fn a_panic_becomes_an_error_reply() {
     let entry = Box::leak(Box::new(CommandEntry::of(&DEFECTIVE)));
     let mut out = Vec::new();
     let server = &fixture.server;
-    let mut batch = Batch::new(server, &mut fixture.session, &mut out, false, 1_000);
+    let permit = server.permit_call(&fixture.session);
+    let mut batch = Batch::new(server, &mut fixture.session, &permit, &mut out, false, 1_000);
     assert!(matches!(batch.execute(entry, &[b"defective"]), Ran::Done));
     batch.finish(&Next::Read, &mut out, 0, 0);
     assert_eq!(out, b"-ERR internal error\r\n");
     // The shard that the handler had locked is free again.
+    drop(permit);
     assert_eq!(fixture.run("SET held 1"), "+OK\r\n");
 }
 
@@ -261,7 +263,8 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
     for (word, reply) in cases {
         let mut out = Vec::new();
         let mut run = |session: &mut Session, expected: &str| {
-            let mut batch = Batch::new(&fixture.server, session, &mut out, false, 1_000);
+            let permit = fixture.server.permit_call(session);
+            let mut batch = Batch::new(&fixture.server, session, &permit, &mut out, false, 1_000);
             batch.functions = &[Some(background)];
             let ran = batch.execute(entry, &[b"background", word]);
             batch.finish(&Next::Read, &mut out, 0, 0);

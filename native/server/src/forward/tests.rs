@@ -1,1 +1,0 @@
-//! Nodes joined by links that a test controls.

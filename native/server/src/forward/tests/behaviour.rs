@@ -1,0 +1,229 @@
+//! What clients of a follower see, case by case. Node 0 leads at first.
+
+use std::time::Duration;
+
+use ferric_engine::Durability;
+
+use super::client::Client;
+use super::world::{TIMEOUT_MS, World};
+use crate::clients::Transport;
+use crate::gate::UNKNOWN;
+
+const DOWN: &str = "CLUSTERDOWN This node cannot reach a leader";
+
+/// A world, with a client on each of these nodes.
+fn start<const N: usize>(nodes: [usize; N]) -> (World, [Client; N]) {
+    let world = World::new();
+    let clients = nodes.map(|node| Client::socket(&world, node));
+    (world, clients)
+}
+
+/// The leader runs and commits what node 1 has sent, and the link breaks before the reply.
+fn lose_reply(world: &mut World) {
+    world.pipe(1, 0).poll(0, 0);
+    world.pipe(1, 0).deliver(1, usize::MAX, 0);
+    world.commit();
+    world.pipe(1, 0).ends = Default::default();
+    world.connect();
+}
+
+fn cut_off(world: &mut World, node: usize) {
+    for pipe in &mut world.pipes {
+        pipe.is_stalled |= pipe.nodes.0 == node || pipe.nodes.1 == node;
+    }
+}
+
+#[test]
+fn replies_keep_their_order_among_local_and_refused_commands() {
+    let (mut world, [mut client]) = start([1]);
+    let replies = client.run(&mut world, "SET a 1; ECHO e; INCR a; GET; GET a; SELECT 1; GET a");
+    assert_eq!(replies, "OK; e; 2; ERR wrong number of arguments for 'get' command; 2; OK; nil");
+    client.send(
+        "CLIENT REPLY SKIP; INCR n; INCR n; CLIENT REPLY OFF; INCR n; CLIENT REPLY ON; GET n",
+    );
+    assert_eq!(client.receive(&mut world, 3), "2; OK; 3");
+}
+
+#[test]
+fn commands_about_a_node_stay_there_also_in_a_transaction() {
+    let (mut world, [mut leader, mut client]) = start([0, 1]);
+    client.send("MULTI; INCR a; CLIENT SETNAME me; SELECT 2; RPUSH l x; LRANGE l 0 -1; EXEC");
+    assert!(client.receive(&mut world, 7).ends_with("; [1 OK OK 1 [x]]"));
+    assert_eq!(client.run(&mut world, "CLIENT GETNAME; LLEN l"), "me; 1");
+    assert!(!leader.run(&mut world, "CLIENT LIST").contains("name=me"));
+    let set = "CONFIG SET notify-keyspace-events Kl maxmemory-clients 77000000";
+    let get = "CONFIG GET notify-keyspace-events; CONFIG GET maxmemory-clients";
+    assert_eq!(client.run(&mut world, set), "OK");
+    assert_eq!(
+        client.run(&mut world, get),
+        "[notify-keyspace-events lK]; [maxmemory-clients 77000000]"
+    );
+    assert_eq!(leader.run(&mut world, get), "[notify-keyspace-events lK]; [maxmemory-clients 0]");
+}
+
+#[test]
+fn users_and_tokens_work_on_a_follower_at_once() {
+    let (mut world, [mut admin, mut user]) = start([1, 2]);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u on >secret +@all ~u:*"), "OK");
+    let token = admin.run(&mut world, "FERRICSTORE.TOKEN CREATE u");
+    assert_eq!(user.run(&mut world, &format!("AUTH {token}; ACL WHOAMI; SET u:1 x")), "OK; u; OK");
+    let script = user.run(&mut world, "EVAL return(redis.call('GET','other')) 0");
+    assert!(script.contains("can't access"), "the leader applies the user's rules: {script}");
+    assert!(admin.run(&mut world, "AUTH u wrong").starts_with("WRONGPASS"));
+    assert_eq!(user.run(&mut world, "ACL DELUSER u"), "1; (closed)");
+}
+
+#[test]
+fn a_login_with_outdated_users_does_not_outlast_the_partition() {
+    let (mut world, [mut admin]) = start([0]);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u on >old +@all ~*"), "OK");
+    world.exchange();
+    cut_off(&mut world, 1);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u <old >new"), "OK");
+    world.pass(TIMEOUT_MS + 200);
+    let mut late = Client::socket(&world, 1);
+    assert_eq!(late.run(&mut world, "AUTH u old; GET a"), format!("OK; {DOWN}"));
+    world.connect();
+    world.exchange();
+    assert_eq!(late.run(&mut world, "GET a"), "(closed)");
+}
+
+#[test]
+fn a_lost_reply_repeats_a_read_but_never_a_write() {
+    let (mut world, [mut reader, mut writer]) = start([1, 1]);
+    let mut embedded = Client::new(&world, 1, Transport::Embedded);
+    for (client, command) in
+        [(&mut reader, "GET n"), (&mut writer, "INCR n"), (&mut embedded, "INCR n")]
+    {
+        client.send(command);
+        client.step(&world);
+    }
+    lose_reply(&mut world);
+    assert_eq!(writer.receive(&mut world, 1), "(closed)");
+    assert_eq!(embedded.receive(&mut world, 1), UNKNOWN);
+    assert_eq!(reader.receive(&mut world, 1), "2");
+    assert_eq!(embedded.run(&mut world, "GET n"), "2");
+}
+
+#[test]
+fn a_watch_holds_on_a_follower_and_fails_after_a_change_of_leader() {
+    let (mut world, mut clients) = start([0, 1, 2]);
+    let transaction = "MULTI; INCR a; EXEC";
+    assert_eq!(clients[1].run(&mut world, "WATCH a; MULTI; INCR a; EXEC"), "OK; OK; QUEUED; [1]");
+    assert_eq!(clients[1].run(&mut world, "WATCH a; INCR a"), "OK; 2");
+    assert_eq!(clients[1].run(&mut world, transaction), "OK; QUEUED; nil");
+    assert_eq!(clients[1].run(&mut world, "WATCH a; UNWATCH; INCR a"), "OK; OK; 3");
+    assert_eq!(clients[1].run(&mut world, transaction), "OK; QUEUED; [4]");
+    for client in &mut clients {
+        assert_eq!(client.run(&mut world, "WATCH a; MULTI; INCR a"), "OK; OK; QUEUED");
+    }
+    world.change_leader(1, true);
+    for client in &mut clients {
+        assert_eq!(client.run(&mut world, "EXEC; GET a"), "nil; 4");
+    }
+}
+
+#[test]
+fn subscribers_scripts_and_monitors_follow_the_leader() {
+    let (mut world, [mut client, mut monitor]) = start([2, 1]);
+    let mut subscribers = [0, 1, 2].map(|node| Client::socket(&world, node));
+    for subscriber in &mut subscribers {
+        assert_eq!(subscriber.run(&mut world, "SUBSCRIBE c"), "[subscribe c 1]");
+    }
+    let digest = client.run(&mut world, "SCRIPT LOAD return(7)");
+    assert_eq!(monitor.run(&mut world, "MONITOR"), "OK");
+    for leader in [1, 2, 0] {
+        world.change_leader(leader, false);
+        let commands = format!("PUBLISH c {leader}; PUBSUB NUMSUB c; EVALSHA {digest} 0");
+        assert_eq!(client.run(&mut world, &commands), "3; [c 3]; 7");
+        for subscriber in &mut subscribers {
+            assert_eq!(subscriber.receive(&mut world, 1), format!("[message c {leader}]"));
+        }
+        let shown = monitor.receive(&mut world, 3);
+        assert!(
+            shown.contains(&format!(r#"[0 127.0.0.1:7002] "PUBLISH" "c" "{leader}""#)),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
+fn an_invalidation_follows_the_value_that_it_is_about() {
+    let (mut world, [mut writer, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3");
+    assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON NOLOOP; GET k; SET k 1"), "OK; nil; OK");
+    reader.send("GET k");
+    reader.step(&world);
+    world.exchange();
+    assert_eq!(writer.run(&mut world, "SET k 2"), "OK");
+    world.exchange();
+    assert_eq!(reader.receive(&mut world, 2), "1; [invalidate [k]]");
+    world.change_leader(2, false);
+    assert_eq!(reader.receive(&mut world, 1), "[invalidate nil]");
+}
+
+#[test]
+fn blocked_clients_of_all_nodes_survive_a_transfer_and_miss_nothing() {
+    let (mut world, mut readers) = start([0, 1, 2]);
+    for reader in &mut readers {
+        assert_eq!(reader.run(&mut world, "XREAD BLOCK 0 STREAMS s $"), "(waiting)");
+    }
+    world.change_leader(1, true);
+    // Before any of them has been sent again, so `$` must not be resolved a second time.
+    assert_eq!(Client::socket(&world, 1).run(&mut world, "XADD s 1-1 f v"), "1-1");
+    for reader in &mut readers {
+        assert_eq!(reader.receive(&mut world, 1), "[[s [[1-1 [f v]]]]]");
+    }
+}
+
+#[test]
+fn client_unblock_and_a_hang_up_reach_the_leader() {
+    let (mut world, [mut admin, mut worker]) = start([1, 1]);
+    assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");
+    assert!(admin.run(&mut world, "INFO clients").contains("blocked_clients:1"));
+    let unblock = format!("CLIENT UNBLOCK {} ERROR", worker.session.id());
+    assert_eq!(admin.run(&mut world, &unblock), "1");
+    assert!(worker.receive(&mut world, 1).starts_with("UNBLOCKED"));
+    assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");
+    drop(worker);
+    assert_eq!(admin.run(&mut world, "RPUSH jobs job; LLEN jobs"), "1; 1");
+}
+
+#[test]
+fn a_node_that_is_cut_off_gets_no_job_and_tells_its_clients() {
+    let (mut world, [mut producer, mut worker, mut subscriber, mut idle]) = start([0, 1, 1, 1]);
+    assert_eq!(subscriber.run(&mut world, "SUBSCRIBE c"), "[subscribe c 1]");
+    assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");
+    cut_off(&mut world, 1);
+    world.pass(1500);
+    assert_eq!(producer.run(&mut world, "RPUSH jobs job; LLEN jobs"), "1; 1");
+    world.pass(TIMEOUT_MS);
+    assert_eq!(worker.receive(&mut world, 1), "(closed)");
+    assert_eq!(subscriber.receive(&mut world, 1), "(closed)");
+    assert_eq!(idle.run(&mut world, "GET a; ECHO here"), format!("{DOWN}; here"));
+    world.connect();
+    world.exchange();
+    assert_eq!(idle.run(&mut world, "LPOP jobs"), "job");
+}
+
+#[test]
+fn a_client_that_reads_nothing_holds_up_only_itself() {
+    let (mut world, [mut slow, mut other]) = start([1, 1]);
+    assert_eq!(other.run(&mut world, "SETRANGE large 599999 x"), "600000");
+    slow.send(&format!("{}INCR n", "GET large; ".repeat(8)));
+    slow.step(&world);
+    world.pass(2000);
+    assert_eq!(other.run(&mut world, "GET n"), "nil");
+    assert!(slow.receive(&mut world, 9).ends_with("x; 1"));
+}
+
+#[test]
+fn wait_does_not_vouch_for_writes_that_a_failed_leader_may_have_lost() {
+    let mut world = World::with(Durability::Async { interval: Duration::from_secs(3600) });
+    let mut client = Client::socket(&world, 2);
+    assert_eq!(client.run(&mut world, "SET a 1"), "OK");
+    world.change_leader(1, true);
+    assert_eq!(client.run(&mut world, "WAIT 0 0; GET a; SET a 2"), "0; 1; OK");
+    world.change_leader(0, false);
+    assert!(client.run(&mut world, "WAIT 0 0").contains("may have been lost"));
+}

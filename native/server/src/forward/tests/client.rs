@@ -1,0 +1,167 @@
+//! Drives a session as an event loop or the embedded API does, and only when it has been woken.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use ferric_resp::Value;
+
+use super::world::World;
+use crate::clients::{Peer, Transport};
+use crate::gate::UNKNOWN;
+use crate::testing::{encode, local_peer};
+use crate::{Control, Next, Progress, Session};
+
+/// Exchanges after which a reply is taken never to come.
+const MAX_EXCHANGES: usize = 100;
+
+pub(super) struct Client {
+    node: usize,
+    pub session: Session,
+    is_embedded: bool,
+    /// Commands that the session has not been given, or of a call, has not finished.
+    unsent: VecDeque<Vec<Vec<u8>>>,
+    /// Replies that wait for the log of this generation.
+    held: Option<(u64, Progress, Vec<u8>)>,
+    is_ready: Arc<AtomicBool>,
+    is_idle: bool,
+    received: Vec<u8>,
+    pub is_closed: bool,
+}
+
+impl Client {
+    pub(super) fn socket(world: &World, node: usize) -> Client {
+        Client::new(world, node, Transport::Tcp)
+    }
+
+    pub(super) fn new(world: &World, node: usize, transport: Transport) -> Client {
+        let peer = Peer { transport, ..local_peer(7000 + node as u16) };
+        let mut session = world.servers[node].connect(peer).expect("accepted");
+        let is_ready = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_ready);
+        session.on_mail(Box::new(move |_| flag.store(true, SeqCst)));
+        session.set_own_thread(true);
+        Client {
+            node,
+            session,
+            is_embedded: transport == Transport::Embedded,
+            unsent: VecDeque::new(),
+            held: None,
+            is_ready,
+            is_idle: true,
+            received: Vec::new(),
+            is_closed: false,
+        }
+    }
+
+    /// Commands are separated by semicolons, and their words by spaces.
+    pub(super) fn send(&mut self, commands: &str) {
+        let words = |command: &str| command.trim().split(' ').map(Vec::from).collect();
+        self.unsent.extend(commands.split(';').map(words));
+    }
+
+    /// Makes one call, or releases its replies, if either is due.
+    pub(super) fn step(&mut self, world: &World) {
+        let server = &world.servers[self.node];
+        if let Some((generation, progress, replies)) = self.held.take() {
+            world.commit();
+            if server.rebase(generation, progress.wait).is_some() {
+                return self.proceed(&progress.next, &replies);
+            } else if self.is_embedded {
+                return self.proceed(&Next::Read, format!("-{UNKNOWN}\r\n").as_bytes());
+            }
+            let next = if server.retry_reads(&mut self.session) {
+                Next::Again
+            } else {
+                Next::Control(Control::Close)
+            };
+            return self.proceed(&next, b"");
+        }
+        let has_input = self.is_idle && !self.unsent.is_empty();
+        if self.is_closed || !self.is_ready.swap(false, SeqCst) && !has_input {
+            return;
+        }
+        let mut replies = Vec::new();
+        let commands: Vec<Vec<&[u8]>> =
+            self.unsent.iter().map(|words| words.iter().map(Vec::as_slice).collect()).collect();
+        let progress = match commands.first() {
+            Some(args) if self.is_embedded => {
+                server.call(&mut self.session, args, &mut replies, true)
+            }
+            None if self.is_embedded => return,
+            _ if has_input => {
+                let input: Vec<u8> = commands.iter().flat_map(|args| encode(args)).collect();
+                self.unsent.clear();
+                server.execute(&mut self.session, &input, &mut replies, true)
+            }
+            _ => server.execute(&mut self.session, b"", &mut replies, true),
+        };
+        if server.engine().is_durable(progress.wait) {
+            self.proceed(&progress.next, &replies);
+        } else {
+            self.held = Some((server.generation(), progress, replies));
+        }
+    }
+
+    fn proceed(&mut self, next: &Next, replies: &[u8]) {
+        self.received.extend_from_slice(replies);
+        self.is_idle = *next == Next::Read;
+        let flag = Arc::clone(&self.is_ready);
+        let wake = Box::new(move || flag.store(true, SeqCst));
+        let uncalled = match next {
+            Next::Read if self.is_embedded => return drop(self.unsent.pop_front()),
+            Next::Read => None,
+            Next::Again => Some(wake as _),
+            Next::Waiting => self.session.wait_for_job(wake),
+            Next::Control(Control::Block(_)) => self.session.on_unblocked(wake),
+            Next::Control(Control::Close) => return self.is_closed = true,
+            other => panic!("unexpected: {other:?}"),
+        };
+        uncalled.into_iter().for_each(|wake| wake());
+    }
+
+    /// The next reply that has arrived, as one line.
+    pub(super) fn take(&mut self) -> Option<String> {
+        let (value, len) = Value::borrow(&self.received).expect("valid RESP")?;
+        let shown = show(&value);
+        self.received.drain(..len);
+        Some(shown)
+    }
+
+    /// Lets the nodes work until `count` replies have arrived, or the connection is closed.
+    pub(super) fn receive(&mut self, world: &mut World, count: usize) -> String {
+        let mut replies = Vec::new();
+        for _ in 0..MAX_EXCHANGES {
+            self.step(world);
+            replies.extend(std::iter::from_fn(|| self.take()).take(count - replies.len()));
+            if self.is_closed || replies.len() == count {
+                replies.extend(self.is_closed.then(|| "(closed)".to_owned()));
+                return replies.join("; ");
+            }
+            world.exchange();
+        }
+        replies.push("(waiting)".to_owned());
+        replies.join("; ")
+    }
+
+    pub(super) fn run(&mut self, world: &mut World, commands: &str) -> String {
+        self.send(commands);
+        self.receive(world, commands.split(';').count())
+    }
+}
+
+fn show(value: &Value<&[u8]>) -> String {
+    match value {
+        Value::Simple(text) | Value::Bulk(text) | Value::Error(text) => {
+            String::from_utf8_lossy(text).into_owned()
+        }
+        Value::Verbatim { text, .. } => String::from_utf8_lossy(text).into_owned(),
+        Value::Integer(number) => number.to_string(),
+        Value::Null => "nil".to_owned(),
+        Value::Array(items) | Value::Push(items) => {
+            format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
+        }
+        Value::Map(pairs) => pairs.iter().map(|(key, it)| show(key) + "=" + &show(it)).collect(),
+        other => format!("{other:?}"),
+    }
+}

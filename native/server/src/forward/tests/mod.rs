@@ -1,0 +1,6 @@
+//! Three nodes in one thread, with links and leader changes that the test controls.
+
+mod behaviour;
+mod client;
+mod seeded;
+mod world;

@@ -1,0 +1,209 @@
+//! The nodes and their links. Replication is one simulated disk, which the leader opens.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Durability, Options};
+
+use crate::forward::{Endpoint, Inbound, Outbound, Spawn, Wake};
+use crate::gate::Gate;
+use crate::{Server, ServerOptions};
+
+pub(super) const NODES: usize = 3;
+pub(super) const TIMEOUT_MS: u64 = 5000;
+const NOBODY: usize = usize::MAX;
+/// Only a test that would hang waits this long.
+const HANG: Duration = Duration::from_secs(120);
+
+struct Lease(usize, Arc<AtomicUsize>);
+
+impl Gate for Lease {
+    fn serves(&self) -> bool {
+        self.1.load(SeqCst) == self.0
+    }
+
+    fn leader(&self) -> Option<String> {
+        None
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+}
+
+/// A connection. Each end may be gone while the other one has not noticed.
+pub(super) struct Pipe {
+    pub nodes: (usize, usize),
+    /// The outbound end and the inbound one, each with the bytes on their way to it.
+    pub ends: [(Option<Box<dyn Endpoint>>, VecDeque<u8>); 2],
+    /// Nothing arrives.
+    pub is_stalled: bool,
+}
+
+impl Pipe {
+    /// Gives an end up to `limit` bytes.
+    pub(super) fn deliver(&mut self, side: usize, limit: usize, now_ms: u64) {
+        let is_closed = self.ends[1 - side].0.is_none();
+        let (end, queue) = &mut self.ends[side];
+        if self.is_stalled {
+            return;
+        }
+        let bytes: Vec<u8> = queue.drain(..limit.min(queue.len())).collect();
+        end.take_if(
+            |it| if bytes.is_empty() { is_closed } else { it.receive(&bytes, now_ms).is_err() },
+        );
+    }
+
+    pub(super) fn poll(&mut self, side: usize, now_ms: u64) {
+        let (end, mut bytes) = (&mut self.ends[side].0, Vec::new());
+        end.take_if(|it| it.poll(now_ms).is_err());
+        end.iter_mut().for_each(|it| it.take_output(&mut bytes));
+        self.ends[1 - side].1.extend(bytes);
+    }
+}
+
+pub(super) struct World {
+    pub pipes: Vec<Pipe>,
+    pub servers: Vec<Arc<Server>>,
+    /// The node whose store is open, whether or not it still has its lease.
+    pub leader: Option<usize>,
+    pub now_ms: u64,
+    lease: Arc<AtomicUsize>,
+    disk: SimIo,
+    durability: Durability,
+}
+
+impl World {
+    /// Node 0 leads.
+    pub(super) fn new() -> World {
+        World::with(Durability::Quorum)
+    }
+
+    pub(super) fn with(durability: Durability) -> World {
+        let (pipes, servers, lease) = (Vec::new(), Vec::new(), Arc::new(NOBODY.into()));
+        let mut world = World {
+            pipes,
+            servers,
+            leader: None,
+            now_ms: 0,
+            lease,
+            disk: SimIo::new(),
+            durability,
+        };
+        for node in 0..NODES {
+            let server = Server::open(world.options(&SimIo::new()), ServerOptions::default());
+            let server = server.expect("it opens");
+            server.set_gate(Arc::new(Lease(node, Arc::clone(&world.lease))));
+            server.enable_forwarding(TIMEOUT_MS);
+            server.engine().close().expect("it closes");
+            world.servers.push(server.retire().expect("a placeholder"));
+        }
+        world.elect(0);
+        world.connect();
+        world.exchange();
+        world
+    }
+
+    fn options(&self, disk: &SimIo) -> Options {
+        let mut options = Options::new("store", Arc::new(disk.clone()));
+        (options.shards, options.segment_size, options.durability) = (2, 1 << 20, self.durability);
+        options
+    }
+
+    /// Opens the links that the nodes know to be missing.
+    pub(super) fn connect(&mut self) {
+        self.pipes.retain(|pipe| pipe.ends.iter().any(|(end, _)| end.is_some()));
+        let (wake, spawn): (Wake, Spawn) = (Arc::new(|| {}), Arc::new(|job| job()));
+        for (from, to) in (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))) {
+            let exists = |pipe: &Pipe| pipe.nodes == (from, to) && pipe.ends[0].0.is_some();
+            if from == to || self.pipes.iter().any(exists) {
+                continue;
+            }
+            let (name, now) = (from.to_string(), self.now_ms);
+            let outbound = Outbound::new(&self.servers[from], Arc::clone(&wake), now);
+            let inbound = Inbound::new(&self.servers[to], &name, wake.clone(), spawn.clone(), now);
+            let ends: [Box<dyn Endpoint>; 2] = [Box::new(outbound), Box::new(inbound)];
+            let ends = ends.map(|end| (Some(end), VecDeque::new()));
+            self.pipes.push(Pipe { nodes: (from, to), ends, is_stalled: false });
+        }
+    }
+
+    pub(super) fn pipe(&mut self, from: usize, to: usize) -> &mut Pipe {
+        self.pipes.iter_mut().rfind(|pipe| pipe.nodes == (from, to)).expect("connected")
+    }
+
+    /// Makes everything durable that the leader has written.
+    pub(super) fn commit(&self) {
+        let Some(engine) = self.leader.map(|node| self.servers[node].engine()) else { return };
+        let (sender, done) = mpsc::channel();
+        if engine.wait_durable(engine.written(), Box::new(move |_| _ = sender.send(()))).is_none() {
+            done.recv_timeout(HANG).expect("in time");
+        }
+    }
+
+    /// Lets all links carry what there is, there and back.
+    pub(super) fn exchange(&mut self) {
+        for side in [0, 1, 1, 0] {
+            for pipe in &mut self.pipes {
+                pipe.deliver(side, usize::MAX, self.now_ms);
+                pipe.poll(side, self.now_ms);
+            }
+            if self.durability == Durability::Quorum {
+                self.commit();
+            }
+        }
+    }
+
+    pub(super) fn review(&self) {
+        self.servers.iter().for_each(|server| server.review_leader(self.now_ms));
+    }
+
+    pub(super) fn pass(&mut self, ms: u64) {
+        for _ in 0..ms / 100 {
+            self.now_ms += 100;
+            self.exchange();
+            self.review();
+        }
+    }
+
+    /// Gives the leader its lease, or takes that away.
+    pub(super) fn set_lease(&self, has_lease: bool) {
+        self.lease.store(self.leader.filter(|_| has_lease).unwrap_or(NOBODY), SeqCst);
+    }
+
+    /// The leader steps down. Unless that `is_planned`, it loses what is not committed.
+    pub(super) fn depose(&mut self, is_planned: bool) {
+        let Some(node) = self.leader else { return };
+        let server = Arc::clone(&self.servers[node]);
+        let drain = is_planned.then(|| server.drain(HANG).expect("no command is running"));
+        for pipe in self.pipes.iter_mut().filter(|pipe| is_planned && pipe.nodes.1 == node) {
+            pipe.poll(1, self.now_ms);
+        }
+        self.set_lease(false);
+        server.engine().abandon("this node is no longer the leader");
+        assert!(server.engine().close().is_err());
+        self.servers[node] = server.retire().expect("a placeholder");
+        drop(drain);
+        self.leader = None;
+        self.review();
+    }
+
+    pub(super) fn elect(&mut self, node: usize) {
+        assert_eq!(self.leader.replace(node), None);
+        self.servers[node] = self.servers[node].reopen(self.options(&self.disk)).expect("it opens");
+        self.servers[node].begin_leading().expect("it can lead");
+        self.commit();
+        self.set_lease(true);
+        self.review();
+    }
+
+    /// Has `node` take over, and all nodes learn of it.
+    pub(super) fn change_leader(&mut self, node: usize, is_planned: bool) {
+        self.depose(is_planned);
+        self.elect(node);
+        self.exchange();
+    }
+}
