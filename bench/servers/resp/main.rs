@@ -52,7 +52,7 @@ fn run() -> Result<(), Failure> {
             contest::OPTIONS,
         ]
         .concat(),
-        &["quick", "types", "light", "tls"],
+        &["quick", "types", "large", "light", "tls"],
     )?;
     let runs = options.number("runs")?.unwrap_or(RUNS).max(1);
     let time = Duration::from_millis(options.number("milliseconds")?.unwrap_or(RUN_MS));
@@ -63,7 +63,10 @@ fn run() -> Result<(), Failure> {
     let mut report = Report::new(client, runs, time);
     for contest in Contest::ALL {
         if options.text("only").is_none_or(|only| only == contest.name()) {
-            let workloads = matrix::workloads(contest, options.has("quick"), options.has("types"));
+            let workloads = match options.has("large") {
+                true => matrix::large(contest),
+                false => matrix::workloads(contest, options.has("quick"), options.has("types")),
+            };
             let wanted = workloads.into_iter().filter(|workload| is_wanted(workload, &options));
             let workloads: Vec<Workload> =
                 wanted.map(|workload| Workload { client, ..workload }).collect();

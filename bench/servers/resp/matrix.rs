@@ -125,6 +125,20 @@ pub struct Workload {
     pub tls_port: Option<u16>,
 }
 
+impl Workload {
+    /// Keys that commands choose from: 100,000, or as many as hold 100 MB.
+    pub fn keys(&self) -> u64 {
+        (100_000_000 / u64::from(self.value.max(1))).min(100_000)
+    }
+}
+
+/// Values as page and object caches store them.
+pub fn large(contest: Contest) -> Vec<Workload> {
+    let commands: &[Command] = if contest == Contest::Durable { &[SET] } else { &[GET, SET] };
+    let sizes = |&command| [workload(command, 100_000, 1, 50), workload(command, 1_000_000, 1, 10)];
+    commands.iter().flat_map(sizes).collect()
+}
+
 /// The workloads of a contest; the quick ones are those that have a budget.
 pub fn workloads(contest: Contest, quick: bool, types: bool) -> Vec<Workload> {
     if types {

@@ -11,9 +11,6 @@ use ferric_load::{Length, Load};
 use crate::Failure;
 use crate::matrix::{Client, Workload};
 
-/// Keys that commands choose from.
-const KEYSPACE: u64 = 100_000;
-
 /// Pipelines per client in the run that finds out how fast a server is.
 const TRIAL_PIPELINES: u64 = 20;
 
@@ -60,7 +57,7 @@ pub fn requests_for(server: &Server, load: &Workload, time: Duration) -> Result<
 
 /// Puts what a workload needs there: each of its keys is written three times, on average.
 pub fn fill(server: &Server, load: &Workload) -> Result<(), Failure> {
-    fill_with(server, load, KEYSPACE * 3)
+    fill_with(server, load, load.keys() * 3)
 }
 
 fn fill_with(server: &Server, load: &Workload, requests: u64) -> Result<(), Failure> {
@@ -93,7 +90,7 @@ fn benchmark(
         return redis_benchmark(server, load, words, requests);
     }
     let Workload { value, pipeline: depth, clients, .. } = *load;
-    let load = Load { words, closing: &[], value, numbers: KEYSPACE, depth };
+    let load = Load { words, closing: &[], value, numbers: load.keys(), depth };
     let connect = |_| {
         let stream = TcpStream::connect(("127.0.0.1", server.port()))?;
         stream.set_nodelay(true).map(|()| stream.into())
@@ -120,7 +117,7 @@ fn redis_benchmark(
         ])
         .args(if load.tls_port.is_some() { &["--tls", "--insecure"][..] } else { &[] })
         .args(["-P", &load.pipeline.to_string(), "-c", &load.clients.to_string()])
-        .args(["-n", &requests.to_string(), "-r", &KEYSPACE.to_string()])
+        .args(["-n", &requests.to_string(), "-r", &load.keys().to_string()])
         .args(["-d", &load.value.to_string()])
         .args(words)
         .output()?;

@@ -66,10 +66,11 @@ impl Report {
         // Writing to a String cannot fail.
         let _ = writeln!(
             text,
-            "{}; {}. Client: {} on the same machine, 100,000 keys. Medians of {} runs \
+            "{}; {}. Client: {} on the same machine, 100,000 keys or as many as hold 100 MB. \
+             Medians of {} runs \
              of about {:.1} s, the servers in turn. CPU: user and system time of the server per \
-             request. An MSET sets ten keys. What a command needs is filled with 300,000 writes to random \
-             keys, fields or members of 100,000 first.",
+             request. An MSET sets ten keys. What a command needs is filled first, with three \
+             random writes for each key, field or member.",
             machine::date(),
             machine::description(),
             match self.client {

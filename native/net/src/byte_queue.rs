@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use ferric_resp::pool;
+
 /// Small additions are gathered into chunks of up to this many bytes.
 const CHUNK: usize = 64 << 10;
 
@@ -53,9 +55,9 @@ impl ByteQueue {
         self.offset += count;
         self.len -= count;
         if self.is_empty() {
-            *self = ByteQueue::default();
+            std::mem::take(self).chunks.into_iter().for_each(pool::recycle);
         } else if self.front().is_empty() {
-            self.chunks.pop_front();
+            self.chunks.pop_front().into_iter().for_each(pool::recycle);
             self.offset = 0;
         }
     }

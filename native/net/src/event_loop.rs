@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
+use ferric_resp::pool;
 use ferric_server::opening::Current;
 use ferric_server::{Progress, Server, Session};
 use mio::unix::SourceFd;
@@ -275,6 +276,7 @@ impl EventLoop {
                         self.close(place);
                     }
                 }
+                pool::recycle(replies);
             }
             News::Synced => self.awaited = 0,
             News::Stop(end) => self.stop(end),
@@ -325,6 +327,8 @@ impl EventLoop {
         replies.clear();
         if replies.capacity() <= KEPT_REPLIES {
             self.replies = replies;
+        } else {
+            pool::recycle(replies);
         }
     }
 

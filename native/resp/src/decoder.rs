@@ -5,7 +5,7 @@ use crate::error::ProtocolError;
 use crate::inline::{InlineLine, find_inline, split_words};
 use crate::limits::Limits;
 use crate::multibulk::{self, Outcome, Progress};
-use crate::work;
+use crate::{pool, work};
 
 /// Bytes a buffer may keep allocated while it holds nothing.
 const KEPT_CAPACITY: usize = 64 * 1024;
@@ -134,7 +134,10 @@ impl Decoder {
     /// Keeps more of the input.
     fn keep(&mut self, bytes: &[u8], limits: &Limits) {
         work::add(bytes.len());
-        if !limits.authenticated {
+        if limits.authenticated {
+            let len = (self.buffer.len() + bytes.len()).max(self.head + self.progress.announced());
+            pool::grow(&mut self.buffer, len);
+        } else {
             let growth = self.buffer.len().min(STRANGER_SLACK);
             if self.buffer.capacity() - self.buffer.len() < bytes.len() {
                 self.buffer.reserve_exact(bytes.len().max(growth));
@@ -150,7 +153,7 @@ impl Decoder {
             self.buffer.clear();
             self.head = 0;
             if self.buffer.capacity() > KEPT_CAPACITY {
-                self.buffer = Vec::new();
+                pool::recycle(std::mem::take(&mut self.buffer));
             }
         } else if self.head > self.buffer.len() / 2 {
             work::add(self.buffered());

@@ -1,6 +1,7 @@
 //! The encoder of replies.
 
 use crate::double::DoubleText;
+use crate::pool;
 
 const OK: &[u8] = b"+OK\r\n";
 const ZERO: &[u8] = b":0\r\n";
@@ -197,6 +198,8 @@ impl Encoder {
         if self.has_no_room(bytes.len()) {
             return;
         }
+        let len = self.buf.len() + bytes.len() + 32;
+        pool::grow(&mut self.buf, len);
         self.buf.reserve(bytes.len() + 32);
         match bytes.len() {
             // Most are short, and then this takes half of the time.

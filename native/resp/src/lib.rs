@@ -20,6 +20,7 @@ mod line;
 #[cfg(test)]
 mod linearity_tests;
 mod multibulk;
+pub mod pool;
 mod value;
 mod work;
 

@@ -24,6 +24,13 @@ pub(crate) struct Progress {
     bulk: Option<usize>,
 }
 
+impl Progress {
+    /// How long the command is at least, by what it has announced.
+    pub(crate) fn announced(&self) -> usize {
+        self.pos + self.bulk.map_or(0, |length| length + 2)
+    }
+}
+
 /// What parsing the start of the data led to.
 pub(crate) enum Outcome {
     /// A command of this many bytes.

@@ -45,6 +45,7 @@ impl Server {
     /// Disconnects clients that have to go at this time, by [`steady_ms`](crate::clock::steady_ms), and returns their ids. To be called
     /// about once a second.
     pub fn dismiss(&self, now_ms: u64) -> Vec<u64> {
+        ferric_resp::pool::release_unused();
         let config = self.config();
         let (timeout_s, limit) = (config.tunables().timeout_s.get(), self.clients_memory_limit());
         let limits = config.output_limits();

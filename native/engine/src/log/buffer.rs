@@ -1,18 +1,31 @@
 //! Memory of a segment that is still being appended to.
 
 use std::ops::Range;
+use std::sync::{Arc, Weak};
 
 use memmap2::{MmapOptions, MmapRaw};
 
+use super::recycling::BufferPool;
 use crate::platform::{Os, Platform};
 
-/// Zeroed, page-aligned memory outside the allocator, written through raw pointers.
+/// Page-aligned memory outside the allocator, written through raw pointers. Zeroed, unless it comes
+/// from a [`BufferPool`].
 ///
 /// Who may write where is the log's rule: bytes of records in the open frame belong to the writer that
 /// has a claim to them, until it says it is done; bytes of sealed frames never change, but for checksums
 /// and frame headers, which only the committer writes and reads.
 pub(crate) struct Buffer {
-    map: MmapRaw,
+    /// `None` only while it is dropped.
+    map: Option<MmapRaw>,
+    pool: Weak<BufferPool>,
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        if let Some((pool, map)) = self.pool.upgrade().zip(self.map.take()) {
+            pool.put(map);
+        }
+    }
 }
 
 impl Buffer {
@@ -23,11 +36,26 @@ impl Buffer {
         // All of it is written soon, one page after another. Without large pages the faults cost more than the writing; a
         // system that has none does without.
         Os::prefer_huge_pages(&map);
-        Ok(Buffer { map: map.into() })
+        Ok(Buffer::of(map.into()))
+    }
+
+    pub(super) fn of(map: MmapRaw) -> Buffer {
+        Buffer { map: Some(map), pool: Weak::new() }
+    }
+
+    /// Has its memory go to `pool` when it is dropped.
+    pub(super) fn returning_to(mut self, pool: &Arc<BufferPool>) -> Buffer {
+        self.pool = Arc::downgrade(pool);
+        self
+    }
+
+    #[inline]
+    fn map(&self) -> &MmapRaw {
+        self.map.as_ref().expect("a buffer has its memory until it is dropped")
     }
 
     pub(crate) fn base(&self) -> *mut u8 {
-        self.map.as_mut_ptr()
+        self.map().as_mut_ptr()
     }
 
     /// Returns the pages that lie entirely within `range` to the system.
@@ -40,13 +68,13 @@ impl Buffer {
             return;
         }
         // SAFETY: the memory is anonymous and private, and nobody relies on what is in it.
-        let advised = unsafe { Os::discard_pages(&self.map, range) };
+        let advised = unsafe { Os::discard_pages(self.map(), range) };
         // Where that cannot be done it is freed with the rest.
         drop(advised);
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.map.len()
+        self.map().len()
     }
 }
 

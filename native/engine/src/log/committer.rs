@@ -316,9 +316,11 @@ impl Committer {
         };
         // SAFETY: the frame lies within the segment's buffer, which `memory` keeps alive; it is
         // sealed, so nobody writes to it but this thread, and readers of its records do not touch
-        // the checksums and the frame header that are written here.
+        // the checksums, the frame header and the padding that are written here.
         let (records, bytes) = unsafe {
             let start = buffer.base().add(offset as usize);
+            // A reused buffer has old data there, which may have been deleted.
+            start.add(header.len as usize).write_bytes(0, (len - header.len) as usize);
             (finish_frame(start, header), std::slice::from_raw_parts(start, len as usize))
         };
         self.log.tell_frame(&header);

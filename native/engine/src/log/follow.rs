@@ -182,8 +182,8 @@ impl Committer {
             unreachable!("a segment that is written to has its buffer")
         };
         let offset = (header.address - self.log.segments.start(segment)) as usize;
-        // The padding behind it is zero: nothing has been written there since the store was opened.
-        assert!(offset + bytes.len() <= buffer.len(), "`place_of` has made room");
+        let padded = bytes.len().next_multiple_of(BLOCK as usize);
+        assert!(offset + padded <= buffer.len(), "`place_of` has made room");
         let head = header.encode();
         // SAFETY: the range lies within the buffer, and behind all that readers can have found; the store takes no writes
         // of its own, and only the holder of the committer takes frames.
@@ -191,6 +191,8 @@ impl Committer {
             let at = buffer.base().add(offset);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), at, bytes.len());
             std::ptr::copy_nonoverlapping(head.as_ptr(), at, head.len());
+            // A reused buffer has old data there.
+            at.add(bytes.len()).write_bytes(0, padded - bytes.len());
         }
     }
 

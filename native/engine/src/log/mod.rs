@@ -14,6 +14,7 @@ pub(crate) mod files;
 mod follow;
 mod handover;
 mod publish;
+mod recycling;
 mod reservation;
 pub(crate) mod reserve;
 mod runway;
@@ -45,6 +46,7 @@ pub(crate) use follow::Received;
 use handover::Handover;
 pub(crate) use publish::Unagreed;
 use publish::{Advanced, Pending};
+use recycling::BufferPool;
 use reservation::{Claim, Reservation};
 use runway::Runway;
 pub(crate) use segments::{Memory, Place, SegmentState, Segments};
@@ -68,6 +70,8 @@ use crate::trash::Trash;
 
 /// Values from this size on are never updated in place, so that who reads them need not keep the shard locked meanwhile.
 pub(crate) const LARGE_VALUE: usize = 64 << 10;
+/// A segment reuses another's memory if at most so many writes like its first would fill it.
+const LARGE_WRITES: u64 = 4096;
 /// What a writer appends at a time without the tail's lock, at most. Longer records take longer to copy than to lock it.
 const SHORT: u64 = 4 << 10;
 /// The part of the memory budget that what is not durable yet takes at most, as one in so many.
@@ -132,6 +136,7 @@ pub(crate) struct Log {
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
+    pub buffers: Arc<BufferPool>,
     pub format: FormatGate,
     /// Another thread has left the committer frames that it could not write.
     has_unwritten_frames: AtomicBool,
@@ -214,6 +219,7 @@ impl Log {
             failed: AtomicBool::new(false),
             admission: Admission::new(options.maintenance, options.space_timeout),
             runway: Runway::new(),
+            buffers: Arc::default(),
             format: FormatGate::default(),
             has_unwritten_frames: AtomicBool::new(false),
             standstill: Standstill::default(),
@@ -465,7 +471,9 @@ impl Log {
         }
         let bytes = usize::try_from(span << shift).map_err(|_| WriteError::TooLarge)?;
         // Anonymous memory is not a file: this neither blocks nor touches a disk.
-        let buffer = Buffer::new(bytes).map_err(|_| WriteError::Busy)?;
+        let is_filled_quickly = span == 1 && len >= self.segments.size() / LARGE_WRITES;
+        let buffer = if is_filled_quickly { self.buffers.take(bytes) } else { Buffer::new(bytes) };
+        let buffer = buffer.map_err(|_| WriteError::Busy)?;
         let span = u32::try_from(span).map_err(|_| WriteError::TooLarge)?;
         self.segments.add(id, span, Some(Memory::Buffer(buffer)), None);
         if unused {
@@ -681,7 +689,7 @@ impl Drop for HeldTail<'_> {
 }
 
 /// Copies `from` to `to`; if it is large, without the pages that are zero in both. So a long string that is mostly
-/// zeros, as a new bitmap, takes neither memory nor much time: the log's buffers are zero where nothing was written.
+/// zeros, as a new bitmap, takes neither memory nor much time: a new buffer is zero where nothing was written.
 ///
 /// # Safety
 /// `to` is valid for reads and writes of as many bytes, they are initialised, and nobody else accesses them.

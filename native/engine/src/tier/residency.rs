@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::io::{Error, ErrorKind};
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use crossbeam_epoch as epoch;
 
@@ -50,7 +51,8 @@ impl Core {
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
         // Beside the window there is what is not durable yet, which has the same bound.
         let most = window.map_or(u64::MAX, |window| 2 * window);
-        let open = open.iter().map(taken).sum::<u64>().min(most);
+        let idle = self.log.buffers.trim(self.memory.max(), size, Instant::now());
+        let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
         if index > self.memory.max() {
             self.notices.push_once(true, INDEX_TOO_LARGE);

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use crate::common::backend::disk;
 use crate::common::gate::Gate;
-use crate::common::{dump, eventually, get, get_at, key, open, options, put, wait, write};
+use crate::common::{dump, eventually, get, get_at, key, open, options, put, quiet, wait, write};
+use ferric_engine::io::OpenMode;
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Durability, Engine, Meta, OpenError};
+use ferric_engine::{Durability, Engine, Meta, OpenError, Options};
 
 #[test]
 fn what_was_put_is_there_also_after_reopening() {
@@ -286,4 +287,33 @@ fn what_is_mostly_zeros_is_stored_as_it_is() {
     engine.close().expect("close");
     let engine = open(io).expect("reopen");
     assert!(dump(&engine, 0) == values);
+}
+
+#[test]
+fn a_reused_buffer_brings_no_old_data_to_the_disk() {
+    const OLD: u8 = 0xA7;
+    let io = disk();
+    let options = Options { segment_size: 1 << 20, ..quiet(io.clone()) };
+    let engine = Engine::open(options.clone()).expect("a new store");
+    let overwrite = |value: &[u8], count: usize| {
+        for _ in 0..count {
+            write(&engine, 0, &[(b"key", Some(value))]).expect("write");
+            assert!(wait(&engine, engine.written()));
+            engine.sweep_now();
+        }
+    };
+    overwrite(&[OLD; 300_000], 12);
+    let mut sparse = vec![0; 200_001];
+    sparse[100_000] = 1;
+    overwrite(&sparse, 6);
+    let from = engine.written();
+    overwrite(&sparse, 6);
+    let name = format!("segment-{:012x}", (from >> 20) + 1);
+    let file = io.open(&options.dir.join(name), OpenMode::Read).expect("a segment");
+    let mut bytes = vec![0; file.len().expect("its length") as usize];
+    file.read_exact_at(&mut bytes, 0).expect("its bytes");
+    assert!(!bytes.windows(16).any(|run| run == [OLD; 16]));
+    engine.close().expect("close");
+    let engine = Engine::open(options).expect("reopen");
+    assert!(dump(&engine, 0) == BTreeMap::from([(b"key".to_vec(), sparse)]));
 }

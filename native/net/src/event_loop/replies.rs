@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferric_resp::pool;
 use ferric_server::Progress;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
@@ -128,6 +129,7 @@ impl EventLoop {
             if let Some(connection) = self.get(place).filter(|it| it.state == State::Held) {
                 let mut replies = std::mem::take(&mut connection.held);
                 self.send(place, &mut replies);
+                pool::recycle(replies);
             }
         }
         let Some(next) = self.held.iter().map(|(position, _)| *position).min() else { return };
