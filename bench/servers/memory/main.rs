@@ -1,5 +1,6 @@
 //! Memory for a key, beside redis-server. `--help` lists the options; see bench/README.md.
 
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,15 +13,20 @@ use ferric_harness::memory::Resident;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, size};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_load::{Length, Load};
 
 type Failure = Box<dyn std::error::Error>;
 
 const HELP: &str = "memory [--keys N,N… (1000000,10000000)] [--value BYTES (64)]
+       [--overwrites N (0): then N SETs of random keys for each key]
        | --elements N (1000000): memory for an element of each type of collection, or of --type NAME
        [--limit BYTES (none)] [--server PATH|redis] [--dir DIR] [--out FILE]";
 
 /// What is on its way to the disk gets there, and what is freed is freed, before it is counted.
 const SETTLE: Duration = Duration::from_secs(3);
+
+/// After overwrites, this time passes as well.
+const COMPACT: Duration = Duration::from_secs(7);
 
 /// How long a server may take to stop.
 const STOP_PATIENCE: Duration = Duration::from_secs(120);
@@ -31,7 +37,7 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
-        &["keys", "elements", "type", "value", "limit", "server", "dir", "out"],
+        &["keys", "elements", "type", "value", "overwrites", "limit", "server", "dir", "out"],
         &[],
     )?;
     let value = Values::of(options.number("value")?.unwrap_or(64) as usize);
@@ -43,6 +49,7 @@ fn run() -> Result<(), Failure> {
     if let Some(elements) = options.number("elements")? {
         return collections(elements, limit, &base, &options);
     }
+    let overwrites = options.number("overwrites")?.unwrap_or(0);
     let mut rows = Vec::new();
     let mut names = Vec::new();
     for keys in options.text("keys").unwrap_or("1000000,10000000").split(',') {
@@ -50,7 +57,7 @@ fn run() -> Result<(), Failure> {
         let [ours, theirs] = contestants(limit, &options).map(|settings| {
             measure(settings, &base, |port| {
                 load(port, keys, value)?;
-                Ok(())
+                overwrite(port, keys, value, overwrites)
             })
         });
         let (ours, theirs) = (ours?, theirs?);
@@ -67,6 +74,20 @@ fn run() -> Result<(), Failure> {
         &rows,
     );
     report.publish(options.text("out"))?;
+    Ok(())
+}
+
+/// Sets random keys, `times` as many as there are, and waits for compaction.
+fn overwrite(port: u16, keys: u64, values: Values, times: u64) -> Result<(), Failure> {
+    if times == 0 {
+        return Ok(());
+    }
+    let words = &["SET", "key:__rand_int__", "__data__"];
+    let load = Load { words, closing: &[], value: values.mean() as u32, numbers: keys, depth: 16 };
+    let connect = |_| TcpStream::connect(("127.0.0.1", port)).map(Into::into);
+    let sockets = (0..50).map(connect).collect::<Result<_, _>>()?;
+    ferric_load::run(sockets, &load, Length::Requests(times * keys))?;
+    std::thread::sleep(COMPACT);
     Ok(())
 }
 

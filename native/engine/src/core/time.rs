@@ -36,6 +36,11 @@ impl Time {
         }
     }
 
+    /// This machine's clock, which also advances on a follower that receives nothing.
+    pub(crate) fn local_ms(&self) -> u64 {
+        self.clock.now_ms()
+    }
+
     /// That time of the clock, or the last one that this store's log knows of.
     #[inline]
     pub(crate) fn not_before(&self, now_ms: u64) -> u64 {

@@ -11,11 +11,14 @@ use crate::io::is_full;
 use crate::live::Share;
 use crate::log::Tier;
 use crate::merge::{Effort, Goal, MergeError, Plan, Planned};
+use crate::platform::trim_memory;
 use crate::record::frame::BLOCK;
 
 /// With less slack than this, compaction does not wait for more garbage: a fast writer would fill
 /// the disk in that time.
 const SLACK_TO_WAIT: u64 = 8 << 30;
+/// A store whose log has not grown for this long is idle.
+const IDLE_MS: u64 = 2000;
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
 const LATE_SPACE: Duration = Duration::from_secs(3);
 /// Time between two looks while writers wait for something that is under way.
@@ -47,6 +50,10 @@ pub(super) struct Reclaim {
     /// Whatever lies behind that, compaction has written itself.
     writes: Option<u64>,
     horizon: u64,
+    /// The end of the log, and when it was first seen there.
+    end: (u64, u64),
+    /// Rounds have run since the heap was last trimmed.
+    has_compacted: bool,
     /// Looks in a row that found nothing while clients wrote, and so may have missed a deletion.
     disturbed: u32,
     /// The level that the disk should reach after a release, and until when to wait for that.
@@ -75,8 +82,16 @@ impl Worker {
         if self.reclaim.writes.replace(writes) != Some(writes) {
             self.reclaim.horizon = log.position();
         }
+        if self.reclaim.end.0 != log.position() {
+            self.reclaim.end = (log.position(), self.shared.core.time.local_ms());
+        }
         let budget = self.current_budget();
         let mut progress = self.step(&budget);
+        if progress == Progress::Finished && self.is_idle() && self.reclaim.has_compacted {
+            // The allocator keeps the buffers of past rounds: tens of megabytes.
+            self.reclaim.has_compacted = false;
+            trim_memory();
+        }
         if matches!(progress, Progress::Prevented | Progress::Finished) {
             self.set_gathering(false);
         }
@@ -110,6 +125,10 @@ impl Worker {
         }
     }
 
+    fn is_idle(&self) -> bool {
+        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1) >= IDLE_MS
+    }
+
     fn step(&mut self, budget: &Budget) -> Progress {
         let core = &*self.shared.core;
         if !self.settling.is_done(core) {
@@ -126,7 +145,10 @@ impl Worker {
             return Progress::Prevented;
         }
         self.leave_large_garbage(budget);
+        let frees_memory =
+            self.is_idle() && self.shared.core.memory.all_fits.load(Ordering::Relaxed);
         let effort = match budget.blocked() {
+            _ if !budget.is_tight() && frees_memory => Effort::Idle,
             _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
             _ if !budget.is_tight() => Effort::Usual,
             blocked => Effort::Tight {
@@ -249,6 +271,7 @@ impl Worker {
     fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), MergeError> {
         self.disk.begin_round(budget.with_hints(plan.copy_bytes));
         self.shared.in_round.store(true, Ordering::Relaxed);
+        self.reclaim.has_compacted = true;
         let outcome = self.merger.run(plan, &self.checkpointer, budget.is_tight());
         self.shared.in_round.store(false, Ordering::Relaxed);
         self.shared.retired_bytes.store(self.merger.retired_bytes(), Ordering::Relaxed);

@@ -15,6 +15,9 @@ const MAX_COPIED: u64 = 4;
 const MAX_READ: u64 = 16;
 /// Share of a segment that must be garbage, in percent.
 const MIN_DEAD: u64 = USUAL_GARBAGE / 10;
+/// The same while the store is idle and garbage takes memory, and the least bytes worth that.
+const MIN_DEAD_IDLE: u64 = 10;
+const MIN_BYTES_IDLE: u64 = 1 << 20;
 /// Share of all records that may be tombstones which merging could not drop, in percent.
 const MAX_PINNED: u64 = 3;
 /// Shares of garbage that differ by less than this many thousandths count as the same.
@@ -29,6 +32,8 @@ pub(crate) enum Effort {
     Usual,
     /// The same, but segments that are turning into garbage quickly are waited for.
     Patient,
+    /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
+    Idle,
     /// Any garbage that can go.
     Everything,
     /// Disk space is tight.
@@ -120,13 +125,20 @@ fn worth_unpinning(survey: &Survey, is_blocked: bool) -> Option<u64> {
 /// been left alone for long will be: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
 /// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
 fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
-    let min_dead = if effort == Effort::Everything { 0 } else { MIN_DEAD };
+    let min_dead = |known: &Known| match effort {
+        Effort::Everything => 0,
+        // The records of chains take no memory.
+        Effort::Idle if !known.has_chains() => {
+            (MIN_BYTES_IDLE * 100).div_ceil(known.size().max(1)).clamp(MIN_DEAD_IDLE, MIN_DEAD)
+        }
+        _ => MIN_DEAD,
+    };
     let newest = usable.iter().map(|known| known.summary.max_sequence).max().unwrap_or(0);
     let mut scored: Vec<(f64, Known)> = usable
         .iter()
         .filter(|known| is_gainful(survey, known))
         .map(|known| (utilisation(known), known))
-        .filter(|(used, _)| (1.0 - used) * 100.0 >= min_dead as f64)
+        .filter(|(used, known)| (1.0 - used) * 100.0 >= min_dead(known) as f64)
         .map(|(used, known)| {
             // In sequence numbers: time in which nothing is written makes no garbage. The newest
             // has an age too, or it would never be worth anything.

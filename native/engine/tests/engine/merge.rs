@@ -472,3 +472,28 @@ fn the_store_is_a_map_while_segments_are_merged() {
         close(&engine);
     }
 }
+
+#[test]
+fn an_idle_store_frees_the_memory_of_a_little_garbage() {
+    let clock = Arc::new(ManualClock::new(NOW));
+    let mut options = options_on(&SimIo::new());
+    (options.maintenance, options.segment_size, options.clock) = (true, 8 << 20, clock.clone());
+    let engine = Engine::open(options).expect("open");
+    let set = |numbers: std::ops::Range<u32>| {
+        for n in numbers {
+            put(&engine, &n.to_le_bytes(), &[7; 7000]).expect("put");
+        }
+        settle(&engine);
+    };
+    set(0..1300);
+    // About a sixth of the first segment.
+    set(0..200);
+    checkpoint(&engine);
+    checkpoint(&engine);
+    assert_eq!(engine.stats().merges, 0, "not worth it while clients write");
+    eventually("a round of compaction", || {
+        clock.step(1000);
+        engine.stats().merges > 0
+    });
+    assert!((0..1300u32).all(|n| get(&engine, &n.to_le_bytes()).is_some()));
+}
