@@ -44,6 +44,32 @@ pub trait Object: Send + Sync + Any {
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         None
     }
+
+    /// Whether commands search it for the elements that they name, so that [`Object::prefetch`]
+    /// does something.
+    fn is_searched(&self) -> bool {
+        false
+    }
+
+    /// Requests the memory that these commands are likely to read, so that their cache misses
+    /// overlap. There are at most [`Upcoming::WINDOW`].
+    fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
+}
+
+/// The arguments of a pipelined command that usually name an element. They may be anything.
+#[derive(Clone, Copy, Debug)]
+pub struct Upcoming<'a> {
+    /// The first argument.
+    pub key: &'a [u8],
+    /// The one after it.
+    pub first: &'a [u8],
+    /// The last one, which may be the same.
+    pub last: &'a [u8],
+}
+
+impl Upcoming<'_> {
+    /// Commands that are prefetched together: about twice the misses that a core keeps in flight.
+    pub const WINDOW: usize = 16;
 }
 
 /// Frozen contents of an object.

@@ -3,7 +3,7 @@
 /// Starts loading the cache line at `at`, and the next one, into the processor's caches. A hint:
 /// any address will do, and processors without such an instruction ignore it.
 #[inline]
-pub(crate) fn prefetch<T>(at: *const T) {
+pub fn prefetch<T>(at: *const T) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
@@ -17,4 +17,15 @@ pub(crate) fn prefetch<T>(at: *const T) {
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = at;
+}
+
+/// [`prefetch`] for all of a short slice.
+#[inline]
+pub fn prefetch_all<T>(items: &[T]) {
+    const TWO_LINES: usize = 128;
+    let start = items.as_ptr().cast::<u8>();
+    // The slice may begin at the end of a line.
+    for offset in (0..size_of_val(items) + 63).step_by(TWO_LINES) {
+        prefetch(start.wrapping_add(offset));
+    }
 }

@@ -197,7 +197,7 @@ impl Server {
         // Input that continues a command cannot be looked at without that command's beginning.
         let mut ahead = Decoder::new();
         let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
-        let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh.len());
+        let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
         let mut feed = input.decoder.feed(bytes, &limits);
         let mut batch = Batch::new(self, session, &permit, out, long, now_us);
         // Before anything else, so that no reply gets ahead of a message that came before it.

@@ -186,6 +186,7 @@ impl ValueChange {
     }
 
     /// Has the engine know the object that the key's value has become, if there is one.
+    #[inline]
     pub fn give_object(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) {
         if let ValueChange::Put { object: Some(object), .. } = self
             && let Some(object) = object.snapshot()
@@ -211,6 +212,7 @@ impl ValueChange {
     }
 
     /// What the engine is to write.
+    #[inline]
     pub fn op<'a>(&'a self, key: Key<'a>) -> Op<'a> {
         match self {
             ValueChange::Put { meta, image, .. } => Op::Put { key, meta: *meta, value: image },

@@ -18,8 +18,13 @@ pub struct PendingEdits<'a, T> {
 
 impl<'a, T: Copy> PendingEdits<'a, T> {
     /// For a command that names so many elements.
+    #[inline]
     pub fn new(names: usize) -> PendingEdits<'a, T> {
-        let few = if names <= FEW { SmallVec::with_capacity(names) } else { SmallVec::new() };
+        let few = if (2..=FEW).contains(&names) {
+            SmallVec::with_capacity(names)
+        } else {
+            SmallVec::new()
+        };
         PendingEdits { few, many: HashMap::default(), names }
     }
 

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use smallvec::SmallVec;
 
+use super::recent::Recent;
 use super::{Access, Key};
 use crate::address::{ChainPlace, lasting_record};
 use crate::chains::Chain;
@@ -163,7 +164,21 @@ impl Access<'_> {
 
     /// Finds a key's entry, expired or not. Its value may be [`Location::Disk`] if only the name is
     /// wanted, or if it has expired.
+    #[inline]
     pub(super) fn find(
+        &mut self,
+        shard: &Shard,
+        key: &Key<'_>,
+        part: Part,
+    ) -> Result<Option<Found>, ReadError> {
+        let space = &shard.spaces[usize::from(key.space)];
+        match self.recent.and_then(|recent| recent.find(space, key)) {
+            Some((place, slot, chain)) => Ok(Some(Found::chain(place, slot, chain))),
+            None => self.search(shard, key, part),
+        }
+    }
+
+    fn search(
         &mut self,
         shard: &Shard,
         key: &Key<'_>,
@@ -192,7 +207,10 @@ impl Access<'_> {
         if let Some((place, slot)) = space.index.find_slot(key.hash, is_key) {
             return Ok(match (record, chain) {
                 (Some(record), _) => Some(Found::record(place, slot, record)),
-                (None, chain) => chain.map(|chain| Found::chain(place, slot, chain)),
+                (None, chain) => {
+                    self.recent = Some(Recent::new(key, place));
+                    chain.map(|chain| Found::chain(place, slot, chain))
+                }
             });
         }
         if cold.is_empty() {

@@ -24,6 +24,7 @@ mod object;
 mod pending;
 mod prefetch;
 mod read;
+mod recent;
 mod share;
 mod time_to_live;
 mod transaction;
@@ -33,6 +34,7 @@ mod write;
 
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
+use recent::Recent;
 pub use share::Source;
 use transaction::Transaction;
 pub use value::{About, Entry};
@@ -101,6 +103,7 @@ pub struct Access<'e> {
     changed: Vec<Changed>,
     /// Accesses to objects in this batch.
     uses: u64,
+    recent: Option<Recent>,
     /// Whether the caller has the log synced.
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
@@ -131,6 +134,7 @@ impl<'e> Access<'e> {
             locking: Locking::default(),
             changed: Vec::new(),
             uses: 0,
+            recent: None,
             commits: false,
             tends: false,
             tier: Tier::Write,

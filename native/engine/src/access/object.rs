@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
 use crate::address::{ChainPlace, lasting_record};
-use crate::chains::ColdValue;
+use crate::chains::{Chain, ColdValue};
 use crate::error::{ReadError, WriteError};
 use crate::index::{Place, Slot};
 use crate::log::Extension;
@@ -88,7 +88,13 @@ impl Access<'_> {
 
 impl Locked<'_, '_> {
     /// The entry, with its value decoded if it is of a kind that is kept as an object.
+    #[inline]
     pub(super) fn with_object(&mut self, key: &Key<'_>, found: Found) -> Result<Found, ReadError> {
+        if let Location::Chain(handle) = found.value
+            && self.space(key).chains.object(handle).is_some()
+        {
+            return Ok(found);
+        }
         let position = self.position(key);
         match self.access.check_object(&self.shards[position].1, key, &found)? {
             Need::Nothing => Ok(found),
@@ -244,8 +250,12 @@ impl Locked<'_, '_> {
                 old.into_iter().for_each(|old| live.remove_member(old));
             }
         }
-        self.make(key, place, (handle, newest.address()), meta, [delta]);
-        self.fold_if_due(key, handle);
+        self.apply_deltas(key, place, (handle, newest.address()), meta, [delta]);
+        // A new record follows within 4 KiB of changes, and does both in any case.
+        if !self.space(key).chains.get(handle).is_some_and(Chain::is_about_as_measured) {
+            self.space_mut(key).chains.measure(handle);
+            self.fold_if_due(key, handle);
+        }
         self.access.note_change(key, self.access.update());
         Ok(true)
     }
@@ -283,6 +293,20 @@ impl Locked<'_, '_> {
         meta: Meta,
         deltas: impl IntoIterator<Item = &'d [u8]>,
     ) {
+        self.apply_deltas(key, place, (handle, address), meta, deltas);
+        self.space_mut(key).chains.measure(handle);
+    }
+
+    /// [`Locked::make`] without updating the memory accounts.
+    #[inline]
+    fn apply_deltas<'d>(
+        &mut self,
+        key: &Key<'_>,
+        place: Place,
+        (handle, address): (u32, u64),
+        meta: Meta,
+        deltas: impl IntoIterator<Item = &'d [u8]>,
+    ) {
         self.access.depend_on(address);
         self.access.wrote = true;
         let (position, now_s) = (self.position(key), self.access.now_s);
@@ -291,9 +315,11 @@ impl Locked<'_, '_> {
         let old = space.index.slot(place);
         let stamp = self.access.core.usage.next(old, now_s);
         let slot = Slot::new(key.hash, old.address(), old.size_bound() / 2, meta.end(), stamp);
-        space.ends.add(slot);
-        space.ends.remove(old);
-        space.index.set(place, slot);
+        if slot != old {
+            space.ends.add(slot);
+            space.ends.remove(old);
+            space.index.set(place, slot);
+        }
         let Some(chain) = space.chains.get_mut(handle) else { return };
         (chain.changed, chain.meta) = (address, meta);
         chain.count_size(live);
@@ -315,7 +341,6 @@ impl Locked<'_, '_> {
                 object.leave_to(&self.access.core.log.trash);
             }
         }
-        space.chains.measure(handle);
     }
 
     /// Writes the value's image anew if it has too many deltas: at once if it is small, else in the background. If it

@@ -128,6 +128,14 @@ impl Chain {
         live.resize(std::mem::replace(&mut self.size, size), size);
     }
 
+    /// Whether its object is large and within 1/64 of its last measurement.
+    #[inline]
+    pub(crate) fn is_about_as_measured(&self) -> bool {
+        const LARGE: usize = 64 << 10;
+        let now = || self.object.as_ref().map_or(0, |object| object.heap_bytes());
+        self.object_bytes >= LARGE && now().abs_diff(self.object_bytes) < self.object_bytes / 64
+    }
+
     fn measure(&mut self) {
         self.object_bytes = self.object.as_ref().map_or(0, |object| object.heap_bytes());
         let frame = OVERHEAD + self.key.len() + self.records.heap_bytes();

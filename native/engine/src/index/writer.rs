@@ -144,6 +144,13 @@ impl Index {
         self.table(place.table).cells()[place.at as usize].load()
     }
 
+    /// The entry at a place that may be out of date, or belong to another index.
+    #[inline]
+    pub(crate) fn live_slot(&self, place: Place) -> Option<Slot> {
+        let table = self.leaves.get(place.table as usize)?.table();
+        Some(table.cells().get(place.at as usize)?.load()).filter(|slot| slot.is_live())
+    }
+
     /// Replaces the entry at `place` by another one of the same key.
     pub(crate) fn set(&mut self, place: Place, slot: Slot) {
         debug_assert_eq!(self.slot(place).hash(), slot.hash(), "another key");

@@ -3,48 +3,64 @@
 //! A lookup in a large store waits for memory twice: for the index slot and for the record. The
 //! commands of a pipeline run one after another, so their waits would add up. Touching the keys of
 //! the next commands together, just before, lets the processor wait for all of them at once.
+//! The elements that commands name in one large collection are requested in the same way.
 //!
 //! The same goes, a thousand times slower, for keys that are on disk: when a command stops for one,
 //! [`note_keys`] finds what it and the commands after it will need, to be fetched at once.
 
 use ferric_commands::{Args, slot};
-use ferric_engine::{Access, Hint};
+use ferric_engine::{Access, Hint, Upcoming};
 use ferric_resp::{ArgSlices, Decoder, Feed, Limits, Step};
 use smallvec::SmallVec;
 
 use super::find;
 use crate::cold::{self, Keyspace, MAX_COMMANDS, MAX_KEYS};
 
-/// Commands looked at together: about as many misses as a core keeps in flight, twice over.
-const WINDOW: usize = 16;
+const WINDOW: usize = Upcoming::WINDOW;
+const NEVER: usize = usize::MAX;
 /// Input shorter than this, in bytes, is no pipeline worth looking into.
 const MIN_INPUT: usize = 256;
-/// Keys longer than this, in bytes, are not hashed twice.
+/// Keys and elements longer than this, in bytes, are not hashed twice.
 const MAX_KEY: usize = 256;
 
 /// Runs ahead of the executor through the same input. What it finds is only a hint: it need not be
 /// a key, and a command before it may still change everything.
 pub(super) struct Lookahead<'d, 'b> {
     feed: Feed<'d, 'b>,
-    /// Commands that may run before the next look.
-    left: usize,
-    done: bool,
+    input: &'b [u8],
+    /// Commands that the executor has begun, and those that `feed` has handed out.
+    begun: usize,
+    decoded: usize,
+    /// The value of `begun` at which there is something to do.
+    next_look: usize,
+    /// The key space fits the processor's caches.
+    is_small: bool,
+    /// The commands of the current window.
+    upcoming: SmallVec<[Upcoming<'b>; WINDOW]>,
 }
 
 impl<'d, 'b> Lookahead<'d, 'b> {
-    /// Through `len` bytes of input, which `feed` hands out.
-    pub(super) fn new(feed: Feed<'d, 'b>, len: usize) -> Lookahead<'d, 'b> {
-        Lookahead { feed, left: 0, done: len < MIN_INPUT }
+    /// Through `input`, which `feed` hands out.
+    pub(super) fn new(feed: Feed<'d, 'b>, input: &'b [u8]) -> Lookahead<'d, 'b> {
+        let next_look = if input.len() < MIN_INPUT { NEVER } else { 0 };
+        Lookahead {
+            feed,
+            input,
+            begun: 0,
+            decoded: 0,
+            next_look,
+            is_small: false,
+            upcoming: SmallVec::new(),
+        }
     }
 
     /// To be called before each command.
     #[inline]
     pub(super) fn step(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
-        if self.left > 0 {
-            self.left -= 1;
-        } else if !self.done {
+        if self.begun == self.next_look {
             self.look(access, db, shards);
         }
+        self.begun += 1;
     }
 
     /// Ends the look; the input it did not get to is the executor's to keep.
@@ -52,26 +68,57 @@ impl<'d, 'b> Lookahead<'d, 'b> {
         self.feed.discard();
     }
 
+    /// Prefetches keys before the first command of a window, and elements after it: only then is
+    /// it known whether the pipeline works on a large collection, and is that locked.
     fn look(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
-        if !access.is_large(db) {
-            self.done = true;
+        if !self.begun.is_multiple_of(WINDOW) {
+            self.next_look = self.begun.next_multiple_of(WINDOW);
+            if access.has_large_object() {
+                self.decode_window();
+                access.prefetch_elements(&self.upcoming);
+            }
             return;
         }
-        self.left = WINDOW - 1;
-        let mut hints: SmallVec<[Hint; WINDOW]> = SmallVec::new();
-        for _ in 0..WINDOW {
-            if !matches!(self.feed.next(), Step::Command) {
-                self.done = true;
-                break;
-            }
-            if let Some(key) = self.feed.args().get(1).filter(|key| key.len() <= MAX_KEY) {
-                hints.push(access.key(db, slot::shard_of(key, shards), key).into());
-            }
+        self.next_look = self.begun + 1;
+        self.upcoming.clear();
+        self.is_small = self.is_small || !access.is_large(db);
+        if self.is_small {
+            return;
         }
+        self.decode_window();
+        let runs = self.upcoming.chunk_by(|one, other| one.key == other.key);
+        let keys = runs.map(|run| access.key(db, slot::shard_of(run[0].key, shards), run[0].key));
+        let hints: SmallVec<[Hint; WINDOW]> = keys.map(Hint::from).collect();
         access.warm_up(&hints);
         // What is on disk is noted when a command stops for it: then in the order of need.
         drop(access.take_missing());
     }
+
+    /// Adds the commands of the current window that have not begun to `upcoming`.
+    fn decode_window(&mut self) {
+        let end = (self.begun + 1).next_multiple_of(WINDOW);
+        while self.decoded < end && matches!(self.feed.next(), Step::Command) {
+            self.decoded += 1;
+            if self.decoded > self.begun {
+                self.upcoming.extend(upcoming(self.feed.args(), self.input));
+            }
+        }
+        // What follows is incomplete or invalid. The executor stops there too.
+        self.decoded = self.decoded.max(end);
+    }
+}
+
+/// The arguments that may be a key and elements. An inline command has none: they are copies.
+#[inline]
+fn upcoming<'b>(args: ferric_resp::Args<'_>, input: &'b [u8]) -> Option<Upcoming<'b>> {
+    let argument = |at: usize| {
+        let argument = args.get(at).filter(|argument| argument.len() <= MAX_KEY)?;
+        let start = argument.as_ptr().addr().checked_sub(input.as_ptr().addr())?;
+        input.get(start..start + argument.len())
+    };
+    let key = argument(1)?;
+    let (first, last) = (argument(2), argument(args.len() - 1));
+    Some(Upcoming { key, first: first.unwrap_or_default(), last: last.unwrap_or_default() })
 }
 
 /// Notes in `access` which keys of the commands in `input` have to be fetched from disk. The first

@@ -37,10 +37,13 @@ pub struct Edit<'h, 'a> {
 
 impl<'h, 'a> Edit<'h, 'a> {
     /// Begins a change of what a key holds by a command that names so many fields.
+    #[inline]
     pub fn new(held: Option<StoredValue<'h, Hash>>, now_ms: u64, names: usize) -> Edit<'h, 'a> {
         let held = held.filter(|held| !held.view.live(now_ms).is_empty());
         let live = held.as_ref().map_or(Live::empty(now_ms), |held| held.view.live(now_ms));
-        let first_expiry = held.as_ref().and_then(|held| held.view.first_expiry());
+        let may_expire = live.may_expire();
+        let expiring = held.as_ref().filter(|_| may_expire);
+        let first_expiry = expiring.and_then(|held| held.view.first_expiry());
         let mut edit = Edit {
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
             held,
@@ -53,7 +56,9 @@ impl<'h, 'a> Edit<'h, 'a> {
             last_expiry: 0,
             first_expiry,
         };
-        edit.sweep();
+        if may_expire {
+            edit.sweep();
+        }
         edit
     }
 
@@ -92,6 +97,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 
     /// The field as this change has left it so far; a value that was set by it is not shown.
+    #[inline]
     pub fn get(&self, name: &[u8]) -> Option<Field<'h>> {
         let field = self.live.get(name);
         match self.touched.get(name) {
@@ -150,6 +156,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     ///
     /// # Errors
     /// The stored hash is malformed.
+    #[inline]
     pub fn finish(self) -> Result<Option<ValueChange>, Malformed> {
         if self.delta.is_empty() {
             return Ok(None);

@@ -4,15 +4,15 @@ use ferric_engine::{Image, Malformed};
 use smallvec::SmallVec;
 
 use super::Field;
+use super::order::{MAX_ORDERED, Ranks};
 use super::packed::{self, MAX_NUMBERS, Packed};
 use crate::stream::{Id, Runs};
 use crate::table::Table;
 
-/// First byte of the payload of a field without an expiry; the value follows.
-const PLAIN: u8 = 0;
-
-/// First byte of the payload of a field with an expiry, which follows in 8 bytes, then the value.
+/// A payload is a byte with these flags, the rank in 2 bytes and the expiry in 8 if the flags say
+/// so, and the value.
 const EXPIRES: u8 = 1;
+const RANKED: u8 = 2;
 
 /// Memory that an entry of the index takes, in bytes: its runs are about two thirds full.
 const DEADLINE_BYTES: usize = 24;
@@ -24,6 +24,7 @@ pub(super) struct Fields {
     /// Expiry and hash of each field that has one. In runs like a stream's identifiers, which are
     /// pairs of numbers too: so a clone shares them.
     deadlines: Runs<Id>,
+    ranks: Ranks,
 }
 
 /// An expiry, with the hash of the field's name.
@@ -33,13 +34,21 @@ fn deadline(expiry_ms: u64, name: &[u8]) -> Id {
 
 #[inline]
 fn read(payload: &[u8]) -> Field<'_> {
-    match payload {
-        [EXPIRES, rest @ ..] => match rest.split_first_chunk() {
-            Some((expiry, value)) => Field { value, expiry_ms: u64::from_le_bytes(*expiry) },
-            None => Field { value: rest, expiry_ms: 0 },
-        },
-        [_, value @ ..] => Field { value, expiry_ms: 0 },
-        [] => Field { value: &[], expiry_ms: 0 },
+    let (flags, rest) = match payload {
+        [flags, _, _, rest @ ..] if flags & RANKED != 0 => (*flags, rest),
+        [flags, rest @ ..] => (*flags, rest),
+        [] => (0, payload),
+    };
+    match rest.split_first_chunk().filter(|_| flags & EXPIRES != 0) {
+        Some((expiry, value)) => Field { value, expiry_ms: u64::from_le_bytes(*expiry) },
+        None => Field { value: rest, expiry_ms: 0 },
+    }
+}
+
+fn rank_of(payload: &[u8]) -> Option<u16> {
+    match *payload {
+        [flags, low, high, ..] if flags & RANKED != 0 => Some(u16::from_le_bytes([low, high])),
+        _ => None,
     }
 }
 
@@ -50,8 +59,12 @@ impl Fields {
     /// A name is there twice.
     pub(super) fn of(image: Packed<'_>) -> Result<Fields, Malformed> {
         let mut fields = Fields::default();
+        if image.len() > MAX_ORDERED {
+            fields.ranks = Ranks::starting_at(image.len());
+        }
         for (name, field) in image.entries() {
-            fields.set(name, field);
+            let rank = fields.ranks.take(fields.len());
+            fields.store(name, field, rank);
         }
         if fields.len() == image.len() { Ok(fields) } else { Err(Malformed) }
     }
@@ -77,9 +90,16 @@ impl Fields {
         read(payload)
     }
 
-    /// Names and fields.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], Field<'_>)> {
-        self.table.iter().map(|(name, payload)| (name, read(payload)))
+    pub(super) fn is_ordered(&self) -> bool {
+        self.ranks.end().is_some()
+    }
+
+    /// Visits names and fields: in the order in which they were added, if that is known.
+    pub(super) fn for_each<'f>(&'f self, mut visit: impl FnMut(&'f [u8], Field<'f>)) {
+        match by_rank(&self.table, self.ranks) {
+            Some(entries) => entries.for_each(|(name, payload)| visit(name, read(payload))),
+            None => self.table.iter().for_each(|(name, payload)| visit(name, read(payload))),
+        }
     }
 
     /// Number of fields with an expiry.
@@ -120,11 +140,25 @@ impl Fields {
         if !self.deadlines.is_empty() {
             self.forget_deadline(name);
         }
+        let rank = match self.is_ordered().then(|| self.table.get(name)) {
+            None => None,
+            Some(Some(old)) => rank_of(old),
+            Some(None) => self.ranks.take(self.table.len()),
+        };
+        self.store(name, field, rank);
+    }
+
+    /// Stores a field whose earlier deadline, if any, has been removed.
+    #[inline]
+    fn store(&mut self, name: &[u8], field: Field<'_>, rank: Option<u16>) {
         let mut payload: SmallVec<[u8; 64]> = SmallVec::new();
-        if field.expiry_ms == 0 {
-            payload.push(PLAIN);
-        } else {
-            payload.push(EXPIRES);
+        payload.push(0);
+        if let Some(rank) = rank {
+            payload[0] |= RANKED;
+            payload.extend_from_slice(&rank.to_le_bytes());
+        }
+        if field.expiry_ms != 0 {
+            payload[0] |= EXPIRES;
             payload.extend_from_slice(&field.expiry_ms.to_le_bytes());
             self.deadlines.insert(deadline(field.expiry_ms, name));
         }
@@ -137,6 +171,20 @@ impl Fields {
             self.forget_deadline(name);
         }
         self.table.remove(name);
+        if self.ranks.are_sparse(self.len()) {
+            self.close_ranks();
+        }
+    }
+
+    /// Gives the fields consecutive ranks, in the same order.
+    #[cold]
+    fn close_ranks(&mut self) {
+        let entries = by_rank(&self.table, self.ranks).into_iter().flatten();
+        let names: Vec<Box<[u8]>> = entries.map(|(name, _)| name.into()).collect();
+        for (rank, name) in (0u16..).zip(&names) {
+            self.table.patch(name, 1, &rank.to_le_bytes());
+        }
+        self.ranks = Ranks::starting_at(names.len());
     }
 
     pub(super) fn set_expiry(&mut self, name: &[u8], expiry_ms: u64) {
@@ -164,32 +212,54 @@ impl Fields {
 
     pub(super) fn freeze(&self) -> Frozen {
         let expiring = !self.deadlines.is_empty();
-        Frozen { table: self.table.clone(), expiring, next: None }
+        Frozen { table: self.table.clone(), ranks: self.ranks, expiring, next: None }
     }
+}
+
+/// The names and payloads of a table in the order of their ranks, if they have ranks.
+fn by_rank(table: &Table, ranks: Ranks) -> Option<impl Iterator<Item = (&[u8], &[u8])>> {
+    let mut sorted = vec![None; ranks.end()?];
+    for entry in table.iter() {
+        sorted[usize::from(rank_of(entry.1)?)] = Some(entry);
+    }
+    Some(sorted.into_iter().flatten())
 }
 
 /// The image of a large hash.
 pub(super) struct Frozen {
     table: Table,
+    ranks: Ranks,
     expiring: bool,
-    /// The chunk to write next; `None`: the header.
+    /// The field to write next if there are ranks, or else the chunk; `None`: the header.
     next: Option<usize>,
 }
 
 impl Image for Frozen {
     fn write(&mut self, out: &mut Vec<u8>, budget: usize) -> bool {
         let start = out.len();
-        let mut chunk = self.next.unwrap_or_else(|| {
+        let mut next = self.next.unwrap_or_else(|| {
             packed::write_header(out, self.table.len(), self.expiring);
             0
         });
-        while chunk < self.table.chunks() && out.len() - start < budget {
-            for (name, payload) in self.table.entries_of(chunk) {
+        let end = if let Some(entries) = by_rank(&self.table, self.ranks) {
+            for (name, payload) in entries.skip(next) {
                 packed::write(out, name, read(payload));
+                next += 1;
+                if out.len() - start >= budget {
+                    break;
+                }
             }
-            chunk += 1;
-        }
-        self.next = Some(chunk);
-        chunk < self.table.chunks()
+            self.table.len()
+        } else {
+            while next < self.table.chunks() && out.len() - start < budget {
+                for (name, payload) in self.table.entries_of(next) {
+                    packed::write(out, name, read(payload));
+                }
+                next += 1;
+            }
+            self.table.chunks()
+        };
+        self.next = Some(next);
+        next < end
     }
 }

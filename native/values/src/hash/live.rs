@@ -31,6 +31,23 @@ impl<'a> Live<'a> {
         self.now_ms
     }
 
+    /// False only if no field has an expiry.
+    #[inline]
+    pub(super) fn may_expire(&self) -> bool {
+        match self.form {
+            FormView::Packed(packed) => packed.is_expiring(),
+            FormView::Table(fields) => fields.expiring() > 0,
+        }
+    }
+
+    /// Whether [`Live::for_each`] visits the fields in the order in which they were added.
+    pub fn is_ordered(&self) -> bool {
+        match self.form {
+            FormView::Packed(_) => true,
+            FormView::Table(fields) => fields.is_ordered(),
+        }
+    }
+
     /// The field of this name.
     #[inline]
     pub fn get(&self, name: &[u8]) -> Option<Field<'a>> {
@@ -92,10 +109,11 @@ impl<'a> Live<'a> {
     pub fn for_each(&self, mut visit: impl FnMut(&'a [u8], Field<'a>)) {
         match self.form {
             FormView::Packed(_) => self.packed().for_each(|(name, field)| visit(name, field)),
-            FormView::Table(fields) => fields
-                .entries()
-                .filter(|(_, field)| !field.is_over(self.now_ms))
-                .for_each(|(name, field)| visit(name, field)),
+            FormView::Table(fields) => fields.for_each(|name, field| {
+                if !field.is_over(self.now_ms) {
+                    visit(name, field);
+                }
+            }),
         }
     }
 

@@ -17,11 +17,12 @@ mod build;
 mod edit;
 mod fields;
 mod live;
+mod order;
 mod packed;
 #[cfg(test)]
 mod tests;
 
-use ferric_engine::{Image, Malformed, Object};
+use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 pub use build::Builder;
 pub use edit::Edit;
@@ -210,6 +211,16 @@ impl Object for Hash {
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn is_searched(&self) -> bool {
+        true
+    }
+
+    fn prefetch(&self, commands: &[Upcoming<'_>]) {
+        if let Form::Table(fields) = &self.form {
+            fields.table().prefetch(commands.iter().map(|command| command.first));
+        }
     }
 }
 

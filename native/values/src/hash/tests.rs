@@ -219,3 +219,52 @@ fn a_short_hash_says_how_many_fields_it_has_however_many_bytes_that_takes() {
         assert_eq!(contents(&stored), model);
     }
 }
+
+fn names(hash: &Hash) -> Vec<Vec<u8>> {
+    let mut names = Vec::new();
+    hash.view().live(0).for_each(|name, _| names.push(name.to_vec()));
+    names
+}
+
+#[test]
+fn fields_keep_their_order_through_changes_and_reloads() {
+    let mut random = crate::dice::Dice::new(1);
+    let (mut hash, mut model) = (Hash::default(), Vec::new());
+    for step in 0..20_000 {
+        // It grows and shrinks in turn, so that ranks become sparse.
+        let (name, removes) = (name(random.below(300) as u16), 1 + step / 2000 % 2 * 8);
+        if random.below(10) < removes {
+            hash.remove(&name);
+            model.retain(|other| *other != name);
+        } else {
+            let value = vec![7; [3, 3, 60, 600][random.below(4)]];
+            hash.set(&name, Field { value: &value, expiry_ms: random.below(2) as u64 * NOW });
+            model.extend((!model.contains(&name)).then_some(name));
+        }
+        if step % 3001 == 0 {
+            let (mut frozen, mut image) = (hash.freeze(), Vec::new());
+            while frozen.write(&mut image, 2000) {}
+            hash = Hash::decode(&image).expect("well-formed");
+        }
+        if step % 50 == 0 {
+            assert_eq!(names(&hash), model, "step {step}");
+        }
+    }
+}
+
+#[test]
+fn a_hash_that_outgrows_its_order_keeps_its_fields() {
+    let mut hash = Hash::default();
+    let mut all: Vec<Vec<u8>> = (0..=order::MAX_ORDERED as u16).map(name).collect();
+    for (count, name) in all.iter().enumerate() {
+        if count == order::MAX_ORDERED {
+            assert_eq!(names(&hash), all[..count]);
+        }
+        hash.set(name, Field { value: b"value", expiry_ms: 0 });
+    }
+    assert!(!hash.view().live(0).is_ordered());
+    let mut found = names(&Hash::decode(&hash.encode()).expect("well-formed"));
+    found.sort();
+    all.sort();
+    assert_eq!(found, all);
+}

@@ -29,7 +29,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         names: usize,
     ) -> Edit<'h, 'a> {
         Edit {
-            delta: Vec::with_capacity(SHORT_DELTA),
+            delta: Vec::new(),
             touched: PendingEdits::new(names),
             len: held.as_ref().map_or(0, |held| held.view.len()),
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
@@ -96,6 +96,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 
     fn put(&mut self, op: u8, member: &[u8]) {
+        self.delta.reserve(SHORT_DELTA);
         self.delta.push(op);
         put_bytes(&mut self.delta, member);
     }

@@ -16,7 +16,7 @@ mod packed;
 #[cfg(test)]
 mod tests;
 
-use ferric_engine::{Image, Malformed, Object};
+use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 pub use edit::{Builder, Edit};
 use integers::Integers;
@@ -305,6 +305,16 @@ impl Object for Set {
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn is_searched(&self) -> bool {
+        true
+    }
+
+    fn prefetch(&self, commands: &[Upcoming<'_>]) {
+        if let Form::Table(table) = &self.form {
+            table.prefetch(commands.iter().map(|command| command.first));
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use ferric_engine::{prefetch, prefetch_all};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Entries of a segment on average, above which another segment is added.
@@ -116,6 +117,13 @@ impl Index {
     pub fn leaves(&self, tag: u32) -> impl Iterator<Item = u32> {
         let segment = self.segments.get(self.segment(tag)).iter();
         segment.filter(move |pointer| pointer.tag == tag).map(|pointer| pointer.leaf)
+    }
+
+    /// Requests the segments of these tags.
+    pub fn prefetch(&self, tags: &[u32]) {
+        let segments = tags.iter().map(|&tag| self.segments.get(self.segment(tag)));
+        segments.clone().for_each(|segment| prefetch(segment));
+        segments.for_each(|segment| prefetch_all(segment));
     }
 
     /// Notes where a member is.

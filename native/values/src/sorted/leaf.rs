@@ -2,132 +2,163 @@
 
 use std::ops::Range;
 
+use ferric_engine::{prefetch, prefetch_all};
+
 use super::bound::Bound;
 use super::packed::entry_len;
+use crate::wire::{Reader, bytes_len, put_bytes};
 
 /// Most entries.
-const MAX_ENTRIES: usize = 128;
+const MAX_ENTRIES: usize = 64;
 
 /// Most bytes of members, unless there is only one.
 const MAX_BYTES: usize = 4096;
 
 /// Entries and bytes for which room is made at a time.
-const ENTRY_STEP: usize = 8;
+const ENTRY_STEP: usize = 4;
 const BYTE_STEP: usize = 128;
 
-/// Entries in order. Column by column, so that a search by score or tag reads little memory.
+/// Entries in order. Members stay where they were appended, so a change moves only slots.
 #[derive(Clone, Debug, Default)]
 pub struct Leaf {
-    scores: Vec<f64>,
-    /// The hashes by which the index knows the members.
-    tags: Vec<u32>,
-    /// Where each member ends in `bytes`. Less than 2^32: a member is at most 512 MB long, and
-    /// every insertion splits a leaf that is longer than [`MAX_BYTES`], so few such ones meet.
-    ends: Vec<u32>,
+    slots: Vec<Slot>,
+    /// Members with their lengths in front, and gaps where members were removed.
     bytes: Vec<u8>,
+    /// How many of these bytes are not gaps.
+    used: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    score: f64,
+    /// The hash by which the index knows the member.
+    tag: u32,
+    /// Where the member is in `bytes`. Less than 2^32: a member is at most 512 MB long, and
+    /// every insertion splits a leaf that is longer than [`MAX_BYTES`], so few such ones meet.
+    start: u32,
 }
 
 impl Leaf {
     /// How many entries there are.
     #[inline]
     pub fn len(&self) -> usize {
-        self.scores.len()
+        self.slots.len()
     }
 
     /// The score of an entry.
     #[inline]
     pub fn score(&self, at: usize) -> f64 {
-        self.scores[at]
+        self.slots[at].score
     }
 
     /// The tag of an entry.
     #[inline]
     pub fn tag(&self, at: usize) -> u32 {
-        self.tags[at]
+        self.slots[at].tag
     }
 
     /// The member of an entry.
     #[inline]
     pub fn member(&self, at: usize) -> &[u8] {
-        &self.bytes[self.start(at)..self.ends[at] as usize]
-    }
-
-    #[inline]
-    fn start(&self, at: usize) -> usize {
-        if at == 0 { 0 } else { self.ends[at - 1] as usize }
+        member_at(&self.bytes, self.slots[at].start)
     }
 
     /// Where entries with this tag are.
     pub fn tagged(&self, tag: u32) -> impl Iterator<Item = usize> {
-        let tags = self.tags.iter().enumerate();
-        tags.filter(move |(_, other)| **other == tag).map(|(at, _)| at)
+        let slots = self.slots.iter().enumerate();
+        slots.filter(move |(_, slot)| slot.tag == tag).map(|(at, _)| at)
     }
 
     /// Where a member is.
     #[inline]
     pub fn find(&self, tag: u32, member: &[u8]) -> Option<usize> {
-        self.tagged(tag).find(|&at| self.member(at) == member)
+        let is_it = |slot: &Slot| slot.tag == tag && member_at(&self.bytes, slot.start) == member;
+        self.slots.iter().position(is_it)
+    }
+
+    /// Requests all slots at once: the cache misses of a search would follow one another.
+    #[inline]
+    pub fn prefetch_slots(&self) {
+        prefetch_all(&self.slots);
+    }
+
+    /// Requests the place to which the next member is appended.
+    #[inline]
+    pub fn prefetch_end(&self) {
+        prefetch(self.bytes.as_ptr_range().end);
+    }
+
+    /// Requests the first member with this tag.
+    #[inline]
+    pub fn prefetch_member(&self, tag: u32) {
+        if let Some(slot) = self.slots.iter().find(|slot| slot.tag == tag) {
+            prefetch(self.bytes.as_ptr().wrapping_add(slot.start as usize));
+        }
     }
 
     /// How many entries lie before `bound`.
     #[inline]
     pub fn position(&self, bound: &Bound<'_>) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            if bound.is_behind(self.scores[middle], || self.member(middle)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+        let member = |slot: &Slot| member_at(&self.bytes, slot.start);
+        self.slots.partition_point(|slot| bound.is_behind(slot.score, || member(slot)))
     }
 
     /// Puts an entry at a place.
     pub fn insert(&mut self, at: usize, score: f64, tag: u32, member: &[u8]) {
-        let start = self.start(at);
-        make_room(&mut self.scores, 1, ENTRY_STEP);
-        make_room(&mut self.tags, 1, ENTRY_STEP);
-        make_room(&mut self.ends, 1, ENTRY_STEP);
-        make_room(&mut self.bytes, member.len(), BYTE_STEP);
-        self.scores.insert(at, score);
-        self.tags.insert(at, tag);
-        self.ends.insert(at, start as u32);
-        self.ends[at..].iter_mut().for_each(|end| *end += member.len() as u32);
-        self.bytes.extend_from_slice(member);
-        self.bytes[start..].rotate_right(member.len());
+        let len = bytes_len(member);
+        if self.bytes.capacity() - self.bytes.len() < len {
+            self.repack(len + BYTE_STEP);
+        }
+        if self.slots.len() == self.slots.capacity() {
+            self.slots.reserve_exact(ENTRY_STEP);
+        }
+        self.slots.insert(at, Slot { score, tag, start: self.bytes.len() as u32 });
+        put_bytes(&mut self.bytes, member);
+        self.used += len;
     }
 
     /// Removes entries.
     pub fn remove(&mut self, places: Range<usize>) {
-        let bytes = self.start(places.start)..self.start(places.end);
-        self.ends[places.end..].iter_mut().for_each(|end| *end -= bytes.len() as u32);
-        self.scores.drain(places.clone());
-        self.tags.drain(places.clone());
-        self.ends.drain(places);
-        self.bytes.drain(bytes);
+        self.used -= places.clone().map(|at| bytes_len(self.member(at))).sum::<usize>();
+        self.slots.drain(places);
+        if self.bytes.len() > 2 * self.used + BYTE_STEP {
+            self.repack(0);
+        }
+    }
+
+    /// Closes the gaps between members, and leaves capacity for `spare` more bytes.
+    fn repack(&mut self, spare: usize) {
+        if self.used == self.bytes.len() {
+            self.bytes.reserve_exact(spare);
+            return self.bytes.shrink_to(self.used + spare);
+        }
+        let old = std::mem::replace(&mut self.bytes, Vec::with_capacity(self.used + spare));
+        for slot in &mut self.slots {
+            let start = std::mem::replace(&mut slot.start, self.bytes.len() as u32);
+            let len = bytes_len(member_at(&old, start));
+            self.bytes.extend_from_slice(&old[start as usize..][..len]);
+        }
     }
 
     /// Whether there are too many entries, or bytes, for one leaf.
     pub fn is_too_large(&self) -> bool {
-        self.len() > MAX_ENTRIES || self.bytes.len() > MAX_BYTES && self.len() > 1
+        self.len() > MAX_ENTRIES || self.used > MAX_BYTES && self.len() > 1
     }
 
     /// Whether it should be joined with a neighbour.
     pub fn is_small(&self) -> bool {
-        self.len() < MAX_ENTRIES / 4 && self.bytes.len() < MAX_BYTES / 4
+        self.len() < MAX_ENTRIES / 4 && self.used < MAX_BYTES / 4
     }
 
     /// Whether both together are one leaf with room to grow.
     pub fn fits_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_ENTRIES * 3 / 4
-            && self.bytes.len() + other.bytes.len() <= MAX_BYTES * 3 / 4
+            && self.used + other.used <= MAX_BYTES * 3 / 4
     }
 
     /// Whether a leaf that is filled in order is full, with some room to grow.
     pub fn is_filled(&self) -> bool {
-        self.len() >= MAX_ENTRIES * 7 / 8 || self.bytes.len() >= MAX_BYTES * 7 / 8
+        self.len() >= MAX_ENTRIES * 7 / 8 || self.used >= MAX_BYTES * 7 / 8
     }
 
     /// Where to split a leaf that has become too large by an entry at `inserted`. Entries that come
@@ -136,45 +167,44 @@ impl Leaf {
         if inserted + 1 == self.len() {
             return inserted;
         }
-        let half = self.bytes.len() / 2;
-        let by_bytes = self.ends.partition_point(|&end| (end as usize) < half);
-        let middle = if self.len() > MAX_ENTRIES { self.len() / 2 } else { by_bytes };
-        middle.clamp(1, self.len() - 1)
+        if self.len() > MAX_ENTRIES {
+            return self.len() / 2;
+        }
+        let mut end = 0;
+        let first_half = (0..self.len()).take_while(|&at| {
+            end += bytes_len(self.member(at));
+            end < self.used / 2
+        });
+        first_half.count().clamp(1, self.len() - 1)
     }
 
     /// Takes away the entries from `at` on.
     pub fn split_off(&mut self, at: usize) -> Leaf {
-        let start = self.start(at);
-        let split = Leaf {
-            scores: self.scores[at..].to_vec(),
-            tags: self.tags[at..].to_vec(),
-            ends: self.ends[at..].iter().map(|end| end - start as u32).collect(),
-            bytes: self.bytes[start..].to_vec(),
-        };
-        self.scores.truncate(at);
-        self.tags.truncate(at);
-        self.ends.truncate(at);
-        self.bytes.truncate(start);
+        let mut split = Leaf::default();
+        split.extend(self, at..self.len());
+        self.slots.truncate(at);
+        self.used -= split.used;
         self.trim();
         split
     }
 
     /// Appends the entries of the leaf behind this one.
     pub fn append(&mut self, next: &Leaf) {
-        let start = self.bytes.len() as u32;
-        make_room(&mut self.bytes, next.bytes.len(), 0);
-        self.scores.extend_from_slice(&next.scores);
-        self.tags.extend_from_slice(&next.tags);
-        self.ends.extend(next.ends.iter().map(|end| end + start));
-        self.bytes.extend_from_slice(&next.bytes);
+        self.extend(next, 0..next.len());
+    }
+
+    fn extend(&mut self, other: &Leaf, places: Range<usize>) {
+        self.repack(places.clone().map(|at| bytes_len(other.member(at))).sum());
+        self.slots.reserve_exact(places.len());
+        for at in places {
+            self.insert(self.len(), other.score(at), other.tag(at), other.member(at));
+        }
     }
 
     /// Gives back memory that is not used.
     pub fn trim(&mut self) {
-        self.scores.shrink_to_fit();
-        self.tags.shrink_to_fit();
-        self.ends.shrink_to_fit();
-        self.bytes.shrink_to_fit();
+        self.slots.shrink_to_fit();
+        self.repack(0);
     }
 
     /// All entries with their tags.
@@ -184,7 +214,7 @@ impl Leaf {
 
     /// Bytes of these entries' members.
     pub fn member_bytes(&self, places: Range<usize>) -> usize {
-        self.start(places.end) - self.start(places.start)
+        places.map(|at| self.member(at).len()).sum()
     }
 
     /// Bytes of these entries in an image.
@@ -193,9 +223,27 @@ impl Leaf {
     }
 }
 
-/// Makes room for `more` elements, and a few others, but never twice as much as is needed.
-fn make_room<T>(vec: &mut Vec<T>, more: usize, step: usize) {
-    if vec.capacity() - vec.len() < more {
-        vec.reserve_exact(more.max(step));
+#[inline]
+fn member_at(bytes: &[u8], start: u32) -> &[u8] {
+    Reader::new(&bytes[start as usize..]).bytes().expect("a leaf holds only members that it wrote")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_that_come_and_go_leave_no_growing_gaps() {
+        let mut leaf = Leaf::default();
+        (0..40).for_each(|at| leaf.insert(at, at as f64, 0, b"a member of twenty b"));
+        for round in 0..1000 {
+            leaf.remove(round % 40..round % 40 + 1);
+            leaf.insert(round % 40, (round % 40) as f64, 0, b"a member of twenty b");
+            assert!(leaf.bytes.capacity() <= leaf.used + 21 + BYTE_STEP);
+        }
+        leaf.insert(0, -1.0, 0, &vec![7; 1 << 20]);
+        leaf.remove(0..1);
+        assert!(leaf.bytes.capacity() < 2000);
+        assert!(leaf.iter().all(|(_, _, member)| member == b"a member of twenty b"));
     }
 }

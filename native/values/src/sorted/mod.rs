@@ -18,7 +18,7 @@ mod view;
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-use ferric_engine::{Image, Malformed, Object};
+use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 use super::wire::{Reader, number_len, put_number};
 use super::{Collection, Kind};
@@ -169,6 +169,16 @@ impl Object for SortedSet {
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn is_searched(&self) -> bool {
+        true
+    }
+
+    fn prefetch(&self, commands: &[Upcoming<'_>]) {
+        if let Form::Tree(tree) = &self.0 {
+            tree.prefetch(commands.iter().map(|command| command.last));
+        }
     }
 }
 

@@ -9,15 +9,18 @@ pub use build::Builder;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use ferric_engine::{Upcoming, prefetch};
+use smallvec::SmallVec;
+
 use super::bound::Bound;
 use super::branch::{Branch, Child};
 use super::index::{self, Index};
 use super::leaf::Leaf;
 
 /// Memory that a leaf takes beside its entries and one that a branch takes, in bytes, about.
-const LEAF_BYTES: usize = 192;
+const LEAF_BYTES: usize = 256;
 
-/// Memory that an entry takes beside its member, in bytes, about: score, tag, end, room to grow.
+/// Memory that an entry takes beside its member, in bytes, about: its slot and its length.
 const ENTRY_BYTES: usize = 18;
 
 /// A sorted set.
@@ -78,6 +81,22 @@ impl Tree {
         leaves.find_map(|id| self.leaf(id).find(tag, member).map(|at| (id, at)))
     }
 
+    /// Requests what lookups of these members read. Each pass needs what the one before has
+    /// requested, and its own misses overlap.
+    pub fn prefetch<'m>(&self, members: impl Iterator<Item = &'m [u8]>) {
+        let tags: SmallVec<[u32; Upcoming::WINDOW]> = members.map(index::tag).collect();
+        self.index.prefetch(&tags);
+        let mut found: SmallVec<[(u32, &Leaf); Upcoming::WINDOW]> = SmallVec::new();
+        for &tag in &tags {
+            if let Some(id) = self.index.leaves(tag).next() {
+                prefetch(self.leaf(id));
+                found.push((tag, self.leaf(id)));
+            }
+        }
+        found.iter().for_each(|(_, leaf)| leaf.prefetch_slots());
+        found.iter().for_each(|(tag, leaf)| leaf.prefetch_member(*tag));
+    }
+
     /// A member's score.
     #[inline]
     pub fn score(&self, member: &[u8]) -> Option<f64> {
@@ -98,19 +117,12 @@ impl Tree {
 
     /// The child of a branch that `bound` falls into: the last one whose first entry lies before it,
     /// or else the first one.
+    #[inline]
     fn child_at(&self, id: u32, level: usize, bound: &Bound<'_>) -> usize {
         let children = self.children(id);
-        let (mut low, mut high) = (1, children.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            let child = children[middle];
-            if bound.is_behind(child.first, || self.first_member(child.id, level - 1)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low - 1
+        children[1..].partition_point(|child| {
+            bound.is_behind(child.first, || self.first_member(child.id, level - 1))
+        })
     }
 
     /// The first member below a node of this level; leaves are on level 0.
@@ -159,7 +171,7 @@ impl Tree {
             (part.start < part.end).then_some((child.id, part))
         });
         if reverse {
-            let overlaps: smallvec::SmallVec<[_; 8]> = overlaps.collect();
+            let overlaps: SmallVec<[_; 8]> = overlaps.collect();
             overlaps.into_iter().rev().try_for_each(|(child, part)| {
                 self.visit_node(child, level - 1, part, reverse, visit)
             })

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, prefetch, prefetch_all};
 use smallvec::SmallVec;
 
 use super::hash::Hash;
@@ -252,16 +252,51 @@ impl Chunk {
         self.buffer.len() + outside + FIXED_BYTES
     }
 
-    /// Where the key's entry is.
+    /// Where the key's entry is, and its payload.
     #[inline]
-    pub(super) fn find(&self, tag: u8, key: &[u8]) -> Option<usize> {
-        let tags = &self.buffer[..self.len()];
-        memchr::memchr_iter(tag, tags).find(|&at| self.entry(at).0 == key)
+    pub(super) fn find(&self, tag: u8, key: &[u8]) -> Option<(usize, &[u8])> {
+        memchr::memchr_iter(tag, &self.buffer[..self.len()]).find_map(|at| {
+            let (found, payload) = self.entry(at);
+            (found == key).then_some((at, payload))
+        })
+    }
+
+    /// Requests the tags and the offsets.
+    #[inline]
+    pub(super) fn prefetch_slots(&self) {
+        prefetch_all(&self.buffer[..self.slots as usize * (1 + width(self.buffer.len()))]);
+    }
+
+    /// Requests the entries with this tag or, if there is none, the place of a new one.
+    #[inline]
+    pub(super) fn prefetch_entries(&self, tag: u8) {
+        let (start, mut is_new) = (self.buffer.as_ptr(), true);
+        for at in memchr::memchr_iter(tag, &self.buffer[..self.len()]) {
+            prefetch(start.wrapping_add(self.offset(at)));
+            is_new = false;
+        }
+        if is_new {
+            prefetch(start.wrapping_add(self.end as usize));
+        }
     }
 
     /// The key and the payload of an entry.
     #[inline]
     pub(super) fn entry(&self, at: usize) -> (&[u8], &[u8]) {
+        // Most entries are inline and have lengths of one byte.
+        match self.buffer[self.offset(at)..] {
+            [head @ 2..0x80, ref rest @ ..] if head & 1 == 0 => {
+                (&rest[..usize::from(head >> 1) - 1], &[])
+            }
+            [head @ 3..0x80, len @ ..0x80, ref rest @ ..] => {
+                let (key, rest) = rest.split_at(usize::from(head >> 1) - 1);
+                (key, &rest[..usize::from(len)])
+            }
+            _ => self.long_entry(at),
+        }
+    }
+
+    fn long_entry(&self, at: usize) -> (&[u8], &[u8]) {
         match self.body(at).0 {
             Body::Inline { key, payload } => (key, payload),
             Body::Outside(at) => self.block(at).split(),
@@ -301,16 +336,39 @@ impl Chunk {
         }
     }
 
+    /// Where a payload that this chunk has returned lies in its buffer; `None` if it is outside.
+    #[inline]
+    pub(super) fn offset_of(&self, payload: &[u8]) -> Option<usize> {
+        let offset = payload.as_ptr().addr().wrapping_sub(self.buffer.as_ptr().addr());
+        (offset < self.buffer.len()).then_some(offset)
+    }
+
+    /// Replaces the payload at `offset` by one of the same length.
+    #[inline]
+    pub(super) fn overwrite(&mut self, offset: usize, payload: &[u8]) {
+        Arc::make_mut(&mut self.buffer)[offset..][..payload.len()].copy_from_slice(payload);
+    }
+
+    /// The payload of an entry, after copying what is shared.
+    pub(super) fn payload_mut(&mut self, at: usize) -> &mut [u8] {
+        match self.body(at) {
+            (Body::Inline { payload, .. }, len) => {
+                let (end, len) = (self.offset(at) + len, payload.len());
+                &mut Arc::make_mut(&mut self.buffer)[end - len..end]
+            }
+            (Body::Outside(at), _) => {
+                let block = self.outside_mut().blocks[at].as_mut();
+                let block = block.expect("an entry outside has a block");
+                &mut Arc::make_mut(&mut block.bytes)[block.key_len..]
+            }
+        }
+    }
+
     /// Gives an entry another payload. Where it stands may change.
     pub(super) fn set_payload(&mut self, at: usize, payload: &[u8]) {
         let tag = self.buffer[at];
-        let offset = self.offset(at);
         let fits = |key: &[u8]| key.len() + payload.len() <= MAX_INLINE;
         match self.body(at) {
-            (Body::Inline { payload: old, .. }, len) if old.len() == payload.len() => {
-                let end = offset + len;
-                Arc::make_mut(&mut self.buffer)[end - payload.len()..end].copy_from_slice(payload);
-            }
             (Body::Inline { key, .. }, _) => {
                 let key: SmallVec<[u8; MAX_INLINE]> = SmallVec::from_slice(key);
                 self.remove(at);

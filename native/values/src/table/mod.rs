@@ -20,6 +20,9 @@ mod tests;
 
 use std::sync::Arc;
 
+use ferric_engine::{Upcoming, prefetch};
+use smallvec::SmallVec;
+
 use chunk::{Chunk, weight};
 use hash::{Hash, POSITION_BITS};
 
@@ -92,8 +95,20 @@ impl Table {
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         let hash = Hash::of(key);
-        let chunk = self.chunk(self.index(hash));
-        Some(chunk.entry(chunk.find(hash.tag(), key)?).1)
+        Some(self.chunk(self.index(hash)).find(hash.tag(), key)?.1)
+    }
+
+    /// Requests what lookups of these keys read. Each pass needs what the one before has requested,
+    /// and its own misses overlap.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let mut wanted: SmallVec<[(&Chunk, u8); Upcoming::WINDOW]> = SmallVec::new();
+        for hash in keys.map(Hash::of) {
+            let chunk = self.chunk(self.index(hash));
+            prefetch(chunk);
+            wanted.push((chunk, hash.tag()));
+        }
+        wanted.iter().for_each(|(chunk, _)| chunk.prefetch_slots());
+        wanted.iter().for_each(|(chunk, tag)| chunk.prefetch_entries(*tag));
     }
 
     /// Whether the key is there.
@@ -109,10 +124,16 @@ impl Table {
         let index = self.index(hash);
         let chunk = self.chunk(index);
         let found = chunk.find(hash.tag(), key);
+        let is_new = found.is_none();
         match found {
-            Some(at) => {
-                let old = chunk.entry(at).1;
+            Some((at, old)) => {
                 if old == payload {
+                    return false;
+                }
+                if old.len() == payload.len()
+                    && let Some(offset) = chunk.offset_of(old)
+                {
+                    self.chunk_mut(index).overwrite(offset, payload);
                     return false;
                 }
                 let (content, weighed) = (old.len(), weight(key, old));
@@ -128,7 +149,16 @@ impl Table {
             }
         }
         self.settle();
-        found.is_none()
+        is_new
+    }
+
+    /// Overwrites some bytes within a key's payload, if the key is there.
+    pub fn patch(&mut self, key: &[u8], offset: usize, bytes: &[u8]) {
+        let hash = Hash::of(key);
+        let index = self.index(hash);
+        if let Some((at, _)) = self.chunk(index).find(hash.tag(), key) {
+            self.chunk_mut(index).payload_mut(at)[offset..][..bytes.len()].copy_from_slice(bytes);
+        }
     }
 
     /// Removes a key. False if it was not there.
@@ -136,8 +166,7 @@ impl Table {
         let hash = Hash::of(key);
         let index = self.index(hash);
         let chunk = self.chunk(index);
-        let Some(at) = chunk.find(hash.tag(), key) else { return false };
-        let payload = chunk.entry(at).1;
+        let Some((at, payload)) = chunk.find(hash.tag(), key) else { return false };
         let (content, weighed) = (key.len() + payload.len(), weight(key, payload));
         self.content -= content;
         self.weight -= weighed;
@@ -266,11 +295,17 @@ impl Table {
         &self.segments[index / SEGMENT][index % SEGMENT]
     }
 
+    #[inline]
+    fn chunk_mut(&mut self, index: usize) -> &mut Chunk {
+        &mut Arc::make_mut(&mut self.segments[index / SEGMENT])[index % SEGMENT]
+    }
+
     fn change(&mut self, index: usize, change: impl FnOnce(&mut Chunk)) {
-        let chunk = &mut Arc::make_mut(&mut self.segments[index / SEGMENT])[index % SEGMENT];
+        let chunk = self.chunk_mut(index);
         let before = chunk.heap_bytes();
         change(chunk);
-        self.heap = self.heap - before + chunk.heap_bytes();
+        let after = chunk.heap_bytes();
+        self.heap = self.heap - before + after;
     }
 
     /// Has as many chunks as the entries need.

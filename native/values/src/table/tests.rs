@@ -120,7 +120,7 @@ fn a_chunk_may_outgrow_short_offsets() {
     let entries: Vec<_> = (0..3_000).map(key).collect();
     entries.iter().for_each(|key| chunk.push(Hash::of(key).tag(), key, b"some payload"));
     assert!(chunk.heap_bytes() > 1 << 16);
-    let find = |chunk: &Chunk, key: &Vec<u8>| chunk.find(Hash::of(key).tag(), key);
+    let find = |chunk: &Chunk, key: &Vec<u8>| chunk.find(Hash::of(key).tag(), key).map(|it| it.0);
     for key in entries.iter().skip(100) {
         let at = find(&chunk, key).expect("pushed");
         chunk.remove(at);

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use crate::context::Context;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, commit};
+use crate::stored::{Lookup, MAX_COPY};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 /// Reads a hash: `read` gets its fields, none if there is no key.
@@ -80,7 +80,8 @@ fn change<'a>(
     let change = edit.finish()?;
     let gone = matches!(change, Some(ValueChange::Delete));
     if let Some(change) = change {
-        commit(&mut locked, &[(key, change)])?;
+        locked.write(&[change.op(key)])?;
+        change.give_object(&mut locked, &key);
         if let Some(at_ms) = first_expiry {
             field_expiry.note(database, key.bytes, at_ms);
         }

@@ -1,7 +1,7 @@
 //! Reading fields.
 
 use ferric_values::dice::Dice;
-use ferric_values::hash::{Field, Hash, Live};
+use ferric_values::hash::{Field, HASHTABLE, Hash, Live};
 use ferric_values::pattern::is_option;
 
 use super::view;
@@ -125,6 +125,11 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             &lookup,
             live.stored(),
             |cursor, count, visit| {
+                // Redis returns a listpack at once, in its order.
+                if held.meta.flags & HASHTABLE == 0 && live.is_ordered() {
+                    live.for_each(|name, field| visit(name, (name, field)));
+                    return 0;
+                }
                 live.scan(cursor, count, &mut |name, field| visit(name, (name, field)))
             },
             |reply, (name, field): (&[u8], Field<'_>)| {

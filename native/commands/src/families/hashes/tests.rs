@@ -227,3 +227,24 @@ fn large_hashes_lose_fields_too() {
     }
     expect(&mut fixture, 12, &[("HLEN h", ":140"), ("HPERSIST h FIELDS 1 f0", "*1 :-1")]);
 }
+
+#[test]
+fn a_listpack_of_more_than_a_kilobyte_is_returned_in_order() {
+    let mut fixture = Fixture::new();
+    let names: Vec<String> = (0..400).rev().map(|number| format!("field{number}")).collect();
+    names.iter().for_each(|name| drop(at(&mut fixture, 0, &format!("HSET h {name} value"))));
+    let bulks = names.iter().map(|name| format!(" ${} {name}", name.len()));
+    let all = format!("*400{}", bulks.collect::<String>());
+    expect(
+        &mut fixture,
+        0,
+        &[
+            ("OBJECT ENCODING h", "$8 listpack"),
+            ("HSET h field7 other", ":0"),
+            ("HKEYS h", &all),
+            ("HSCAN h 0 COUNT 5 NOVALUES", &format!("*2 $1 0 {all}")),
+            ("COPY h copy", ":1"),
+            ("HKEYS copy", &all),
+        ],
+    );
+}

@@ -25,8 +25,8 @@ struct New<'m> {
 enum Removed<'m> {
     /// Up to `most` entries from a rank on, also from the index.
     Ranks { from: usize, most: usize },
-    /// An entry that is there; the index keeps it.
-    Entry { score: f64, member: &'m [u8] },
+    /// An entry that is there, at this place of its leaf; the index keeps it.
+    Entry { score: f64, member: &'m [u8], at: usize },
 }
 
 impl Tree {
@@ -34,7 +34,7 @@ impl Tree {
     pub fn set(&mut self, score: f64, member: &[u8]) {
         let tag = index::tag(member);
         let known = self.locate(tag, member).map(|(id, at)| {
-            self.remove_from(Removed::Entry { score: self.leaf(id).score(at), member });
+            self.remove_from(Removed::Entry { score: self.leaf(id).score(at), member, at });
             id
         });
         let new = New { score, tag, member, known };
@@ -50,7 +50,7 @@ impl Tree {
     pub fn remove(&mut self, member: &[u8]) {
         let tag = index::tag(member);
         if let Some((id, at)) = self.locate(tag, member) {
-            self.remove_from(Removed::Entry { score: self.leaf(id).score(at), member });
+            self.remove_from(Removed::Entry { score: self.leaf(id).score(at), member, at });
             self.index.remove(tag, id);
         }
     }
@@ -99,7 +99,10 @@ impl Tree {
     }
 
     fn insert_in_leaf(&mut self, id: u32, bound: &Bound<'_>, new: New<'_>) -> Option<u32> {
+        self.leaf(id).prefetch_slots();
+        self.leaf(id).prefetch_end();
         match new.known {
+            Some(known) if known == id => {}
             Some(known) => self.index.relocate(new.tag, known, id),
             None => self.index.insert(new.tag, id),
         }
@@ -151,6 +154,10 @@ impl Tree {
         Child { id, count: branch.count(), first: branch.children[0].first }
     }
 
+    fn first_score(&self, id: u32, level: usize) -> f64 {
+        if level == 0 { self.leaf(id).score(0) } else { self.children(id)[0].first }
+    }
+
     /// Removes entries below a node, to which ranks are relative, all in one leaf. Returns how many.
     fn remove_below(&mut self, id: u32, level: usize, removed: Removed<'_>) -> usize {
         if level == 0 {
@@ -161,7 +168,7 @@ impl Tree {
                 let (at, ranks) = self.branches[id as usize].child_of(from);
                 (at, Removed::Ranks { from: from - ranks.start, most })
             }
-            Removed::Entry { score, member } => {
+            Removed::Entry { score, member, .. } => {
                 let bound = Bound::Entry { score, member, behind: true };
                 (self.child_at(id, level, &bound), removed)
             }
@@ -172,7 +179,8 @@ impl Tree {
             self.free(child.id, level - 1);
             self.branches[id as usize].children.remove(at);
         } else {
-            self.branches[id as usize].children[at] = self.describe(child.id, level - 1);
+            let (count, first) = (child.count - count, self.first_score(child.id, level - 1));
+            self.branches[id as usize].children[at] = Child { count, first, ..child };
             self.join_if_small(id, level, at);
         }
         count
@@ -182,10 +190,7 @@ impl Tree {
         let leaf = Arc::make_mut(&mut self.leaves[id as usize]);
         let places = match removed {
             Removed::Ranks { from, most } => from..leaf.len().min(from + most),
-            Removed::Entry { score, member } => {
-                let at = leaf.position(&Bound::Entry { score, member, behind: false });
-                at..at + 1
-            }
+            Removed::Entry { at, .. } => at..at + 1,
         };
         if let Removed::Ranks { .. } = removed {
             places.clone().for_each(|at| self.index.remove(leaf.tag(at), id));
