@@ -60,7 +60,9 @@ pub mod tools;
 mod trash;
 mod usage;
 
-pub use access::{About, Access, Entry, Hint, Key, Locked, Locking, Op, Order, Source, Victim};
+pub use access::{
+    About, Access, Entry, Hint, Key, Loan, Locked, Locking, Op, Order, Source, Victim,
+};
 pub use backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use damage::DamagedKey;

@@ -1,11 +1,12 @@
 //! One client's stream, session and buffers, and how far its last call has come.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Instant;
 
+use ferric_resp::pool;
 use ferric_server::clients::Client;
-use ferric_server::{MailNews, Next, Server, Session};
+use ferric_server::{Lent, MailNews, Next, Server, Session};
 
 use crate::byte_queue::ByteQueue;
 use crate::inbox::{Address, News, Place};
@@ -163,6 +164,27 @@ impl Connection {
             self.client.abandon();
         }
         Ok(())
+    }
+
+    /// Sends `replies` with the lent value in them as far as the socket takes them, if they are due
+    /// and nothing is ahead of them. Leaves a copy of the rest in `replies`.
+    pub(crate) fn fill_in(&mut self, replies: &mut Vec<u8>, lent: &Lent<'_>, is_due: bool) {
+        let (head, tail) = replies.split_at(lent.at);
+        let mut parts = [head, lent.value.bytes(), tail].map(IoSlice::new);
+        let mut unsent = &mut parts[..];
+        if is_due && self.output.is_empty() {
+            self.stream.write_parts(&mut unsent);
+        }
+        let len = unsent.iter().map(|part| part.len()).sum();
+        if len == 0 {
+            self.executed = 0;
+            return replies.clear();
+        }
+        let mut rest = Vec::new();
+        pool::grow(&mut rest, len);
+        rest.reserve_exact(len);
+        unsent.iter().for_each(|part| rest.extend_from_slice(part));
+        *replies = rest;
     }
 
     /// Sends what waits in `output`, as far as the socket takes it.

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
 use ferric_resp::pool;
+use ferric_server::Server;
 use ferric_server::opening::Current;
-use ferric_server::{Progress, Server, Session};
 use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
 use slab::Slab;
@@ -317,8 +317,12 @@ impl EventLoop {
         let Some(session) = &mut connection.session else { return };
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
-        match run(&server, session, bytes, &mut replies, false) {
-            Some(progress) => {
+        match unless_panicked(|| server.execute_lending(session, bytes, &mut replies)) {
+            Some((progress, lent)) => {
+                if let Some(lent) = lent {
+                    let is_due = progress.wait == 0 || server.engine().is_durable(progress.wait);
+                    connection.fill_in(&mut replies, &lent, is_due);
+                }
                 self.load.add(progress.exclusive);
                 self.settle(place, progress, &mut replies);
             }
@@ -387,12 +391,6 @@ fn find(connections: &mut Slab<Connection>, place: Place) -> Option<&mut Connect
 }
 
 /// Runs commands; `None` if that has failed in a way that leaves the session unusable.
-fn run(
-    server: &Server,
-    session: &mut Session,
-    bytes: &[u8],
-    replies: &mut Vec<u8>,
-    long: bool,
-) -> Option<Progress> {
-    catch_unwind(AssertUnwindSafe(|| server.execute(session, bytes, replies, long))).ok()
+fn unless_panicked<R>(run: impl FnOnce() -> R) -> Option<R> {
+    catch_unwind(AssertUnwindSafe(run)).ok()
 }

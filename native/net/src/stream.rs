@@ -1,6 +1,6 @@
 //! A non-blocking socket, with or without TLS. Nothing above this file knows which.
 
-use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsRawFd, RawFd};
 
@@ -100,6 +100,21 @@ impl Stream {
             }
         }
         Ok(written)
+    }
+
+    /// [`Stream::write`] of several parts, which are advanced by what was written. It stops at an
+    /// error, which the next write meets again.
+    pub(crate) fn write_parts(&mut self, parts: &mut &mut [IoSlice<'_>]) {
+        while let Some(first) = parts.first() {
+            let written = match self.tls {
+                None => unless_blocked(|| (&self.socket).write_vectored(parts)).ok().flatten(),
+                Some(_) => self.write(first).ok(),
+            };
+            match written {
+                None | Some(0) => return,
+                Some(len) => IoSlice::advance_slices(parts, len),
+            }
+        }
     }
 
     /// Whether the kernel has everything that was written. If not, a further write sends more.

@@ -40,6 +40,9 @@ pub struct Encoder {
     limit: usize,
     /// Where the first text is missing for which there was no room.
     missing_at: Option<usize>,
+    accepts_gap: bool,
+    /// Where the text of a bulk string is left out, see [`Encoder::bulk_with_gap`].
+    gap: Option<usize>,
     /// See [`Encoder::recording`].
     is_recording: bool,
 }
@@ -52,7 +55,15 @@ impl Encoder {
 
     /// An encoder that appends to `buf`.
     pub const fn with_buffer(buf: Vec<u8>, proto: Protocol) -> Self {
-        Self { buf, proto, limit: usize::MAX, missing_at: None, is_recording: false }
+        Self {
+            buf,
+            proto,
+            limit: usize::MAX,
+            missing_at: None,
+            accepts_gap: false,
+            gap: None,
+            is_recording: false,
+        }
     }
 
     /// An encoder for replies that are stored, and sent later in either version. It writes RESP3,
@@ -118,6 +129,7 @@ impl Encoder {
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);
         self.missing_at = self.missing_at.filter(|&at| at < len);
+        self.gap = self.gap.filter(|&at| at < len);
     }
 
     /// Empties the buffer and keeps its memory.
@@ -211,6 +223,33 @@ impl Encoder {
         }
         self.buf.extend_from_slice(bytes);
         self.buf.extend_from_slice(CRLF);
+    }
+
+    /// Says that whoever sends the buffer can fill a gap in it.
+    pub fn allow_gap(&mut self) {
+        self.accepts_gap = true;
+    }
+
+    /// Whether [`Encoder::bulk_with_gap`] may be called.
+    #[inline]
+    pub fn accepts_gap(&self) -> bool {
+        self.accepts_gap && self.gap.is_none()
+    }
+
+    /// A bulk string of `len` bytes that the sender inserts at [`Encoder::gap`].
+    pub fn bulk_with_gap(&mut self, len: usize) {
+        debug_assert!(self.accepts_gap());
+        if !self.has_no_room(len) {
+            self.header(b'$', len);
+            self.gap = Some(self.buf.len());
+            self.buf.extend_from_slice(CRLF);
+        }
+    }
+
+    /// Where in the buffer the text of a bulk string has been left out.
+    #[inline]
+    pub fn gap(&self) -> Option<usize> {
+        self.gap
     }
 
     /// A bulk string of text.

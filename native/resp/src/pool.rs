@@ -19,7 +19,7 @@ static POOL: Mutex<Pool> = Mutex::new(Pool::new());
 /// Moves the contents of `buffer` to a pooled one if it cannot hold `len` bytes and one in the pool
 /// can. It never allocates, so `len` may be what a client merely announces.
 #[inline]
-pub(crate) fn grow(buffer: &mut Vec<u8>, len: usize) {
+pub fn grow(buffer: &mut Vec<u8>, len: usize) {
     if len > buffer.capacity() && len > MIN_BYTES {
         replace(buffer, len);
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ferric_commands::eviction::Room;
 use ferric_commands::notifications::Events;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
-use ferric_engine::{Access, Lsn, Missing};
+use ferric_engine::{Access, Loan, Lsn, Missing};
 use ferric_resp::{ArgSlices, Decoder, Encoder, Feed, Limits, Protocol, Step};
 
 use crate::acl::CallOrigin;
@@ -129,6 +129,14 @@ pub enum Next {
     Control(Control),
 }
 
+/// A value that belongs into the replies, and that their sender inserts.
+pub struct Lent<'s> {
+    /// Its offset in the replies.
+    pub at: usize,
+    /// Its bytes.
+    pub value: Loan<'s>,
+}
+
 /// What came of one command.
 enum Ran {
     /// It is done; its reply is written.
@@ -158,6 +166,31 @@ impl Server {
         session: &mut Session,
         bytes: &[u8],
         out: &mut Vec<u8>,
+        long: bool,
+        now_us: u64,
+    ) -> Progress {
+        self.execute_with(session, bytes, (out, None), long, now_us)
+    }
+
+    /// [`Server::execute`] for a caller that sends the replies at once, and may not take long. The
+    /// last value that they contain may be left where it lies.
+    pub fn execute_lending(
+        &self,
+        session: &mut Session,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> (Progress, Option<Lent<'_>>) {
+        let (mut lent, now_us) = (None, wall_clock_us());
+        let progress = self.execute_with(session, bytes, (out, Some(&mut lent)), false, now_us);
+        // The replies may have been withdrawn.
+        (progress, lent.filter(|lent| lent.at < out.len()))
+    }
+
+    fn execute_with<'s>(
+        &'s self,
+        session: &mut Session,
+        bytes: &[u8],
+        (out, lent): (&mut Vec<u8>, Option<&mut Option<Lent<'s>>>),
         long: bool,
         now_us: u64,
     ) -> Progress {
@@ -200,6 +233,9 @@ impl Server {
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
         let mut feed = input.decoder.feed(bytes, &limits);
         let mut batch = Batch::new(self, session, &permit, out, long, now_us);
+        if lent.is_some() {
+            batch.reply.allow_gap();
+        }
         // Before anything else, so that no reply gets ahead of a message that came before it.
         // But the reply to a command that has waited may be followed by what that has led to.
         let waited = batch.session.blocked().is_some();
@@ -221,6 +257,9 @@ impl Server {
             _ => Missing::default(),
         };
         let now_ms = steady_ms();
+        if let Some(lent) = lent {
+            *lent = batch.take_lent(self);
+        }
         let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
         session.restore(input);
         let crowded = || self.after_growth(session.client(), now_ms);
@@ -496,7 +535,7 @@ impl<'c> Batch<'c> {
                 feed.set_limits(&limits);
             }
             let left = feed.remaining();
-            if left > 0 && self.is_used_up(offered - left) {
+            if left > 0 && (self.reply.gap().is_some() || self.is_used_up(offered - left)) {
                 return Next::Again;
             }
         }
@@ -930,6 +969,15 @@ impl<'c> Batch<'c> {
             position => self.server.engine().hold_reply(position),
         };
         (wait, took, Exclusive::of(self.access.locking(), commands, took))
+    }
+
+    /// What belongs into the gap of the replies. `server` is the batch's own, borrowed for longer.
+    fn take_lent<'s>(&mut self, server: &'s Server) -> Option<Lent<'s>> {
+        let at = self.reply.gap()?;
+        let value = self.access.take_loan().and_then(|loan| server.engine().extend(loan));
+        let value = value.expect("a gap is left only for a value that is lent");
+        server.stats().sent(value.bytes().len());
+        Some(Lent { at, value })
     }
 
     /// Whether replies wait for the disk.

@@ -53,7 +53,7 @@ mod transactions;
 mod versions;
 
 pub use control::Control;
-pub use executor::{Exclusive, Next, Progress};
+pub use executor::{Exclusive, Lent, Next, Progress};
 pub use options::ServerOptions;
 pub use pubsub::{MailNews, MailNotice};
 pub use redaction::has_secrets;

@@ -18,6 +18,7 @@ mod cursor;
 mod enter;
 mod find;
 mod keyspace;
+mod loan;
 mod locks;
 mod lookup;
 mod object;
@@ -32,6 +33,7 @@ mod value;
 mod victims;
 mod write;
 
+pub use loan::Loan;
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
 use recent::Recent;
@@ -104,6 +106,7 @@ pub struct Access<'e> {
     /// Accesses to objects in this batch.
     uses: u64,
     recent: Option<Recent>,
+    loan: Option<Loan<'e>>,
     /// Whether the caller has the log synced.
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
@@ -135,6 +138,7 @@ impl<'e> Access<'e> {
             changed: Vec::new(),
             uses: 0,
             recent: None,
+            loan: None,
             commits: false,
             tends: false,
             tier: Tier::Write,

@@ -192,6 +192,15 @@ impl Access<'_> {
         Some(number([u64::from(space.id), chain.stamp(), changed]))
     }
 
+    /// The key's value if it is in a record that no longer changes, and the log position that it
+    /// depends on.
+    pub(super) fn find_settled(&self, key: &Key<'_>) -> Option<(Entry<'_>, u64)> {
+        match self.look_at(key, Purpose { touch: false, value: true }) {
+            (Look::Entry(entry, _), depends) => Some((entry, depends)),
+            _ => None,
+        }
+    }
+
     /// Looks a key up without the lock. Also returns the log position that the answer depends on.
     #[inline]
     fn look_at(&self, key: &Key<'_>, Purpose { touch, value }: Purpose) -> (Look<'_>, u64) {

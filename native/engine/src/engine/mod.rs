@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use crate::Lsn;
-use crate::access::Access;
+use crate::access::{Access, Loan};
 use crate::agreement::LogEnd;
 use crate::backup::{Attachment, Backup, BackupDone, Companion};
 use crate::core::Core;
@@ -182,6 +182,11 @@ impl Engine {
         self.maintainer.merging.stop();
         self.core.log.stop();
         self.sweeper.stop();
+    }
+
+    /// Lets a loan outlast the batch that made it; `None` if it is from another store.
+    pub fn extend(&self, loan: Loan<'_>) -> Option<Loan<'_>> {
+        loan.of(&self.core)
     }
 
     /// Begins a batch of commands at the wall-clock time `now_ms`, Unix milliseconds.

@@ -170,3 +170,21 @@ fn a_key_that_the_sweeper_removed_still_depends_on_its_last_write() {
     gate.open();
     engine.close().expect("close");
 }
+
+#[test]
+fn a_lent_value_outlasts_its_record() {
+    let engine = Engine::open(quiet(Arc::new(SimIo::new()))).expect("open");
+    let set = |byte| assert!(wait(&engine, put(&engine, b"key", &[byte; 40_000]).expect("put")));
+    set(1);
+    let mut access = engine.enter(NOW);
+    let name = key(&engine, &access, 0, b"key");
+    assert_eq!(access.lend(&name, |_| false), None);
+    assert_eq!(access.lend(&name, |_| true), Some(40_000));
+    let loan = access.take_loan().and_then(|loan| engine.extend(loan)).expect("a loan");
+    drop(access);
+    for byte in 2..10 {
+        set(byte);
+        engine.sweep_now();
+    }
+    assert!(loan.bytes() == [1; 40_000]);
+}

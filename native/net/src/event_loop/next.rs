@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::Missing;
 use ferric_server::{Control, Next};
 
-use super::{EventLoop, find, run};
+use super::{EventLoop, find, unless_panicked};
 use crate::connection::State;
 use crate::inbox::{News, Place, Returned};
 
@@ -87,7 +87,8 @@ impl EventLoop {
         let inbox = Arc::clone(&self.inbox);
         self.workers.run(move || {
             let mut replies = Vec::new();
-            let progress = run(&server, &mut session, b"", &mut replies, true);
+            let progress =
+                unless_panicked(|| server.execute(&mut session, b"", &mut replies, true));
             host.after_commands();
             inbox.push(News::Returned(
                 place,

@@ -10,6 +10,7 @@ const MB: usize = 1 << 20;
 over!([tcp, unix, tls, forwarded, redis]:
     a_long_pipeline_may_precede_the_first_read,
     a_large_request_may_follow_a_large_reply,
+    values_that_are_sent_in_place_keep_their_order,
     writes_are_executed_although_nobody_reads_their_replies,
     a_pipeline_may_wait_behind_a_blocking_command,
     a_blocked_client_is_bound_by_the_query_buffer_limit,
@@ -49,6 +50,17 @@ fn a_large_request_may_follow_a_large_reply(setup: &Setup) {
     let bulk = client.store("a", 8 * MB);
     let commands = format!("GET a\nGET a\n*2\n$4\nECHO\n{bulk}");
     client.ask(&commands, &bulk.repeat(3));
+}
+
+/// More than the socket takes at once, so that some are sent whole, one in part, and others later.
+fn values_that_are_sent_in_place_keep_their_order(setup: &Setup) {
+    let mut client = setup.connect();
+    let (a, b) = (client.store("a", 40_000), client.store("b", MB));
+    client.ask("GET a\n", &a);
+    let commands = "GET a\nPING\nGET b\nCLIENT REPLY SKIP\nGET b\nMULTI\nGET a\nEXEC\n";
+    let replies = format!("{a}+PONG\n{b}+OK\n+QUEUED\n*1\n{a}");
+    client.ask(&commands.repeat(12), &replies.repeat(12));
+    client.ask("SET c 1\nGET b\nDEL b\nGET b\n", &format!("+OK\n{b}:1\n$-1\n"));
 }
 
 fn writes_are_executed_although_nobody_reads_their_replies(setup: &Setup) {

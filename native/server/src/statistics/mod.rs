@@ -340,6 +340,11 @@ impl Stats {
         }
     }
 
+    /// Counts bytes of a reply that were not in its batch's buffer.
+    pub(crate) fn sent(&self, bytes: usize) {
+        self.bytes_out.fetch_add(bytes as u64, Relaxed);
+    }
+
     fn sample(&self, now_ms: u64) {
         // Whoever finds the lock taken has nothing to add: the other sample is as fresh.
         let Some(mut samples) = self.samples.try_lock() else { return };

@@ -1,5 +1,9 @@
 //! GET and its relatives: one key's string.
 
+use std::ops::RangeInclusive;
+
+use ferric_engine::{Access, Entry, Key};
+use ferric_resp::Encoder;
 use ferric_values::{ValueChange, string};
 
 use super::expiry::{Expiry, deadline};
@@ -8,20 +12,56 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit_as};
 
+/// Lengths of values that are sent from their records. A shorter one costs less to copy than to end
+/// a batch for. Of a longer one the socket takes too little, and the rest would be copied on the
+/// event loop.
+const SENT_IN_PLACE: RangeInclusive<usize> = 32 << 10..=4 << 20;
+
 /// `GET key`
 pub fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_inline(access, &key, |entry| {
-        match string::check(entry)? {
-            Some(entry) => {
-                lookup.bound(entry.value.len(), MAX_COPY)?;
-                reply.bulk(entry.value);
-            }
-            None => reply.null(),
+    let is_done = lookup.view_inline(access, &key, |entry| {
+        let entry = string::check(entry)?;
+        if reply.accepts_gap() && entry.is_some_and(|entry| is_sent_in_place(&entry)) {
+            return Ok(false);
         }
-        Ok(())
-    })
+        reply_with(reply, &lookup, entry).map(|()| true)
+    })?;
+    if is_done { Ok(()) } else { get_in_place(access, reply, &lookup, &key) }
+}
+
+#[inline]
+fn reply_with(reply: &mut Encoder, lookup: &Lookup<'_>, entry: Option<Entry<'_>>) -> Outcome {
+    match entry {
+        Some(entry) => {
+            lookup.bound(entry.value.len(), MAX_COPY)?;
+            reply.bulk(entry.value);
+        }
+        None => reply.null(),
+    }
+    Ok(())
+}
+
+#[inline]
+fn is_sent_in_place(entry: &Entry<'_>) -> bool {
+    SENT_IN_PLACE.contains(&entry.value.len()) && string::check(Some(*entry)).is_ok()
+}
+
+/// Lends the value to whoever sends the reply, or copies it if it may still change. The first
+/// lookup has counted the hit and the use.
+#[cold]
+fn get_in_place(
+    access: &mut Access<'_>,
+    reply: &mut Encoder,
+    lookup: &Lookup<'_>,
+    key: &Key<'_>,
+) -> Outcome {
+    if let Some(len) = access.lend(key, is_sent_in_place) {
+        reply.bulk_with_gap(len);
+        return Ok(());
+    }
+    access.read(key, false, |entry| reply_with(reply, lookup, string::check(entry)?))?
 }
 
 /// `STRLEN key`
