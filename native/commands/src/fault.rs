@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-use ferric_engine::{Contended, Malformed, ReadError, WriteError};
+use ferric_engine::{Contended, Malformed, PageError, ReadError, WriteError};
 use ferric_values::ValueError;
+use ferric_values::page::PageFault;
 
 /// The reply to a command whose key cannot be read from disk.
 const DAMAGED: &str = "ERR the key's record on disk is damaged; FERRICSTORE.DAMAGED says where";
@@ -100,6 +101,19 @@ impl From<ReadError> for Fault {
             ReadError::Damaged => Fault::error(DAMAGED),
             ReadError::Closed => Fault::Failed,
             ReadError::Contended => Fault::Rerun(Rerun::Contended),
+        }
+    }
+}
+
+impl From<PageFault> for Fault {
+    fn from(PageFault { error, part }: PageFault) -> Fault {
+        match error {
+            PageError::Cold => Fault::Rerun(Rerun::Cold),
+            PageError::Long => Fault::Rerun(Rerun::Long),
+            PageError::Closed => Fault::Failed,
+            PageError::Damaged => {
+                format!("ERR the page with {part} is damaged or lost; trim them to go on").into()
+            }
         }
     }
 }

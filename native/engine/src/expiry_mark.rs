@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crossbeam_epoch::Guard;
 
 use crate::Lsn;
+use crate::error::WriteError;
 use crate::log::{Log, Write};
 use crate::record::{Header, Kind};
 use crate::spaces::RESERVED;
@@ -33,6 +34,17 @@ impl MarkWriter {
     /// reply showing their absence depends on. Reads must not fail because the log takes no
     /// writes: then the mark is deferred, and the result is 0.
     pub(crate) fn log(&self, log: &Log, before_ms: u64, guard: &Guard) -> Lsn {
+        let logged = match log.admission.is_refusing() {
+            true => None,
+            false => Self::append(log, before_ms, guard).ok(),
+        };
+        logged.unwrap_or_else(|| {
+            self.defer(before_ms);
+            0
+        })
+    }
+
+    fn append(log: &Log, before_ms: u64, guard: &Guard) -> Result<Lsn, WriteError> {
         let mut key = [0; 16];
         key[..8].copy_from_slice(PREFIX);
         key[8..].copy_from_slice(&before_ms.to_le_bytes());
@@ -46,12 +58,19 @@ impl MarkWriter {
             value: &[],
         };
         let mut position = 0;
-        if log.admission.is_refusing()
-            || log.append(&[mark], guard, |_, at| position = at + 1).is_err()
-        {
-            self.defer(before_ms);
+        log.append(&[mark], guard, |_, at| position = at + 1)?;
+        Ok(position)
+    }
+
+    /// Logs the deferred mark, if there is one, even on a full disk.
+    ///
+    /// # Errors
+    /// The log does not take it.
+    pub(crate) fn secure_deferred(&self, log: &Log, now_ms: u64) -> Result<(), WriteError> {
+        match self.deferred_ms.load(Ordering::Relaxed).min(now_ms) {
+            0 => Ok(()),
+            before_ms => Self::append(log, before_ms, &crossbeam_epoch::pin()).map(drop),
         }
-        position
     }
 
     /// Leaves a mark to [`MarkWriter::log_deferred`].

@@ -43,6 +43,8 @@ mod object;
 mod objects;
 mod observer;
 mod options;
+mod paged;
+mod pages;
 mod platform;
 mod prefetch;
 mod record;
@@ -61,7 +63,7 @@ mod trash;
 mod usage;
 
 pub use access::{
-    About, Access, Entry, Hint, Key, Loan, Locked, Locking, Op, Order, Source, Victim,
+    About, Access, Entry, Hint, Keep, Key, Loan, Locked, Locking, Op, Order, Source, Victim,
 };
 pub use backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};
@@ -77,6 +79,8 @@ pub use notices::Notice;
 pub use object::{Codec, Image, Malformed, Object, Upcoming};
 pub use observer::{Change, Changed, Observer};
 pub use options::{Durability, Options};
+pub use paged::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+pub use pages::PageReader;
 pub use platform::trim_memory;
 pub use prefetch::{prefetch, prefetch_all};
 pub use record::compressed::Compression;

@@ -8,6 +8,7 @@
 use std::any::Any;
 
 use crate::meta::Meta;
+use crate::paged::Paged;
 
 /// An image or a delta is not what an object can have written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +43,11 @@ pub trait Object: Send + Sync + Any {
     /// The object as of now, for reads that take longer than its shard may be locked, and for transactions:
     /// like [`Object::freeze`] it shares with it what is large. `None` where its image serves as well.
     fn snapshot(&self) -> Option<Box<dyn Object>> {
+        None
+    }
+
+    /// The object, if it can keep its contents in pages. It must have snapshots then.
+    fn paged(&self) -> Option<&dyn Paged> {
         None
     }
 
@@ -100,6 +106,17 @@ pub trait Codec: Send + Sync {
     /// # Errors
     /// The image is not one of this kind.
     fn decode(&self, meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed>;
+
+    /// The bit of [`Meta::flags`] that a value of this type gets with its first page; 0 if it never
+    /// has any. A value with that flag must be an object, however short its image is.
+    fn paged_flag(&self, _kind: u8) -> u8 {
+        0
+    }
+
+    /// The length of all pages, and from which values get some, unless the engine is to choose.
+    fn fixed_page_len(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// The codec of a store all of whose values are just bytes.

@@ -8,10 +8,22 @@ use crate::record::u32_at;
 /// never logged its table takes one more.
 const MAX_SPACE_ID: u32 = u32::MAX - (u16::MAX as u32);
 
-/// The incarnation of the reserved key space, the last one of every store. It is for what belongs to the server and to none
+/// The incarnation of the reserved key space, which follows those of the caller. It is for what belongs to the server and to none
 /// of its databases: it cannot be emptied or exchanged, so no table names it, and it is the same one however many others
 /// there are.
 pub(crate) const RESERVED: u32 = u32::MAX;
+
+/// The incarnation of the key space of [pages](crate::pages), which follows the reserved one and is
+/// as permanent.
+pub(crate) const PAGES: u32 = u32::MAX - 1;
+
+/// The key spaces that every store has behind those of its caller, in this order.
+pub(crate) const HIDDEN: [u32; 2] = [RESERVED, PAGES];
+
+/// Whether an incarnation is one of these.
+pub(crate) fn is_hidden(id: u32) -> bool {
+    HIDDEN.contains(&id)
+}
 
 /// Which incarnation each key space has: the value of a `Spaces` record is `next`, then the ids.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -65,6 +65,10 @@ pub struct Stats {
     pub objects_unfreed: u64,
     /// Those that have been.
     pub objects_freed: u64,
+    /// Pages of lists and streams, plus one record for each key that holds some.
+    pub page_records: u64,
+    /// Pages that were written since the store was opened.
+    pub pages_written: u64,
     /// Images that were written in place of deltas.
     pub folds: u64,
     /// Memory of log segments that are not served from mapped files.

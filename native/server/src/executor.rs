@@ -43,6 +43,8 @@ mod lookahead;
 mod messages;
 mod meter;
 mod notice;
+#[cfg(test)]
+mod paged_tests;
 mod postpone;
 mod resume;
 mod route;

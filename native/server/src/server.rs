@@ -162,7 +162,7 @@ impl Server {
     pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
         options.spaces = databases;
         options.route = slot::shard_of;
-        options.codec = Arc::new(ValueCodec);
+        options.codec = Arc::new(ValueCodec::default());
         options
     }
 
@@ -172,6 +172,8 @@ impl Server {
     ) -> Result<Arc<Engine>, OpenError> {
         let mut options = Server::for_values(options, observer.config.options().databases);
         options.usage = Arc::clone(observer.config.eviction().usage());
+        let page_size = Arc::clone(&observer.config.thresholds().page_size);
+        options.codec = Arc::new(ValueCodec { page_size });
         options.observer = Arc::clone(observer) as _;
         let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
         engine.set_chore(Box::new(move |access| {

@@ -16,6 +16,7 @@ mod kind;
 pub mod list;
 pub mod murmur;
 pub mod numbers;
+pub mod page;
 pub mod pattern;
 pub mod pending_edits;
 pub mod registry;

@@ -1,8 +1,9 @@
 //! What can be asked about a value of any kind.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use ferric_engine::{Codec, Entry, Malformed, Meta, Object};
+use ferric_engine::{Codec, Entry, Malformed, Meta, Object, PageSource};
 
 use super::bloom::Bloom;
 use super::collection::MAX_PACKED;
@@ -10,12 +11,14 @@ use super::count_min::CountMin;
 use super::cuckoo::Cuckoo;
 use super::hash::Hash;
 use super::json::Document;
-use super::list::List;
+use super::list::{End, List};
+use super::page::{PAGED, PageFault};
 use super::set::Set;
 use super::sorted::SortedSet;
 use super::stream::Stream;
 use super::string::{self, LongString};
 use super::t_digest::TDigest;
+use super::thresholds::Limit;
 use super::top_k::TopK;
 use super::{Collection, Kind, StoredValue, ValueError};
 
@@ -40,7 +43,23 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
 
 /// Which values the engine keeps as objects, and how it makes them: for every store that commands are
 /// executed on.
-pub struct ValueCodec;
+#[derive(Default)]
+pub struct ValueCodec {
+    /// The length of the pages of lists and streams; 0 lets the engine choose.
+    pub page_size: Arc<Limit>,
+}
+
+/// Whether values of this type can have pages.
+#[inline]
+fn is_pageable(kind: u8) -> bool {
+    kind == Kind::List as u8 || kind == Kind::Stream as u8
+}
+
+/// Whether a value has pages, or has had some.
+#[inline]
+pub fn is_paged(meta: Meta) -> bool {
+    meta.flags & PAGED != 0 && is_pageable(meta.kind)
+}
 
 impl Codec for ValueCodec {
     fn opening(&self, secret: u64) {
@@ -49,11 +68,25 @@ impl Codec for ValueCodec {
 
     #[inline]
     fn is_object(&self, meta: Meta, len: usize) -> bool {
+        if is_pageable(meta.kind) {
+            return len > MAX_PACKED
+                || is_paged(meta)
+                || self.fixed_page_len().is_some_and(|page| len > page);
+        }
         len > MAX_PACKED && (meta.kind != Kind::String as u8 || string::is_object(meta.flags, len))
     }
 
     fn decode(&self, meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
         decode(meta, image)
+    }
+
+    fn paged_flag(&self, kind: u8) -> u8 {
+        if is_pageable(kind) { PAGED } else { 0 }
+    }
+
+    #[inline]
+    fn fixed_page_len(&self) -> Option<usize> {
+        Some(self.page_size.size()).filter(|&len| len > 0)
     }
 }
 
@@ -104,16 +137,19 @@ pub fn len(entry: &Entry<'_>) -> Result<usize, ValueError> {
 /// those of a list in its order, those of a sorted set by score, those of a set in any order.
 ///
 /// # Errors
-/// It is any other; or what `visit` returns, which ends the visit.
-pub fn elements<E: From<ValueError>>(
+/// It is any other; a page cannot be read; or what `visit` returns, which ends the visit.
+pub fn elements<E: From<ValueError> + From<PageFault>>(
     entry: &Entry<'_>,
     from: usize,
     count: usize,
+    pages: &mut dyn PageSource,
     visit: &mut dyn FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
     match Kind::of(entry.meta.kind) {
         Some(Kind::List) => {
-            StoredValue::<List>::of(*entry)?.view.range(from, count).try_for_each(visit)
+            let (view, range) =
+                (StoredValue::<List>::of(*entry)?.view, from..from.saturating_add(count));
+            view.visit(range, End::Left, pages, |element| visit(element).map(ControlFlow::Continue))
         }
         Some(Kind::SortedSet) => {
             let view = StoredValue::<SortedSet>::of(*entry)?.view;

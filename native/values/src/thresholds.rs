@@ -3,6 +3,7 @@
 //! Redis's parameters, with its defaults: here they decide what OBJECT ENCODING says, as clients and
 //! their tests expect; how values are really kept is FerricStore's own business.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// A limit that can be changed while the server runs.
@@ -46,6 +47,8 @@ pub struct Thresholds {
     /// Nodes at both ends of a list that Redis does not compress; 0 = no compression. Kept only to be
     /// shown: memory is not compressed here.
     pub list_compress_depth: Limit,
+    /// Length of the pages of lists and streams, in bytes; 0 = by their size. Shared with the codec.
+    pub page_size: Arc<Limit>,
     /// Most members of a set that is an intset.
     pub set_max_intset: Limit,
     /// Longest node of a stream, in bytes; 0 = no limit.
@@ -66,6 +69,7 @@ impl Default for Thresholds {
             hll_sparse_max: Limit::new(3000),
             list_max_size: Limit::new(-2),
             list_compress_depth: Limit::new(0),
+            page_size: Arc::default(),
             set_max_intset: Limit::new(512),
             stream_node_bytes: Limit::new(4096),
             stream_node_entries: Limit::new(100),

@@ -39,6 +39,17 @@ impl<'c> Lookup<'c> {
         self.in_transaction
     }
 
+    /// Whether the command may take long, and wait for the disk.
+    #[inline]
+    pub(super) fn is_long(&self) -> bool {
+        self.long
+    }
+
+    /// The same rules for a further look at a key, which is not another use of it.
+    pub fn again(self) -> Lookup<'c> {
+        Lookup { touch: false, ..self }
+    }
+
     /// A key's entry for a command that reads it: counts as a hit or miss and as use of the key.
     ///
     /// # Errors

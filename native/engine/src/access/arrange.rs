@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::Locked;
 use crate::index::Slot;
 use crate::shard::Space;
-use crate::spaces::{RESERVED, SpaceTable};
+use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
 
 /// What becomes of the key spaces of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Arrangement {
             // There are at most 2^16.
             plan.order[number] = from as u16;
         }
-        (table.ids.len() < before.len()).then_some((plan, ids))
+        (table.ids.len() + HIDDEN.len() <= before.len()).then_some((plan, ids))
     }
 
     /// Whether everything stays as it is.
@@ -106,7 +106,7 @@ impl Locked<'_, '_> {
             next += 1;
         }
         let arranged = plan.order.iter().map(|&space| ids[usize::from(space)]);
-        let table = SpaceTable { next, ids: arranged.filter(|&id| id != RESERVED).collect() };
+        let table = SpaceTable { next, ids: arranged.filter(|&id| !is_hidden(id)).collect() };
         Arranging { plan, ids, record: table.encode(), table }
     }
 
@@ -141,6 +141,9 @@ impl Locked<'_, '_> {
         *core.spaces.logged.lock() = arranging.table.clone();
         self.access.wrote = true;
         self.access.depend_on(address);
+        if arranging.plan.emptied.contains(&true) && !core.pages.registry.lock().is_empty() {
+            core.pages.note_dropped();
+        }
         for (number, shard) in &mut self.shards {
             let spaces = shard.spaces.iter_mut().zip(&arranging.ids).zip(&arranging.plan.emptied);
             for ((space, &id), _) in spaces.filter(|(_, emptied)| **emptied) {

@@ -19,7 +19,7 @@ impl Access<'_> {
     /// Reports a change of a key to the observer. The key's shard is locked.
     #[inline]
     pub(super) fn note_change(&mut self, key: &Key<'_>, change: Change) {
-        let is_seen = key.space != self.core.reserved_space();
+        let is_seen = key.space < self.core.reserved_space();
         if is_seen && self.core.observer.changed(key.space, key.bytes, change) {
             self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
         }

@@ -3,6 +3,8 @@
 //! Every key leads to the same record as there, but for what merging has moved: that is each store's own. What a record says
 //! of others is only followed where this store does not know a value's records.
 
+use std::sync::atomic::Ordering;
+
 use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
@@ -16,7 +18,7 @@ use crate::objects::follow_one;
 use crate::record::delta::{Base, DeltaHead, Member, changes};
 use crate::record::{Header, Kind, View};
 use crate::shard::{Shard, Space};
-use crate::spaces::SpaceTable;
+use crate::spaces::{PAGES, SpaceTable};
 
 /// Records that are looked at behind one that has to wait for the disk.
 const LOOKAHEAD: usize = 256;
@@ -55,6 +57,9 @@ impl Access<'_> {
             // It says nothing about its key before there is a base that names it.
             Kind::BasePart => return Ok(()),
             _ => {}
+        }
+        if record.header.space == PAGES {
+            self.core.pages.is_complete.store(false, Ordering::Release);
         }
         for attempts in 0.. {
             let mut locked = self.lock(&key);
@@ -147,7 +152,7 @@ impl Access<'_> {
 
 impl Locked<'_, '_> {
     /// The number of the key space with an incarnation; `None` if it has been emptied.
-    fn space_with(&self, id: u32) -> Option<u16> {
+    pub(super) fn space_with(&self, id: u32) -> Option<u16> {
         // There are at most 2^16.
         self.shards[0].1.spaces.iter().position(|space| space.id == id).map(|number| number as u16)
     }

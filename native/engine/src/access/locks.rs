@@ -374,6 +374,9 @@ impl Locked<'_, '_> {
 impl Drop for Locked<'_, '_> {
     #[inline]
     fn drop(&mut self) {
+        if !self.access.spills.is_empty() {
+            self.spill_due();
+        }
         let keep = self.access.keeps;
         self.access.return_locks(&mut self.shards, keep);
     }

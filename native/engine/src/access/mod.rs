@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::log::Tier;
 use crate::missing::Missing;
 use crate::observer::Changed;
+use crate::pages::LoadedPage;
 
 mod arrange;
 mod changes;
@@ -22,6 +23,7 @@ mod loan;
 mod locks;
 mod lookup;
 mod object;
+mod pages;
 mod pending;
 mod prefetch;
 mod read;
@@ -36,6 +38,7 @@ mod write;
 pub use loan::Loan;
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
+pub use pages::Keep;
 use recent::Recent;
 pub use share::Source;
 use transaction::Transaction;
@@ -111,6 +114,10 @@ pub struct Access<'e> {
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
     tends: bool,
+    /// Values that the running command has made too large for their roots.
+    spills: Vec<pages::Due>,
+    /// The page that was last read from disk past the cache.
+    loaded_page: Option<LoadedPage>,
     /// How much of the disk's reserve its writes may use.
     pub(crate) tier: Tier,
 }
@@ -141,6 +148,8 @@ impl<'e> Access<'e> {
             loan: None,
             commits: false,
             tends: false,
+            spills: Vec::new(),
+            loaded_page: None,
             tier: Tier::Write,
         }
     }

@@ -350,6 +350,9 @@ impl Locked<'_, '_> {
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
         let space = &mut shard.spaces[number];
         let Some(chain) = space.chains.get_mut(handle) else { return };
+        if chain.object.as_deref().is_some_and(|object| core.is_spill_due(object)) {
+            self.access.note_spill(key, space.id);
+        }
         let Some(image_len) = chain.is_fold_due(|| core.log.admission.is_tight()) else { return };
         if image_len <= SMALL_IMAGE {
             let _ = core.fold_small(shard, number, handle);

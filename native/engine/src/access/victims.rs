@@ -48,10 +48,12 @@ pub struct Victim {
 
 impl Access<'_> {
     /// Whether the data take more than `limit` bytes, in memory or not. Returns false while the size is unknown, for a
-    /// moment after a flush.
+    /// moment after a flush, or after a value with pages was deleted.
     #[inline]
     pub fn exceeds(&self, limit: u64) -> bool {
-        self.core.data_bytes() > limit && self.core.spaces.uncounted.load(Relaxed) == 0
+        self.core.data_bytes() > limit
+            && self.core.spaces.uncounted.load(Relaxed) == 0
+            && !self.core.pages.has_uncollected()
     }
 
     /// The most urgent of about `samples` entries of each key space but the reserved one, all of one shard; with `expiring`,

@@ -71,6 +71,8 @@ struct Old {
     lead: Lead,
     /// How the operation is reported if there is a value.
     update: Change,
+    /// Whether the value may have pages.
+    is_root: bool,
 }
 
 enum Lead {
@@ -213,7 +215,12 @@ impl Locked<'_, '_> {
             match op {
                 Op::Put { key, .. } => self.access.note_put(key, old.end, old.update),
                 Op::Patch { key, .. } => self.access.note_change(key, old.update),
-                Op::Delete { key } => self.access.note_change(key, Change::Deleted),
+                Op::Delete { key } => {
+                    if old.is_root {
+                        core.pages.note_dropped();
+                    }
+                    self.access.note_change(key, Change::Deleted);
+                }
             }
         }
         Ok(())
@@ -306,8 +313,9 @@ impl Locked<'_, '_> {
             }
         };
         let end = found.as_ref().map(|found| found.meta.end());
+        let is_root = found.as_ref().is_some_and(|found| self.access.core.is_root(found.meta));
         let address = found.map_or(0, |found| found.slot.address());
-        Ok(Old { address, end, lead, update })
+        Ok(Old { address, end, lead, update, is_root })
     }
 
     #[inline]

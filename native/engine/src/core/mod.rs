@@ -27,11 +27,13 @@ use crate::notices::Notices;
 use crate::object::Codec;
 use crate::observer::{Changed, Observer};
 use crate::options::Options;
+use crate::pages::Pages;
 use crate::record::compressed::Compression;
 use crate::record::in_memory::RecordRef;
 use crate::record::manifest::Manifest;
 use crate::scrub::Scrub;
 use crate::shard::{Damage, Shard, View};
+use crate::spaces::PAGES;
 use crate::stats::Counters;
 use crate::usage::Usage;
 use budget::Budget;
@@ -77,6 +79,7 @@ pub(crate) struct Core {
     pub fetcher: Arc<Fetcher>,
     pub naming: Naming,
     pub objects: Objects,
+    pub pages: Pages,
     pub codec: Arc<dyn Codec>,
     /// How values are compressed that are not kept in memory.
     pub compression: Compression,
@@ -124,6 +127,7 @@ impl Core {
             stopped: AtomicBool::new(false),
             memory: Budget::new(options.max_memory),
             objects: Objects::new(heap, waiters_called()),
+            pages: Pages::default(),
             codec: Arc::clone(&options.codec),
             observer: Arc::clone(&options.observer),
             expired: Mutex::default(),
@@ -218,6 +222,9 @@ impl Core {
     /// Notes that the value of the entry with the address `at` is damaged: reading it is an error from now on.
     pub(crate) fn note_damage(&self, shard: &mut Shard, at: u64, damage: Damage) {
         self.suspect(damage.record);
+        if damage.space == PAGES {
+            self.pages.suspects.lock().insert(at);
+        }
         shard.damages.note(at, damage);
         Counters::add(&self.log.counters.damaged, 1);
     }
@@ -236,9 +243,9 @@ impl Core {
         Counters::add(&self.log.counters.expired, u64::from(!end.of_contents));
     }
 
-    /// The number of the reserved key space: the last one.
+    /// The number of the reserved key space: the first behind those of the caller.
     pub(crate) fn reserved_space(&self) -> u16 {
-        self.spaces.count - 1
+        self.spaces.count - 2
     }
 
     /// Reports expired keys to the observer. Called without locks.

@@ -9,7 +9,7 @@ use crate::spaces::SpaceTable;
 
 /// What concerns all shards' parts of the key spaces.
 pub(crate) struct KeySpaces {
-    /// How many there are, the reserved one included.
+    /// How many there are, the hidden ones included.
     pub count: u16,
     /// The incarnation that the next one gets; changed only with all shards locked.
     pub next_id: AtomicU32,

@@ -13,7 +13,7 @@ use crate::index::Slot;
 use crate::log::Files;
 use crate::objects::settle_one;
 use crate::shard::{Damage, Name, Shard};
-use crate::spaces::RESERVED;
+use crate::spaces::is_hidden;
 
 /// Damage that is named and told in a round.
 const BATCH: usize = 4096;
@@ -104,7 +104,7 @@ impl Attendant {
             });
             let shard = &mut *core.shards[number].write();
             let Some((space, ..)) = damage.find(shard, at) else { continue };
-            let is_reserved = shard.spaces[space].id == RESERVED;
+            let is_reserved = is_hidden(shard.spaces[space].id);
             let Some(damage) = shard.damages.by_entry.get_mut(&at) else { continue };
             damage.name = damage.name.take().or(name);
             damage.told = true;

@@ -19,7 +19,7 @@ use crate::address::ChainPlace;
 use crate::core::Core;
 use crate::log::Files;
 use crate::shard::Damage;
-use crate::spaces::RESERVED;
+use crate::spaces::is_hidden;
 
 /// For so long after it was found, a damaged value may turn out to be readable, if the disk was only busy or away.
 const HOPE_MS: u64 = 3_600_000;
@@ -27,7 +27,7 @@ const HOPE_MS: u64 = 3_600_000;
 /// A key whose value cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedKey {
-    /// Key space; `None` for the reserved one.
+    /// Key space; `None` for the reserved one, and for pages.
     pub space: Option<u16>,
     /// The key, if its name could be read or is told elsewhere.
     pub key: Option<Vec<u8>>,
@@ -54,7 +54,7 @@ impl Core {
             let shard = shard.read();
             for (at, damage) in &shard.damages.by_entry {
                 if let Some((number, space, _)) = damage.find(&shard, *at) {
-                    let space = (space.id != RESERVED).then_some(number as u16);
+                    let space = (!is_hidden(space.id)).then_some(number as u16);
                     listed.push(self.describe(files, damage, space));
                 }
             }

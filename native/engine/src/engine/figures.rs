@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Engine;
-use crate::spaces::RESERVED;
+use crate::spaces::{PAGES, is_hidden};
 use crate::stats::Stats;
 
 impl Engine {
@@ -46,6 +46,7 @@ impl Engine {
             objects_evicted: get(&counters.evicted),
             objects_unfreed: unfreed,
             objects_freed: freed,
+            pages_written: get(&core.pages.written),
             folds: get(&counters.folds),
             recovery: self.report.kind,
             recovery_note: self.report.note.clone(),
@@ -63,7 +64,8 @@ impl Engine {
             stats.index_bytes += shard.names.bytes();
             stats.cache_evictions += cache.evictions;
             for space in &shard.spaces {
-                stats.keys += if space.id == RESERVED { 0 } else { space.index.len() };
+                stats.keys += if is_hidden(space.id) { 0 } else { space.index.len() };
+                stats.page_records += if space.id == PAGES { space.index.len() } else { 0 };
                 stats.expires += space.ends.given;
                 stats.index_bytes += space.index.bytes() + space.chains.table_bytes();
                 stats.chains += space.chains.len() as u64;

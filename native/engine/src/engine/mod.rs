@@ -24,6 +24,7 @@ use crate::missing::Missing;
 use crate::notices::Notice;
 use crate::objects;
 use crate::options::{Durability, Options};
+use crate::pages;
 use crate::record::manifest::Identity;
 use crate::recovery::{self, Recovered, Report};
 use crate::scrub;
@@ -43,6 +44,7 @@ pub struct Engine {
     core: Arc<Core>,
     sweeper: Arc<Sweeper>,
     maintainer: Arc<Maintainer>,
+    pages: Arc<pages::Worker>,
     /// Writes the log; set as long as there is an engine.
     committer: OnceLock<Arc<Mutex<Committer>>>,
     report: Report,
@@ -78,6 +80,7 @@ impl Engine {
         let engine = Arc::new(Engine {
             sweeper: Arc::new(Sweeper::new(shared(), segments, Arc::clone(&disk), &options, trash)),
             maintainer: Maintainer::new(shared(), disk),
+            pages: Arc::new(pages::Worker::new(shared())),
             core: shared(),
             committer: OnceLock::new(),
             report,
@@ -143,6 +146,9 @@ impl Engine {
         let make_objects = move || objects::run(&core);
         self.threads.start("ferric-objects", make_objects).map_err(no_thread())?;
 
+        let pages = Arc::clone(&self.pages);
+        self.threads.start("ferric-pages", move || pages.run()).map_err(no_thread())?;
+
         let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
         let scrub = scrub::Worker::new(core, files, Arc::clone(&self.maintainer), options);
         self.threads.start("ferric-scrub", move || scrub.run()).map_err(no_thread())?;
@@ -178,6 +184,7 @@ impl Engine {
         self.core.stopped.store(true, Ordering::Relaxed);
         self.core.fetcher.stop();
         self.core.objects.stop();
+        self.core.pages.wake();
         self.core.scrub.stop();
         self.maintainer.merging.stop();
         self.core.log.stop();
@@ -413,7 +420,13 @@ impl Engine {
         self.sweeper.run_round();
     }
 
-    /// Keeps that work from running until the result is dropped. For tests that would race with it.
+    /// Does the background work on pages now, as far as it can be done: spills and merges for the
+    /// values in memory, and deletes the pages that no value needs.
+    pub fn tidy_pages(&self) {
+        self.pages.round(true);
+    }
+
+    /// Keeps the work of [`Engine::sweep_now`] from running until the result is dropped. For tests that would race with it.
     #[must_use]
     pub fn hold_sweeper(&self) -> impl Sized + '_ {
         self.sweeper.hold()

@@ -65,6 +65,7 @@ use crate::options::{Durability, Options};
 use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER, Incarnation};
 use crate::record::segment_header::MAX_COVERED;
 use crate::record::{self, HEADER, Header, Kind, align_up};
+use crate::spaces::PAGES;
 use crate::stats::Counters;
 use crate::trash::Trash;
 
@@ -173,6 +174,15 @@ pub(crate) struct Log {
     room_waiters: Waiters,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
     handover: Handover,
+}
+
+/// Whether a batch writes a page. It only moves bytes from an object to the log's buffer, so it does
+/// not wait for the disk: else clients that keep the disk busy would make the object grow for ever.
+fn is_spill(writes: &[Write<'_>]) -> bool {
+    matches!(
+        writes,
+        [Write { space: PAGES, kind: Kind::Put, .. }, .., Write { kind: Kind::Delta, .. }]
+    )
 }
 
 impl Log {
@@ -320,7 +330,7 @@ impl Log {
             if let Some(claim) = self.room.take(shard.into(), len, self.limit(tier)) {
                 break claim;
             }
-            if let Some(claim) = self.take_slowly(shard, tier, len)? {
+            if let Some(claim) = self.take_slowly(shard, tier, len, is_spill(writes))? {
                 break claim;
             }
         };
@@ -421,6 +431,7 @@ impl Log {
         shard: u16,
         tier: Tier,
         len: u64,
+        is_spill: bool,
     ) -> Result<Option<Claim<'_>>, WriteError> {
         let tail = self.tail.lock();
         if self.room.gives(len, self.limit(tier)) {
@@ -430,7 +441,7 @@ impl Log {
         if tail.closed {
             return Err(if self.follows() { WriteError::Following } else { WriteError::Closed });
         }
-        if let Err(error) = self.admit(&tail, tier, len) {
+        if let Err(error) = self.admit(&tail, tier, len, is_spill) {
             drop(tail);
             self.kick_now();
             return Err(error);

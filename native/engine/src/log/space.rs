@@ -50,10 +50,16 @@ impl Log {
     }
 
     /// Whether `len` more bytes may be appended now.
-    pub(super) fn admit(&self, tail: &Tail, tier: Tier, len: u64) -> Result<(), WriteError> {
+    pub(super) fn admit(
+        &self,
+        tail: &Tail,
+        tier: Tier,
+        len: u64,
+        is_spill: bool,
+    ) -> Result<(), WriteError> {
         let span = (tail.address, self.end_of(tail, len));
         self.admission.admit(tier, len, span, || self.client_writes())?;
-        match self.is_behind(tail, len) || !self.has_runway(tail, len) {
+        match !is_spill && self.is_behind(tail, len) || !self.has_runway(tail, len) {
             true if self.overdue().is_some() => Err(WriteError::Full),
             true => Err(WriteError::Busy),
             false => Ok(()),

@@ -32,6 +32,8 @@ const SMALL_BYTES: u64 = 4 << 10;
 const SMALL_DELTAS: u64 = 64;
 const LARGE_DELTAS: u64 = 1 << 10;
 const BYTES_A_DELTA: u64 = 128;
+/// The deltas of a value with pages may be three times as long as its image, up to this length.
+const ROOT_BYTES: u64 = 4 << 20;
 /// So many more deltas have to come before what could not be written is tried again.
 const RETRY_AFTER: u32 = 64;
 /// A large value that has shrunk is written again when its records are this many eighths of its
@@ -54,6 +56,9 @@ impl Chain {
         let is_small = longer <= SMALL_IMAGE;
         let (count, bytes) =
             if is_small { (SMALL_DELTAS, SMALL_BYTES) } else { (LARGE_DELTAS, SMALL_IMAGE) };
+        // What is pushed onto a root is written twice already, as a delta and in a page.
+        let is_root = self.object.as_ref()?.paged().is_some_and(|it| it.footprint().family != 0);
+        let bytes = if is_root { bytes.max((3 * longer).min(ROOT_BYTES)) } else { bytes };
         let due = u64::from(deltas.count) >= count + longer / BYTES_A_DELTA
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);

@@ -213,7 +213,7 @@ fn make_core(
     let finished = state.finish(options, manifest.shift, &chunks, &heap);
     let Finished { mut shards, next_space, logged_spaces } = finished.map_err(OpenError::Config)?;
     sizes::calibrate(&mut shards, &log.segments, &*options.io);
-    let spaces = KeySpaces::new(options.spaces + 1, next_space, logged_spaces);
+    let spaces = KeySpaces::new(options.spaces + 2, next_space, logged_spaces);
     Ok(Core::new(options, manifest, log, shards, spaces, chunks, heap))
 }
 
@@ -377,8 +377,8 @@ fn check(options: &Options) -> Result<(), OpenError> {
             options.segment_size
         )));
     }
-    if options.shards == 0 || options.spaces == 0 || options.spaces == u16::MAX {
-        let what = "a store needs at least one shard and 1 to 65534 keyspaces";
+    if options.shards == 0 || options.spaces == 0 || options.spaces >= u16::MAX - 1 {
+        let what = "a store needs at least one shard and 1 to 65533 keyspaces";
         return Err(OpenError::Config(what.into()));
     }
     Ok(())

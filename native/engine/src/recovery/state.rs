@@ -13,7 +13,7 @@ use crate::expiry_mark::Marks;
 use crate::index::Index;
 use crate::options::Options;
 use crate::shard::{Shard, Space};
-use crate::spaces::{RESERVED, SpaceTable};
+use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
 use crate::trash::Trash;
 
 /// The indexes of one shard by the incarnation of their key space.
@@ -87,12 +87,12 @@ impl State {
             table.next += 1;
         }
         // Numbers that were never logged may be given to other spaces; keys must not come with them.
-        let is_beyond = |id: u32| id >= table.next && id != RESERVED;
+        let is_beyond = |id: u32| id >= table.next && !is_hidden(id);
         let beyond = |parts: &Parts| parts.iter().any(|(&id, it)| is_beyond(id) && it.len() > 0);
         if self.parts.iter().any(beyond) {
             return Err(format!("the store has keys in more than {wanted} databases"));
         }
-        let ids: Vec<u32> = table.ids.iter().copied().chain([RESERVED]).collect();
+        let ids: Vec<u32> = table.ids.iter().copied().chain(HIDDEN).collect();
         let trash = &self.trash;
         let shards = in_parallel(self.parts, |parts| {
             let shard = Shard::new(shift, Cache::new(Arc::clone(chunks), 0));

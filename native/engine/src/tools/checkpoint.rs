@@ -11,7 +11,7 @@ use crate::checkpoint::{Footer, SectionReader, read_footer};
 use crate::index::Slot;
 use crate::io::{Io, OpenMode};
 use crate::log::files::CHECKPOINT_PREFIX;
-use crate::spaces::RESERVED;
+use crate::spaces::is_hidden;
 
 /// What an intact checkpoint says.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +88,7 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
                 let what = "an entry points to no segment of the store".into();
                 return Err(Wrong { place, what });
             }
-            if block.space != RESERVED {
+            if !is_hidden(block.space) {
                 verified.keys += block.table.slots.len() as u64;
             }
             verified.live_bytes += block.table.slots.iter().map(|slot| slot.weight()).sum::<u64>();

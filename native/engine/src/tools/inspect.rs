@@ -25,7 +25,7 @@ use crate::record::frame::BLOCK;
 use crate::record::hint::{Frames, Hint, HintHeader, LEN as HINT_HEADER};
 use crate::record::summary::Summary;
 use crate::record::{HEADER as RECORD_HEADER, Header, Kind};
-use crate::spaces::{RESERVED, SpaceTable};
+use crate::spaces::{SpaceTable, is_hidden};
 
 /// Incarnations of key spaces that are told apart: each flush makes one.
 const MAX_SPACES: usize = 1 << 20;
@@ -343,7 +343,7 @@ impl Inspector {
         if self.report.loss.ranges > 0 {
             return None;
         }
-        Some(self.live()?.filter(|key| key.space != RESERVED).count() as u64)
+        Some(self.live()?.filter(|key| !is_hidden(key.space)).count() as u64)
     }
 
     /// Follows the chains of the keys that have a value.

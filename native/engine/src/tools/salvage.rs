@@ -23,7 +23,7 @@ use crate::meta::Meta;
 use crate::record::delta::Member;
 use crate::record::{Header, Kind};
 use crate::recovery::{LOCK_FILE, MANIFEST_FILE};
-use crate::spaces::{RESERVED, SpaceTable};
+use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
 use crate::{Durability, Engine, Options};
 
 /// Where the new store is until it is complete.
@@ -124,10 +124,10 @@ impl<'i> Numbering<'i> {
         let table = inspection.table.as_ref().map(|(_, table)| table);
         let mut numbering = Numbering { table, count: 1, uncertain: false };
         let named = table.map_or(0, |table| table.ids.len());
-        let spaces = || inspection.spaces.iter().copied().filter(|&space| space != RESERVED);
+        let spaces = || inspection.spaces.iter().copied().filter(|&space| !is_hidden(space));
         let numbers = spaces().filter_map(|space| numbering.number(space));
         let count = numbers.map(|number| usize::from(number) + 1).max().unwrap_or(1);
-        numbering.count = u16::try_from(count.max(named).max(1)).unwrap_or(u16::MAX - 1);
+        numbering.count = u16::try_from(count.max(named).max(1)).unwrap_or(u16::MAX - 2);
         let next = table.map_or(USUAL_SPACES, |table| table.next);
         let newest = spaces().next_back().unwrap_or(0);
         numbering.uncertain = inspection.report.loss.ranges > 0 && newest >= next;
@@ -136,8 +136,8 @@ impl<'i> Numbering<'i> {
 
     /// `None` for a space that was emptied, or whose number is beyond all bounds.
     fn number(&self, space: u32) -> Option<u16> {
-        if space == RESERVED {
-            return Some(self.count);
+        if let Some(at) = HIDDEN.iter().position(|&hidden| hidden == space) {
+            return Some(self.count + at as u16);
         }
         let number = match self.table {
             None => u64::from(space),
@@ -146,7 +146,7 @@ impl<'i> Numbering<'i> {
                 None => table.ids.len() as u64 + u64::from(space.checked_sub(table.next)?),
             },
         };
-        u16::try_from(number).ok().filter(|number| *number < u16::MAX - 1)
+        u16::try_from(number).ok().filter(|number| *number < u16::MAX - 2)
     }
 }
 

@@ -4,18 +4,21 @@
 //! digest so far is hashed together with the next part), what has none is combined by exclusive or.
 
 use std::fmt::Write;
+use std::ops::ControlFlow;
 
-use ferric_engine::{Key, Meta, ReadError};
+use ferric_commands::stored::{Lookup, paged_bytes};
+use ferric_engine::{Entry, Keep, Key, Meta, PageSource, ReadError};
 use ferric_values::hash::Hash;
-use ferric_values::list::List;
+use ferric_values::list::{End, List};
 use ferric_values::numbers::format_17;
+use ferric_values::page::NoPages;
 use ferric_values::set::Set;
 use ferric_values::sorted::SortedSet;
-use ferric_values::stream::{Stream, Word};
-use ferric_values::{Collection, Kind};
+use ferric_values::stream::{Id, Order, Stream};
+use ferric_values::{Collection, Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::context::{Args, Context, Fault, Outcome, Rerun};
 
 /// Keys visited at a time.
 const PIECE: usize = 1000;
@@ -128,9 +131,35 @@ fn read(ctx: &mut Context<'_, '_>, key: &Key<'_>) -> Result<Option<(Meta, Vec<u8
 
 /// Adds the value of a key; false if there is none.
 fn value(ctx: &mut Context<'_, '_>, key: &Key<'_>, digest: &mut Digest) -> Result<bool, Fault> {
-    let Some((meta, image, _)) = read(ctx, key)? else { return Ok(false) };
-    digest.mix(&type_number(meta.kind).to_be_bytes());
-    contents(meta, &image, ctx.now_ms(), digest)?;
+    let (lookup, now_ms, mut attempts) = (Lookup::new(ctx).again(), ctx.now_ms(), 0);
+    let (meta, sum) = loop {
+        let mut sum = *digest;
+        let mut locked = ctx.access.acquire(key)?;
+        let found = lookup.with_pages(&mut locked, key, Keep::Pages, |entry, pages| {
+            let Some(entry) = entry else { return Ok(None) };
+            sum.mix(&type_number(entry.meta.kind).to_be_bytes());
+            // Hashing takes long, so what has no pages is only copied here.
+            let image = paged_bytes(&entry).is_none().then(|| entry.image().into_owned());
+            if image.is_none() {
+                contents(entry, pages, now_ms, &mut sum)?;
+            }
+            Ok(Some((entry.meta, image)))
+        });
+        drop(locked);
+        match found {
+            Err(Fault::Rerun(Rerun::Cold)) => ctx.wait_for_disk(attempts)?,
+            found => {
+                let Some((meta, image)) = found? else { return Ok(false) };
+                if let Some(value) = &image {
+                    let entry = Entry { meta, value, object: None, idle_seconds: 0 };
+                    contents(entry, &mut NoPages, now_ms, &mut sum)?;
+                }
+                break (meta, sum);
+            }
+        }
+        attempts += 1;
+    };
+    *digest = sum;
     if meta.expiry_ms != 0 {
         digest.add(b"!!expire!!");
     }
@@ -150,9 +179,22 @@ fn type_number(kind: u8) -> u32 {
     }
 }
 
-fn contents(meta: Meta, image: &[u8], now_ms: u64, digest: &mut Digest) -> Outcome {
-    match Kind::of(meta.kind) {
-        Some(Kind::List) => List::view_image(image).iter().for_each(|element| digest.mix(element)),
+/// Adds an image, or an object with pages.
+fn contents(
+    entry: Entry<'_>,
+    pages: &mut dyn PageSource,
+    now_ms: u64,
+    digest: &mut Digest,
+) -> Outcome {
+    let image = entry.value;
+    match Kind::of(entry.meta.kind) {
+        Some(Kind::List) => {
+            let view = StoredValue::<List>::of(entry)?.view;
+            view.visit::<Fault>(0..view.len(), End::Left, pages, |element| {
+                digest.mix(element);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
         Some(Kind::Set) => {
             for member in Set::view_image(image).iter() {
                 member.with(|text| digest.add(text));
@@ -173,22 +215,21 @@ fn contents(meta: Meta, image: &[u8], now_ms: u64, digest: &mut Digest) -> Outco
                 digest.add(&pair.0);
             });
         }
-        Some(Kind::Stream) => stream(&Stream::decode(image)?, digest),
+        Some(Kind::Stream) => stream(entry, pages, digest)?,
         // What Redis does not have as a type of its own is compared by its image.
         _ => digest.mix(image),
     }
     Ok(())
 }
 
-fn stream(stream: &Stream, digest: &mut Digest) {
-    let text = |word: Word<'_>| word.with(<[u8]>::to_vec);
-    for chunk in stream.view().chunks(ferric_values::stream::Id::MIN) {
-        for entry in chunk.entries() {
-            digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
-            for (name, value) in entry.fields().1 {
-                digest.mix(&text(name));
-                digest.mix(&text(value));
-            }
+fn stream(entry: Entry<'_>, pages: &mut dyn PageSource, digest: &mut Digest) -> Outcome {
+    let view = StoredValue::<Stream>::of(entry)?.view;
+    view.visit((Id::MIN, Id::MAX), Order::Ascending, pages, |entry| {
+        digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
+        for (name, value) in entry.fields().1 {
+            name.with(|name| digest.mix(name));
+            value.with(|value| digest.mix(value));
         }
-    }
+        Ok(ControlFlow::Continue(()))
+    })
 }

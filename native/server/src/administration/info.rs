@@ -394,6 +394,8 @@ fn tiers(text: &mut Text, stats: &Stats) {
     text.field("object_bytes", stats.object_bytes);
     text.field("objects_loaded", stats.objects_loaded);
     text.field("objects_evicted", stats.objects_evicted);
+    text.field("page_records", stats.page_records);
+    text.field("pages_written", stats.pages_written);
     text.field("damaged_records", stats.damaged);
     text.field("damaged_keys", stats.damaged_keys);
     text.field("corrupt_files", stats.corrupt_files);

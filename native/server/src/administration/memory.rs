@@ -3,6 +3,7 @@
 use Figure::{Number, Share};
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
+use ferric_commands::stored::paged_bytes;
 use ferric_values::pattern::is_option;
 
 use super::memory_use::MemoryUse;
@@ -43,7 +44,7 @@ pub(super) fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let key = ctx.key(args[2]);
     let bytes = ctx.access.acquire(&key)?.peek(&key)?.map(|entry| match entry.object {
-        Some(object) => object.heap_bytes(),
+        Some(object) => object.heap_bytes() + paged_bytes(&entry).unwrap_or(0) as usize,
         None => entry.value.len(),
     });
     match bytes {

@@ -85,6 +85,7 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "hll-sparse-max-bytes" => limit!(thresholds.hll_sparse_max),
         "list-compress-depth" => limit!(thresholds.list_compress_depth),
         "list-max-listpack-size" => limit!(thresholds.list_max_size),
+        "page-size" => limit!(thresholds.page_size),
         "set-max-intset-entries" => limit!(thresholds.set_max_intset),
         "stream-node-max-bytes" => limit!(thresholds.stream_node_bytes),
         "stream-node-max-entries" => limit!(thresholds.stream_node_entries),

@@ -9,11 +9,15 @@
 //!        | 5 number string           an element added before a position, or at the end
 //!        | 6 number { number }       so many elements taken: the position of the first, then for
 //!                                    each other how many stay between it and the one before
+//!        | 7 number family slice     the elements from a position on are those of a slice of a page
+//! slice  = page from count bytes     family and page take 8 bytes each
 //! ```
 
 use ferric_engine::Malformed;
 
 use super::End;
+use super::slice::Slice;
+use crate::page::{put_word, read_word};
 use crate::wire::{Reader, bytes_len, put_bytes, put_number};
 
 const PUSH_BACK: u8 = 1;
@@ -22,6 +26,7 @@ const TRIM: u8 = 3;
 const SET: u8 = 4;
 const INSERT: u8 = 5;
 const REMOVE: u8 = 6;
+const PAGE: u8 = 7;
 
 /// Room for a step's numbers, in bytes; most are short.
 const STEP: usize = 8;
@@ -83,6 +88,15 @@ impl Delta {
         self
     }
 
+    /// The `len` elements from position `at` on are in a page from now on.
+    pub(super) fn page(mut self, at: usize, family: u64, slice: Slice, len: usize) -> Delta {
+        self.0.push(PAGE);
+        put_number(&mut self.0, at as u64);
+        put_word(&mut self.0, family);
+        slice.put(&mut self.0, len);
+        self
+    }
+
     /// Takes the elements at these ascending positions.
     pub fn remove(mut self, positions: &[usize]) -> Delta {
         self.0.reserve(STEP + positions.len());
@@ -110,6 +124,8 @@ pub(super) enum Step<'d> {
     Insert(usize, &'d [u8]),
     /// Elements taken from these positions, ascending.
     Remove(Vec<usize>),
+    /// The elements from a position on are in a page of this family: a slice of so many.
+    Page(usize, u64, (Slice, usize)),
 }
 
 impl<'d> Step<'d> {
@@ -125,6 +141,7 @@ impl<'d> Step<'d> {
             SET => Step::Set(reader.size()?, reader.bytes()?),
             INSERT => Step::Insert(reader.size()?, reader.bytes()?),
             REMOVE => Step::Remove(read_positions(reader)?),
+            PAGE => Step::Page(reader.size()?, read_word(reader)?, Slice::read(reader)?),
             _ => return Err(Malformed),
         })
     }

@@ -3,12 +3,15 @@
 //! Chunks are counted in blocks, so that a position is found by skipping blocks, then the chunks of
 //! one: a list of a million short elements has some thousand chunks in some tens of blocks. Blocks
 //! and chunks are shared with frozen copies until they are changed; a copy of the directory copies
-//! its blocks' references only.
+//! its blocks' references only. A slice of a page counts as a chunk whose elements are elsewhere.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::End;
 use super::chunk::{CHUNK_BYTES, Chunk};
+use super::slice::Slice;
+use crate::page::WORD;
 
 /// Most chunks of a block.
 const MAX_BLOCK: usize = 128;
@@ -26,14 +29,48 @@ const CHUNK_OVERHEAD: usize = size_of::<Chunk>() + 2 * size_of::<usize>() + size
 
 /// A chunk, and the number of its elements: kept here so that counting does not visit the chunks.
 #[derive(Clone, Debug)]
-struct Node {
-    chunk: Arc<Chunk>,
-    len: usize,
+pub(super) struct Node {
+    pub(super) content: Content,
+    pub(super) len: usize,
+}
+
+/// Where the elements of a node are.
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    Chunk(Arc<Chunk>),
+    Slice(Slice),
 }
 
 impl Node {
     fn new(chunk: Chunk) -> Node {
-        Node { len: chunk.len(), chunk: Arc::new(chunk) }
+        Node { len: chunk.len(), content: Content::Chunk(Arc::new(chunk)) }
+    }
+
+    fn of_slice(slice: Slice, len: usize) -> Node {
+        Node { len, content: Content::Slice(slice) }
+    }
+
+    #[inline]
+    pub(super) fn chunk(&self) -> Option<&Chunk> {
+        match &self.content {
+            Content::Chunk(chunk) => Some(chunk),
+            Content::Slice(_) => None,
+        }
+    }
+
+    pub(super) fn slice(&self) -> Option<Slice> {
+        match self.content {
+            Content::Chunk(_) => None,
+            Content::Slice(slice) => Some(slice),
+        }
+    }
+
+    /// Bytes that its elements take, or would take, in a page.
+    pub(super) fn bytes(&self) -> usize {
+        match &self.content {
+            Content::Chunk(chunk) => chunk.data_len() + chunk.len() * WORD,
+            Content::Slice(slice) => slice.bytes as usize,
+        }
     }
 }
 
@@ -44,9 +81,13 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// The chunk at `node`, if there is one.
+    /// The chunk at `node`, if there is one and it is resident.
     pub(super) fn chunk(&self, node: usize) -> Option<&Chunk> {
-        self.nodes.get(node).map(|node| &*node.chunk)
+        self.nodes.get(node)?.chunk()
+    }
+
+    pub(super) fn node(&self, node: usize) -> Option<&Node> {
+        self.nodes.get(node)
     }
 
     /// Number of chunks.
@@ -87,26 +128,92 @@ pub(super) struct Place {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
     groups: VecDeque<Group>,
+    totals: Totals,
+}
+
+/// Sums over all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Totals {
     len: usize,
+    /// Resident chunks, and the bytes of their elements.
     chunks: usize,
     data: usize,
+    /// Slices, their elements and their bytes.
+    slices: usize,
+    paged_len: usize,
+    paged_bytes: u64,
+}
+
+impl Totals {
+    fn add(&mut self, node: &Node) {
+        self.len += node.len;
+        match &node.content {
+            Content::Chunk(chunk) => {
+                self.chunks += 1;
+                self.data += chunk.data_len();
+            }
+            Content::Slice(slice) => {
+                self.slices += 1;
+                self.paged_len += node.len;
+                self.paged_bytes += u64::from(slice.bytes);
+            }
+        }
+    }
+
+    fn remove(&mut self, node: &Node) {
+        self.len -= node.len;
+        match &node.content {
+            Content::Chunk(chunk) => {
+                self.chunks -= 1;
+                self.data -= chunk.data_len();
+            }
+            Content::Slice(slice) => {
+                self.slices -= 1;
+                self.paged_len -= node.len;
+                self.paged_bytes -= u64::from(slice.bytes);
+            }
+        }
+    }
 }
 
 impl Directory {
     /// Number of elements.
     #[inline]
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.totals.len
     }
 
-    /// Bytes of the elements.
+    /// Number of elements that are not in pages.
+    pub(super) fn resident_len(&self) -> usize {
+        self.totals.len - self.totals.paged_len
+    }
+
+    /// Bytes of these.
     pub(super) fn data_len(&self) -> usize {
-        self.data
+        self.totals.data
+    }
+
+    /// Bytes that they would take in pages.
+    pub(super) fn resident_bytes(&self) -> usize {
+        self.totals.data + self.resident_len() * WORD
+    }
+
+    /// Number of slices of pages.
+    #[inline]
+    pub(super) fn slices(&self) -> usize {
+        self.totals.slices
+    }
+
+    /// About how many bytes these have.
+    pub(super) fn paged_bytes(&self) -> u64 {
+        self.totals.paged_bytes
     }
 
     /// Memory that the list takes, in bytes, as if no chunk kept room for growth.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.data + self.len * size_of::<u16>() + self.chunks * CHUNK_OVERHEAD
+        let Totals { data, chunks, slices, .. } = self.totals;
+        let nodes = chunks * CHUNK_OVERHEAD + slices * size_of::<Node>();
+        data + self.resident_len() * size_of::<u16>() + nodes
     }
 
     /// The blocks as they are now.
@@ -119,41 +226,76 @@ impl Directory {
         self.groups.get(number).map(|group| &*group.block)
     }
 
-    /// The chunk at a place, which is there.
-    fn chunk(&self, place: Place) -> &Chunk {
-        &self.groups[place.block].block.nodes[place.node].chunk
+    /// A node that is there.
+    #[inline]
+    fn node(&self, block: usize, node: usize) -> &Node {
+        &self.groups[block].block.nodes[node]
+    }
+
+    /// Whether a node is a resident chunk to which an element of `len` bytes may be added.
+    #[inline]
+    fn takes(&self, block: usize, node: usize, len: usize) -> bool {
+        self.node(block, node).chunk().is_some_and(|chunk| chunk.has_room(len))
+    }
+
+    /// All nodes, beginning at an end.
+    pub(super) fn nodes(&self, from: End) -> Nodes<'_> {
+        let place = self.locate(if from == End::Left { 0 } else { self.len().wrapping_sub(1) });
+        Nodes { directory: self, next: place.map(|place| (place.block, place.node)), from }
+    }
+
+    /// The node at a place and those that follow it, seen from an end.
+    pub(super) fn nodes_from(&self, place: Place, from: End) -> Nodes<'_> {
+        Nodes { directory: self, next: Some((place.block, place.node)), from }
     }
 
     /// The place of element `index`, if there is one: counted from the nearer end.
     pub(super) fn locate(&self, index: usize) -> Option<Place> {
-        if index >= self.len {
+        if index >= self.len() {
             return None;
         }
-        let (block, at) = skip(self.groups.iter().map(|group| group.len), index, self.len)?;
+        let (block, at) = skip(self.groups.iter().map(|group| group.len), index, self.len())?;
         let nodes = &self.groups[block].block.nodes;
         let (node, at) = skip(nodes.iter().map(|node| node.len), at, self.groups[block].len)?;
         Some(Place { block, node, at })
     }
 
-    /// The element at `index`, if there is one.
-    pub(super) fn get(&self, index: usize) -> Option<&[u8]> {
-        let place = self.locate(index)?;
-        Some(self.chunk(place).get(place.at))
-    }
-
-    /// Changes a chunk that is there; it may become empty, which [`Directory::tidy`] mends.
+    /// Changes a node if it is a resident chunk; it may become empty, which [`Directory::tidy`]
+    /// mends.
     #[inline]
-    fn edit<R>(&mut self, block: usize, node: usize, change: impl FnOnce(&mut Chunk) -> R) -> R {
+    fn edit(&mut self, block: usize, node: usize, change: impl FnOnce(&mut Chunk)) {
         let group = &mut self.groups[block];
         let node = &mut Arc::make_mut(&mut group.block).nodes[node];
-        let chunk = Arc::make_mut(&mut node.chunk);
+        let Content::Chunk(chunk) = &mut node.content else { return };
+        let chunk = Arc::make_mut(chunk);
         let (len, data) = (chunk.len(), chunk.data_len());
-        let result = change(chunk);
+        change(chunk);
         node.len = chunk.len();
         group.len = group.len - len + chunk.len();
-        self.len = self.len - len + chunk.len();
-        self.data = self.data - data + chunk.data_len();
-        result
+        self.totals.len = self.totals.len - len + chunk.len();
+        self.totals.data = self.totals.data - data + chunk.data_len();
+    }
+
+    /// Keeps `count` elements of a node, from the one at `at` on.
+    #[inline]
+    fn keep(&mut self, block: usize, node: usize, at: usize, count: usize) {
+        let Node { len, .. } = *self.node(block, node);
+        let Some(slice) = self.node(block, node).slice() else {
+            return self.edit(block, node, |chunk| {
+                if at + count < len {
+                    chunk.drop_back(len - at - count);
+                }
+                if at > 0 {
+                    chunk.drop_front(at);
+                }
+            });
+        };
+        let group = &mut self.groups[block];
+        let node = &mut Arc::make_mut(&mut group.block).nodes[node];
+        self.totals.remove(node);
+        *node = Node::of_slice(slice.part(len, at, count), count);
+        self.totals.add(node);
+        group.len -= len - count;
     }
 
     /// Adds an element at the end.
@@ -161,7 +303,7 @@ impl Directory {
     pub(super) fn push_back(&mut self, element: &[u8]) {
         if let Some(block) = self.groups.len().checked_sub(1) {
             let node = self.groups[block].block.len() - 1;
-            if self.chunk(Place { block, node, at: 0 }).has_room(element.len()) {
+            if self.takes(block, node, element.len()) {
                 return self.edit(block, node, |chunk| chunk.push_back(element));
             }
             // It lies between others from now on and grows no more.
@@ -175,7 +317,7 @@ impl Directory {
     pub(super) fn push_front(&mut self, element: &[u8]) {
         let (block, node) = (0, 0);
         if !self.groups.is_empty() {
-            if self.chunk(Place { block, node, at: 0 }).has_room(element.len()) {
+            if self.takes(block, node, element.len()) {
                 return self.edit(block, node, |chunk| chunk.push_front(element));
             }
             self.edit(block, node, Chunk::shrink);
@@ -183,41 +325,43 @@ impl Directory {
         if self.groups.front().is_none_or(Group::is_full) {
             self.groups.push_front(Group::default());
         }
-        self.insert_chunk(0, 0, Chunk::of(element));
+        self.insert_node(0, 0, Node::new(Chunk::of(element)));
     }
 
     /// Adds a chunk at the end.
     pub(super) fn append_chunk(&mut self, chunk: Chunk) {
+        self.append(Node::new(chunk));
+    }
+
+    /// Adds a slice of `len` elements at the end.
+    pub(super) fn append_slice(&mut self, slice: Slice, len: usize) {
+        self.append(Node::of_slice(slice, len));
+    }
+
+    fn append(&mut self, node: Node) {
         if self.groups.back().is_none_or(Group::is_full) {
             self.groups.push_back(Group::default());
         }
         let block = self.groups.len() - 1;
-        self.insert_chunk(block, self.groups[block].block.len(), chunk);
+        self.insert_node(block, self.groups[block].block.len(), node);
     }
 
-    /// Puts a chunk before the one at `node` of a block. The block is not full; or it is for a
+    /// Puts a node before the one at `at` of a block. The block is not full; or it is for a
     /// moment, until [`Directory::part`] has mended that.
-    fn insert_chunk(&mut self, block: usize, node: usize, chunk: Chunk) {
+    fn insert_node(&mut self, block: usize, at: usize, node: Node) {
         let group = &mut self.groups[block];
-        self.chunks += 1;
-        self.len += chunk.len();
-        self.data += chunk.data_len();
-        group.len += chunk.len();
-        Arc::make_mut(&mut group.block).nodes.insert(node, Node::new(chunk));
+        self.totals.add(&node);
+        group.len += node.len;
+        Arc::make_mut(&mut group.block).nodes.insert(at, node);
     }
 
     /// Takes the chunks `from..to` of a block, and the block with its last one.
     fn remove_chunks(&mut self, block: usize, from: usize, to: usize) {
         let group = &mut self.groups[block];
-        let (mut len, mut data) = (0, 0);
         for node in Arc::make_mut(&mut group.block).nodes.drain(from..to) {
-            len += node.len;
-            data += node.chunk.data_len();
+            group.len -= node.len;
+            self.totals.remove(&node);
         }
-        group.len -= len;
-        self.len -= len;
-        self.data -= data;
-        self.chunks -= to - from;
         if group.block.len() == 0 {
             self.groups.remove(block);
         }
@@ -225,14 +369,64 @@ impl Directory {
 
     /// Parts a block that has become too long.
     fn part(&mut self, block: usize) {
-        let group = &mut self.groups[block];
-        if group.block.len() <= MAX_BLOCK {
-            return;
+        while let Some(group) = self.groups.get_mut(block).filter(|it| it.block.len() > MAX_BLOCK) {
+            let nodes = &mut Arc::make_mut(&mut group.block).nodes;
+            let tail = Group::of(nodes.split_off(nodes.len() - MAX_BLOCK / 2));
+            nodes.shrink_to(MAX_BLOCK);
+            group.len -= tail.len;
+            self.groups.insert(block + 1, tail);
         }
-        let nodes = Arc::make_mut(&mut group.block).nodes.split_off(MAX_BLOCK / 2);
-        let tail = Group::of(nodes);
-        group.len -= tail.len;
-        self.groups.insert(block + 1, tail);
+    }
+
+    /// Makes the elements of a node from a place on, which is not its first, a node of their own.
+    /// The block may have to be parted then.
+    fn split(&mut self, Place { block, node, at }: Place) {
+        let len = self.node(block, node).len;
+        let mut tail = self.node(block, node).slice().map(|slice| {
+            self.keep(block, node, 0, at);
+            Node::of_slice(slice.part(len, at, len - at), len - at)
+        });
+        self.edit(block, node, |chunk| tail = Some(Node::new(chunk.split_off(at))));
+        tail.into_iter().for_each(|tail| self.insert_node(block, node + 1, tail));
+    }
+
+    /// Replaces `len` elements from position `at` on, which are there, by a slice of as many.
+    pub(super) fn replace(&mut self, at: usize, slice: Slice, len: usize) {
+        for boundary in [at, at + len] {
+            if let Some(place) = self.locate(boundary).filter(|place| place.at > 0) {
+                self.split(place);
+                self.part(place.block);
+            }
+        }
+        // The slice comes first, so that it stays in the block of the nodes that it replaces.
+        let Some(first) = self.locate(at) else { return };
+        self.insert_node(first.block, first.node, Node::of_slice(slice, len));
+        let mut left = len;
+        while left > 0
+            && let Some(Place { block, node, .. }) = self.locate(at + len)
+        {
+            let (nodes, rest) = whole(self.groups[block].block.nodes[node..].iter(), left);
+            self.remove_chunks(block, node, node + nodes);
+            left = rest;
+        }
+        self.join_blocks(first.block);
+    }
+
+    /// Moves a short block into a neighbour that has the space. A page replaces many chunks, which
+    /// would leave blocks of a few nodes each.
+    fn join_blocks(&mut self, block: usize) {
+        let fits = |first: usize| match (self.groups.get(first), self.groups.get(first + 1)) {
+            (Some(one), Some(other)) => one.block.len() + other.block.len() <= MAX_BLOCK * 3 / 4,
+            _ => false,
+        };
+        let candidates = [block.checked_sub(1), Some(block)];
+        let Some(first) = candidates.into_iter().flatten().find(|&first| fits(first)) else {
+            return;
+        };
+        let Some(second) = self.groups.remove(first + 1) else { return };
+        let group = &mut self.groups[first];
+        Arc::make_mut(&mut group.block).nodes.extend_from_slice(&second.block.nodes);
+        group.len += second.len;
     }
 
     /// Takes the first `count` elements, which are there.
@@ -245,7 +439,7 @@ impl Directory {
             if nodes > 0 {
                 self.remove_chunks(0, 0, nodes);
             } else {
-                self.edit(0, 0, |chunk| chunk.drop_front(count));
+                self.keep(0, 0, count, self.node(0, 0).len - count);
                 count = 0;
             }
         }
@@ -262,7 +456,7 @@ impl Directory {
             if nodes > 0 {
                 self.remove_chunks(block, end - nodes, end);
             } else {
-                self.edit(block, end - 1, |chunk| chunk.drop_back(count));
+                self.keep(block, end - 1, 0, self.node(block, end - 1).len - count);
                 count = 0;
             }
         }
@@ -271,7 +465,20 @@ impl Directory {
     /// Gives the element at a place, which is there, another value.
     pub(super) fn set(&mut self, place: Place, element: &[u8]) {
         let Place { block, node, at } = place;
-        if self.chunk(place).may_replace(at, element.len()) {
+        let Some(chunk) = self.node(block, node).chunk() else {
+            let len = self.node(block, node).len;
+            if at + 1 < len {
+                self.split(Place { at: at + 1, ..place });
+            }
+            self.insert_node(block, node + 1, Node::new(Chunk::of(element)));
+            match at {
+                0 => self.remove_chunks(block, node, node + 1),
+                _ => self.keep(block, node, 0, at),
+            }
+            self.join(block, node + usize::from(at > 0));
+            return self.part(block);
+        };
+        if chunk.may_replace(at, element.len()) {
             return self.edit(block, node, |chunk| chunk.replace(at, element));
         }
         // The chunk has other elements, so it does not become empty meanwhile.
@@ -282,17 +489,14 @@ impl Directory {
     /// Adds an element before the one at a place, or at the end of its chunk.
     pub(super) fn insert(&mut self, place: Place, element: &[u8]) {
         let Place { block, node, at } = place;
-        if self.chunk(place).has_room(element.len()) {
+        if self.takes(block, node, element.len()) {
             return self.edit(block, node, |chunk| chunk.insert(at, element));
         }
-        let mut next = node + 1;
-        if at == 0 {
-            next = node;
-        } else if at < self.chunk(place).len() {
-            let tail = self.edit(block, node, |chunk| chunk.split_off(at));
-            self.insert_chunk(block, next, tail);
+        if at > 0 && at < self.node(block, node).len {
+            self.split(place);
         }
-        self.insert_chunk(block, next, Chunk::of(element));
+        let next = node + usize::from(at > 0);
+        self.insert_node(block, next, Node::new(Chunk::of(element)));
         self.join(block, next);
         self.part(block);
     }
@@ -305,35 +509,58 @@ impl Directory {
             let begin = left[left.len() - 1] - place.at;
             let (before, here) = left.split_at(left.partition_point(|&position| position < begin));
             let here: Vec<usize> = here.iter().map(|position| position - begin).collect();
-            self.edit(place.block, place.node, |chunk| chunk.remove(&here));
-            self.tidy(place.block, place.node);
+            match self.node(place.block, place.node).slice() {
+                Some(slice) => self.remove_from_slice(place, slice, &here),
+                None => {
+                    self.edit(place.block, place.node, |chunk| chunk.remove(&here));
+                    self.tidy(place.block, place.node);
+                }
+            }
             left = before;
         }
     }
 
+    /// Replaces the slice at a place by those that lie between these of its elements.
+    fn remove_from_slice(
+        &mut self,
+        Place { block, node, .. }: Place,
+        slice: Slice,
+        gone: &[usize],
+    ) {
+        let (len, mut from, mut next) = (self.node(block, node).len, 0, node + 1);
+        for &end in gone.iter().chain([&len]) {
+            if from < end {
+                let part = Node::of_slice(slice.part(len, from, end - from), end - from);
+                self.insert_node(block, next, part);
+                next += 1;
+            }
+            from = end + 1;
+        }
+        self.remove_chunks(block, node, node + 1);
+        self.part(block);
+    }
+
     /// Removes a chunk if it has become empty, and joins it with a neighbour if it has become short.
     fn tidy(&mut self, block: usize, node: usize) {
-        let chunk = self.chunk(Place { block, node, at: 0 });
-        if chunk.len() == 0 {
-            self.remove_chunks(block, node, node + 1);
-        } else if chunk.size() < SPARSE {
-            self.join(block, node);
+        match self.node(block, node).chunk() {
+            Some(chunk) if chunk.len() == 0 => self.remove_chunks(block, node, node + 1),
+            Some(chunk) if chunk.size() < SPARSE => self.join(block, node),
+            _ => {}
         }
     }
 
-    /// Joins a chunk with the one after it or the one before it in its block, if that is not too
-    /// long.
+    /// Joins a chunk with the one after it or the one before it in its block, if that is resident
+    /// and not too long.
     fn join(&mut self, block: usize, node: usize) {
         let nodes = &self.groups[block].block.nodes;
-        let fits = |first: usize| match nodes.get(first..first + 2) {
-            Some([a, b]) => a.chunk.size() + b.chunk.size() <= JOINED,
-            _ => false,
+        let pair = |first: usize| match (nodes.get(first)?.chunk()?, &nodes.get(first + 1)?.content)
+        {
+            (a, Content::Chunk(b)) if a.size() + b.size() <= JOINED => Some((first, Arc::clone(b))),
+            _ => None,
         };
-        let candidates = [Some(node), node.checked_sub(1)];
-        let Some(first) = candidates.into_iter().flatten().find(|&first| fits(first)) else {
+        let Some((first, second)) = pair(node).or_else(|| pair(node.checked_sub(1)?)) else {
             return;
         };
-        let second = Arc::clone(&nodes[first + 1].chunk);
         self.remove_chunks(block, first + 1, first + 2);
         self.edit(block, first, |chunk| chunk.append(&second));
     }
@@ -341,12 +568,13 @@ impl Directory {
     /// Checks what is always true of a directory.
     #[cfg(test)]
     pub(super) fn check(&self) {
-        let nodes = || self.groups.iter().flat_map(|group| &group.block.nodes);
-        assert!(nodes().all(|node| node.len > 0 && node.len == node.chunk.len()));
-        assert!(nodes().all(|node| node.len == 1 || node.chunk.size() <= CHUNK_BYTES));
-        assert_eq!(nodes().map(|node| node.len).sum::<usize>(), self.len);
-        assert_eq!(nodes().map(|node| node.chunk.data_len()).sum::<usize>(), self.data);
-        assert_eq!(nodes().count(), self.chunks);
+        let mut totals = Totals::default();
+        for node in self.groups.iter().flat_map(|group| &group.block.nodes) {
+            assert!(node.len > 0 && node.chunk().is_none_or(|chunk| node.len == chunk.len()));
+            assert!(node.len == 1 || node.chunk().is_none_or(|chunk| chunk.size() <= CHUNK_BYTES));
+            totals.add(node);
+        }
+        assert_eq!(totals, self.totals);
         for group in &self.groups {
             assert!((1..=MAX_BLOCK).contains(&group.block.len()));
             assert_eq!(group.block.nodes.iter().map(|node| node.len).sum::<usize>(), group.len);
@@ -356,8 +584,35 @@ impl Directory {
     /// Memory of the chunks with the room they keep for growth.
     #[cfg(test)]
     pub(super) fn reserved_bytes(&self) -> usize {
-        let nodes = self.groups.iter().flat_map(|group| &group.block.nodes);
-        nodes.map(|node| node.chunk.heap_bytes() + CHUNK_OVERHEAD).sum()
+        let chunks = self.nodes(End::Left).filter_map(Node::chunk);
+        chunks.map(|chunk| chunk.heap_bytes() + CHUNK_OVERHEAD).sum()
+    }
+}
+
+/// Nodes in order, or in reverse order.
+#[derive(Clone)]
+pub(super) struct Nodes<'d> {
+    directory: &'d Directory,
+    /// The numbers of a block, and of a node in it.
+    next: Option<(usize, usize)>,
+    from: End,
+}
+
+impl<'d> Iterator for Nodes<'d> {
+    type Item = &'d Node;
+
+    fn next(&mut self) -> Option<&'d Node> {
+        let (block, node) = self.next?;
+        let here = self.directory.block(block)?;
+        self.next = match self.from {
+            End::Left if node + 1 < here.len() => Some((block, node + 1)),
+            End::Left => Some((block + 1, 0)),
+            End::Right if node > 0 => Some((block, node - 1)),
+            End::Right => {
+                block.checked_sub(1).map(|it| (it, self.directory.groups[it].block.len() - 1))
+            }
+        };
+        here.node(node)
     }
 }
 

@@ -61,6 +61,7 @@ impl Entries {
                 self.len += 1;
             }
             Step::Remove(positions) => self.remove(&positions)?,
+            Step::Page(..) => return Err(Malformed),
         }
         Ok(())
     }

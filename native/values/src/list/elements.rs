@@ -94,6 +94,7 @@ struct Cursor<'l> {
 impl<'l> Cursor<'l> {
     /// Before the element at `index`; without one, nowhere.
     fn at(directory: &'l Directory, index: usize) -> Cursor<'l> {
+        assert_eq!(directory.slices(), 0, "a list with pages is read by visiting it");
         let Some(place) = directory.locate(index) else {
             return Cursor { directory, block: 0, node: 0, chunk: None, at: 0 };
         };

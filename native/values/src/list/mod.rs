@@ -3,6 +3,13 @@
 //! An image is the number of elements, then each with its length. In memory a list is a deque of
 //! chunks of packed elements: [`chunk`], in blocks that make positions quick to find:
 //! [`directory`].
+//!
+//! In a list with pages, some of the chunks are [`slice`]s of these ([`paged`]). Its image begins
+//! with 0, which no other does:
+//!
+//! ```text
+//! image = 0 family { 0 slice | count string{count} }
+//! ```
 
 mod chunk;
 mod delta;
@@ -10,23 +17,27 @@ mod directory;
 mod edit;
 mod elements;
 mod gap;
+mod paged;
+mod slice;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-use ferric_engine::{Image, Malformed, Meta, Object};
+use ferric_engine::{Image, Malformed, Meta, Object, Paged};
 
 use super::collection::Collection;
+use super::page::{put_word, read_word};
 use super::wire::{MAX_NUMBER, Reader, bytes_len, put_bytes, put_number};
 use super::{Kind, ValueChange};
 use chunk::Chunk;
 pub use chunk::set_alone;
 pub use delta::Delta;
 use delta::Step;
-use directory::{Block, Directory};
+use directory::{Block, Content, Directory};
 pub use elements::{Backward, Elements};
+use slice::Slice;
 
 /// One of the ends of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,9 +52,11 @@ pub enum End {
 #[derive(Clone, Debug, Default)]
 pub struct List {
     directory: Directory,
+    /// The family of its pages, while it has any.
+    family: u64,
 }
 
-/// Read access to a list.
+/// Read access to a list. What returns references to elements is only for lists without pages.
 #[derive(Clone, Copy)]
 pub enum View<'l> {
     /// To an image: the number of elements, and what follows it.
@@ -69,10 +82,7 @@ impl<'l> View<'l> {
 
     /// The element at `index`, if there is one.
     pub fn get(self, index: usize) -> Option<&'l [u8]> {
-        match self {
-            View::Image(..) => self.range(index, 1).next(),
-            View::List(list) => list.directory.get(index),
-        }
+        self.range(index, 1).next()
     }
 
     /// Up to `count` elements from the one at `index` on.
@@ -169,8 +179,32 @@ impl List {
                 }
                 directory.remove(&positions);
             }
+            Step::Page(at, family, (slice, len)) => {
+                let is_foreign = family == 0 || directory.slices() > 0 && family != self.family;
+                if is_foreign || at.checked_add(len).is_none_or(|end| end > directory.len()) {
+                    return Err(Malformed);
+                }
+                directory.replace(at, slice, len);
+                self.family = family;
+            }
         }
         Ok(())
+    }
+
+    /// Makes a list of what follows the 0 in the image of one with pages.
+    fn decode_paged(mut reader: Reader<'_>) -> Result<List, Malformed> {
+        let mut list = List { family: read_word(&mut reader)?, ..List::default() };
+        while !reader.is_empty() {
+            let count = reader.size()?;
+            if count == 0 {
+                let (slice, len) = Slice::read(&mut reader)?;
+                list.directory.append_slice(slice, len);
+            }
+            for _ in 0..count {
+                list.directory.push_back(reader.bytes()?);
+            }
+        }
+        if list.family == 0 || list.directory.slices() == 0 { Err(Malformed) } else { Ok(list) }
     }
 }
 
@@ -188,17 +222,28 @@ impl Object for List {
     }
 
     fn image_len(&self) -> usize {
+        /// A slice, usually.
+        const SLICE: usize = 16;
+        let directory = &self.directory;
         // Lengths take one byte up to 127, then two.
-        MAX_NUMBER + self.directory.data_len() + 2 * self.directory.len()
+        MAX_NUMBER
+            + directory.data_len()
+            + 2 * directory.resident_len()
+            + SLICE * directory.slices()
     }
 
     fn freeze(&self) -> Box<dyn Image> {
         let blocks = self.directory.blocks().into_iter();
-        Box::new(Frozen { len: Some(self.directory.len()), blocks, block: None })
+        let (len, family) = (Some(self.directory.len()), self.footprint().family);
+        Box::new(Frozen { len, family, blocks, block: None })
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn paged(&self) -> Option<&dyn Paged> {
+        Some(self)
     }
 }
 
@@ -206,6 +251,8 @@ impl Object for List {
 struct Frozen {
     /// Number of elements, until it is written.
     len: Option<usize>,
+    /// The family of its pages; 0 without any.
+    family: u64,
     blocks: IntoIter<Arc<Block>>,
     /// The block that is being written, and its next chunk.
     block: Option<(Arc<Block>, usize)>,
@@ -214,8 +261,13 @@ struct Frozen {
 impl Image for Frozen {
     fn write(&mut self, out: &mut Vec<u8>, budget: usize) -> bool {
         let end = out.len().saturating_add(budget);
-        if let Some(len) = self.len.take() {
-            put_number(out, len as u64);
+        match self.len.take() {
+            Some(len) if self.family == 0 => put_number(out, len as u64),
+            Some(_) => {
+                out.push(0);
+                put_word(out, self.family);
+            }
+            None => {}
         }
         loop {
             let Some((block, node)) = &mut self.block else {
@@ -225,12 +277,22 @@ impl Image for Frozen {
                 }
                 continue;
             };
-            match block.chunk(*node) {
-                Some(chunk) => {
+            let Some(next) = block.node(*node) else {
+                self.block = None;
+                continue;
+            };
+            *node += 1;
+            match &next.content {
+                Content::Chunk(chunk) => {
+                    if self.family != 0 {
+                        put_number(out, chunk.len() as u64);
+                    }
                     (0..chunk.len()).for_each(|at| put_bytes(out, chunk.get(at)));
-                    *node += 1;
                 }
-                None => self.block = None,
+                Content::Slice(slice) => {
+                    out.push(0);
+                    slice.put(out, next.len);
+                }
             }
             if out.len() >= end {
                 return true;
@@ -258,6 +320,10 @@ impl Collection for List {
     fn decode(image: &[u8]) -> Result<List, Malformed> {
         let mut reader = Reader::new(image);
         let len = reader.size()?;
+        // A list without elements does not exist: its key is gone.
+        if len == 0 {
+            return List::decode_paged(reader);
+        }
         let mut list = List::default();
         let mut chunk = Chunk::default();
         while !reader.is_empty() {
@@ -271,8 +337,7 @@ impl Collection for List {
         if chunk.len() > 0 {
             list.directory.append_chunk(chunk);
         }
-        // A list without elements does not exist: its key is gone.
-        if len == 0 || list.directory.len() != len { Err(Malformed) } else { Ok(list) }
+        if list.directory.len() != len { Err(Malformed) } else { Ok(list) }
     }
 
     fn change_short(image: &[u8], delta: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {

@@ -22,6 +22,7 @@ use ferric_engine::Malformed;
 
 use super::Id;
 use super::runs::Ordered;
+use super::slice::Slice;
 use super::word::{Word, listpack_int, skip_words, take_words};
 use crate::wire::{Reader, put_number};
 
@@ -112,11 +113,12 @@ impl<'a> Item<'a> {
     }
 }
 
-/// A chunk.
+/// A chunk, or a slice of a page that stands for several.
 #[derive(Debug)]
 pub struct Chunk {
     head: Head,
     bytes: Vec<u8>,
+    page: Option<Box<Slice>>,
 }
 
 /// Chunks are shared, and copied to be changed, most often by an entry more.
@@ -126,7 +128,7 @@ impl Clone for Chunk {
         const ENTRY: usize = 128;
         let mut bytes = Vec::with_capacity(self.bytes.len() + ENTRY);
         bytes.extend_from_slice(&self.bytes);
-        Chunk { head: self.head, bytes }
+        Chunk { head: self.head, bytes, page: self.page.clone() }
     }
 }
 
@@ -151,9 +153,30 @@ impl Chunk {
             node_len: item.empty_node() as u64,
             names_len: item.names.len() as u32,
         };
-        let mut chunk = Chunk { head, bytes: item.names.to_vec() };
+        let mut chunk = Chunk { head, bytes: item.names.to_vec(), page: None };
         chunk.push(item);
         chunk
+    }
+
+    /// What stands for the chunks of a slice; `head` sums theirs up.
+    pub(super) fn in_page(head: Head, slice: Slice) -> Chunk {
+        Chunk { head, bytes: Vec::new(), page: Some(Box::new(slice)) }
+    }
+
+    /// A copy of a chunk that has been checked.
+    pub(super) fn copy_of(view: View<'_>) -> Chunk {
+        Chunk { head: view.head, bytes: view.bytes.to_vec(), page: None }
+    }
+
+    /// Where its chunks are, if it stands for some in a page.
+    #[inline]
+    pub(super) fn slice(&self) -> Option<&Slice> {
+        self.page.as_deref()
+    }
+
+    /// The ID of its first entry.
+    pub(super) fn first_entry(&self) -> Option<Id> {
+        self.view().first_entry()
     }
 
     /// What is known without looking at the entries.
@@ -164,7 +187,7 @@ impl Chunk {
     /// Read access.
     #[inline]
     pub fn view(&self) -> View<'_> {
-        View { head: self.head, bytes: &self.bytes }
+        View { head: self.head, bytes: &self.bytes, page: self.slice() }
     }
 
     /// Length of the packed entries in bytes.
@@ -237,7 +260,11 @@ impl Chunk {
     /// # Errors
     /// Its entries are not what its head says, or not in order.
     pub fn check(view: View<'_>) -> Result<Chunk, Malformed> {
-        let View { head, bytes } = view;
+        let View { head, bytes, .. } = view;
+        // Names begin with their count, so no real chunk is without any.
+        if head.names_len == 0 {
+            return Ok(Chunk::in_page(head, Slice::read(bytes, head)?));
+        }
         let mut entries = view.entries();
         let (mut live, mut tail) = (0u32, None);
         let mut names = Reader::new(entries.names);
@@ -258,7 +285,7 @@ impl Chunk {
         if live != head.live || tail.unwrap_or(head.first) != head.tail {
             return Err(Malformed);
         }
-        Ok(Chunk { head, bytes: bytes.to_vec() })
+        Ok(Chunk::copy_of(view))
     }
 }
 
@@ -291,9 +318,16 @@ pub struct View<'a> {
     pub head: Head,
     /// The entries.
     pub bytes: &'a [u8],
+    /// Where the chunks are that it stands for, if it has no entries of its own.
+    pub(super) page: Option<&'a Slice>,
 }
 
 impl<'a> View<'a> {
+    /// The ID of the first entry.
+    pub(super) fn first_entry(&self) -> Option<Id> {
+        self.page.map(|slice| slice.first_entry).or_else(|| Some(self.entries().next()?.id))
+    }
+
     /// The entries in order.
     #[inline]
     pub fn entries(&self) -> Entries<'a> {

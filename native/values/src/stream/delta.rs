@@ -14,13 +14,14 @@
 //!        | DROP text
 //!        | DELIVER time count ids
 //!        | ACKNOWLEDGE ids
+//!        | REPLACE id count count chunk*    so many chunks from this one on, by as many others
 //! ids   = count id*                         each as the difference to the one before
 //! ```
 
 use ferric_engine::Malformed;
 
-use super::chunk::Item;
-use super::{Group, Id, Pending, Stream, Word};
+use super::chunk::{Chunk, Item};
+use super::{Collection, Group, Id, Pending, Stream, Word, image};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
 const APPEND: u8 = 1;
@@ -34,6 +35,7 @@ const CONSUMER: u8 = 8;
 const DROP: u8 = 9;
 const DELIVER: u8 = 10;
 const ACKNOWLEDGE: u8 = 11;
+const REPLACE: u8 = 12;
 
 /// Changes that are made together.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +81,16 @@ impl Delta {
         self.put_id(Id::MIN, through);
     }
 
-    /// Entries go.
+    /// `count` chunks or slices, from the one that begins with `first` on, give way to `pieces`.
+    pub(super) fn replace(&mut self, first: Id, count: usize, pieces: &[Chunk]) {
+        self.bytes.push(REPLACE);
+        self.put_id(Id::MIN, first);
+        put_number(&mut self.bytes, count as u64);
+        put_number(&mut self.bytes, pieces.len() as u64);
+        pieces.iter().for_each(|piece| image::put_chunk(&mut self.bytes, piece.view()));
+    }
+
+    /// Entries that are not in pages go.
     pub fn delete(&mut self, ids: &[Id]) {
         self.bytes.push(DELETE);
         self.put_ids(ids);
@@ -198,12 +209,35 @@ pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> 
     while !reader.is_empty() {
         match reader.byte()? {
             change @ APPEND..=STATE => change_stream(stream, change, &mut reader)?,
+            REPLACE => replace(stream, &mut reader)?,
             GROUP => scope = Scope { group: Some(reader.bytes()?), consumer: None },
             change @ (PLACE | DESTROY) => {
                 change_groups(stream, change, scope.group.ok_or(Malformed)?, &mut reader)?;
             }
             change => change_group(stream, change, &mut scope, &mut reader)?,
         }
+    }
+    Ok(())
+}
+
+fn replace(stream: &mut Stream, reader: &mut Reader<'_>) -> Result<(), Malformed> {
+    let (first, count) = (read_id(reader, Id::MIN)?, reader.size()?);
+    let old: Vec<_> = stream.chunks.from(first).take(count).map(|piece| piece.head()).collect();
+    if old.len() != count || old.first().is_none_or(|head| head.first != first) {
+        return Err(Malformed);
+    }
+    // The new pieces lie where the old ones were, in order.
+    let (mut least, top) = (first, old.iter().map(|head| head.tail).max().unwrap_or(first));
+    old.iter().for_each(|head| stream.take_chunk(head.first));
+    for _ in 0..reader.number()? {
+        let piece = Chunk::check(image::read_chunk(reader)?)?;
+        let head = piece.head();
+        if head.first < least || head.tail > top || !stream.accepts(&piece) {
+            return Err(Malformed);
+        }
+        least = head.tail.next().unwrap_or(Id::MAX);
+        stream.state.length += u64::from(head.live);
+        stream.add_chunk(piece);
     }
     Ok(())
 }
@@ -218,19 +252,16 @@ fn change_stream(
             let new_chunk = reader.byte()? == 1;
             let id = read_id(reader, Id::MIN)?;
             let item = Item::read(reader, id)?;
-            if id <= stream.state.last {
+            if id <= stream.state.last || !new_chunk && stream.view().last_slice().is_some() {
                 return Err(Malformed);
             }
             stream.push(&item, id, new_chunk);
         }
         TRIM => {
             let chunks = reader.number()?;
-            stream.trim(chunks, read_id(reader, Id::MIN)?);
+            stream.trim(chunks, read_id(reader, Id::MIN)?)?;
         }
-        DELETE => read_ids(reader, |id| {
-            stream.delete(id);
-            Ok(())
-        })?,
+        DELETE => read_ids(reader, |id| stream.delete(id))?,
         _ => {
             let last = read_id(reader, Id::MIN)?;
             let added = reader.number()?;

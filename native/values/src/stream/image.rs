@@ -8,6 +8,8 @@
 //! consumer = name seen active
 //! pending  = id time count consumer          the consumer by its number in the list
 //! ```
+//!
+//! A slice of a page is written as a chunk with 0 for `names`, whose bytes are the `slice`.
 
 use std::sync::Arc;
 
@@ -45,10 +47,10 @@ pub(super) fn read_chunk<'a>(reader: &mut Reader<'a>) -> Result<chunk::View<'a>,
     let node_len = reader.number()?;
     let names_len = count(reader.number()?)?;
     let head = Head { first, last, tail, live, dead, node_len, names_len };
-    Ok(chunk::View { head, bytes: reader.bytes()? })
+    Ok(chunk::View { head, bytes: reader.bytes()?, page: None })
 }
 
-fn put_chunk(out: &mut Vec<u8>, chunk: chunk::View<'_>) {
+pub(super) fn put_chunk(out: &mut Vec<u8>, chunk: chunk::View<'_>) {
     let Head { first, last, tail, live, dead, node_len, names_len } = chunk.head;
     put_id(out, Id::MIN, first);
     put_id(out, first, last);
@@ -56,7 +58,10 @@ fn put_chunk(out: &mut Vec<u8>, chunk: chunk::View<'_>) {
     for number in [u64::from(live), u64::from(dead), node_len, u64::from(names_len)] {
         put_number(out, number);
     }
-    put_bytes(out, chunk.bytes);
+    let Some(slice) = chunk.page else { return put_bytes(out, chunk.bytes) };
+    let mut bytes = Vec::new();
+    slice.put(&mut bytes, first);
+    put_bytes(out, &bytes);
 }
 
 /// Makes a stream of its image.
@@ -69,7 +74,7 @@ pub(super) fn decode(image: &[u8]) -> Result<Stream, Malformed> {
         let chunk = Chunk::check(read_chunk(&mut reader)?)?;
         let head = chunk.head();
         let follows = stream.chunks.last().is_none_or(|last| last.head().first < head.first);
-        if !follows || chunk.view().entries().next().is_some_and(|entry| entry.id <= top) {
+        if !follows || !stream.accepts(&chunk) || chunk.first_entry().is_some_and(|id| id <= top) {
             return Err(Malformed);
         }
         if head.live > 0 {

@@ -3,7 +3,7 @@
 //! Entries are kept in chunks ([`chunk`]) which end where Redis's nodes do, in a sorted sequence of
 //! shared runs ([`runs`]); so are the pending entries of a group and of each consumer ([`group`]).
 //! Changes are deltas ([`delta`]), the whole is written as an image ([`image`]) which is also read
-//! in place ([`view`]).
+//! in place ([`view`]). In a long stream, most chunks are in pages ([`paged`], [`slice`]).
 
 pub mod chunk;
 mod delta;
@@ -11,8 +11,10 @@ mod group;
 mod groups;
 mod id;
 mod image;
+mod paged;
 mod radix;
 mod runs;
+mod slice;
 #[cfg(test)]
 mod tests;
 mod trim;
@@ -21,7 +23,7 @@ mod word;
 
 use std::sync::Arc;
 
-use ferric_engine::{Image, Malformed, Object};
+use ferric_engine::{Image, Malformed, Object, Paged};
 
 use super::{Collection, Kind};
 use chunk::Chunk;
@@ -30,6 +32,7 @@ pub use delta::Delta;
 pub use group::{Consumer, Group, Name, Pending, UNKNOWN};
 use groups::Groups;
 pub use id::{Id, Text};
+pub use paged::Order;
 pub use runs::Runs;
 pub use trim::{Bound, Plan, Trim};
 pub use view::View;
@@ -53,11 +56,24 @@ pub struct State {
 pub struct Stream {
     state: State,
     chunks: Runs<Arc<Chunk>>,
-    /// Bytes in the chunks.
+    /// Bytes in the resident chunks.
     packed: usize,
     /// Nodes that Redis's radix tree of these chunks would have, beside the one that it has without any.
+    /// Not kept up to date once there has been a slice.
     radix_nodes: usize,
     groups: Groups,
+    paged: InPages,
+}
+
+/// Sums over the slices of a stream.
+#[derive(Clone, Copy, Default)]
+struct InPages {
+    /// The family of the pages, if there have ever been any since the stream was decoded.
+    family: u64,
+    slices: usize,
+    /// The chunks that they stand for, and their bytes.
+    chunks: usize,
+    bytes: u64,
 }
 
 impl Stream {
@@ -71,13 +87,33 @@ impl Stream {
         self.groups.get(name)
     }
 
-    /// How many nodes Redis's radix tree has.
+    /// How many nodes Redis's radix tree has. With pages, that takes a look at each slice.
     pub fn radix_nodes(&self) -> usize {
-        1 + self.radix_nodes
+        if self.chunks.is_empty() {
+            return 1;
+        }
+        if self.paged.family == 0 {
+            return 1 + self.radix_nodes;
+        }
+        radix::nodes_of_runs(self.chunks.iter().map(|piece| {
+            let first = piece.head().first.to_number();
+            match piece.slice() {
+                Some(slice) => (first, slice.shape, slice.last_chunk.to_number()),
+                None => (first, radix::Shape::of([first].into_iter()), first),
+            }
+        }))
+    }
+
+    /// Whether a piece can be added: all pages of a stream are of one family.
+    fn accepts(&self, piece: &Chunk) -> bool {
+        self.paged.slices == 0 || piece.slice().is_none_or(|it| it.page.family == self.paged.family)
     }
 
     /// By how many nodes the radix tree of the other chunks grows with one that begins so.
     fn radix_growth(&self, first: Id) -> usize {
+        if self.paged.family != 0 {
+            return 0;
+        }
         radix::growth(first.to_number(), |from, to| {
             let (from, to) = (Id::from_number(from), Id::from_number(to));
             let within = |chunk: &&Arc<Chunk>| (from..=to).contains(&chunk.head().first);
@@ -129,16 +165,31 @@ impl Stream {
 
     fn add_chunk(&mut self, chunk: Chunk) {
         self.packed += chunk.packed_len();
+        if let Some(slice) = chunk.slice() {
+            self.paged.family = slice.page.family;
+            self.paged.slices += 1;
+            self.paged.chunks += slice.chunks as usize;
+            self.paged.bytes += u64::from(slice.bytes);
+        }
         self.radix_nodes += self.radix_growth(chunk.head().first);
         if let Some(before) = self.chunks.insert(Arc::new(chunk)) {
-            self.packed -= before.packed_len();
+            self.discount(&before);
+        }
+    }
+
+    fn discount(&mut self, chunk: &Chunk) {
+        self.packed -= chunk.packed_len();
+        if let Some(slice) = chunk.slice() {
+            self.paged.slices -= 1;
+            self.paged.chunks -= slice.chunks as usize;
+            self.paged.bytes -= u64::from(slice.bytes);
         }
     }
 
     fn take_chunk(&mut self, first: Id) {
         if let Some(chunk) = self.chunks.remove(first) {
             self.radix_nodes -= self.radix_growth(first);
-            self.packed -= chunk.packed_len();
+            self.discount(&chunk);
             self.state.length -= u64::from(chunk.head().live);
         }
     }
@@ -149,40 +200,45 @@ impl Stream {
     }
 
     /// Removes the first `chunks` chunks, and the entries up to `through` from the one after them.
-    fn trim(&mut self, chunks: u64, through: Id) {
+    fn trim(&mut self, chunks: u64, through: Id) -> Result<(), Malformed> {
         for _ in 0..chunks {
             let Some(first) = self.chunks.first().map(|chunk| chunk.head().first) else { break };
             self.take_chunk(first);
         }
         if let Some(first) = self.chunks.first().map(|chunk| chunk.head().first) {
-            self.remove_from(first, Id::MIN, through);
+            self.remove_from(first, Id::MIN, through)?;
         }
+        Ok(())
     }
 
     /// Removes an entry, and its chunk with it if it is the only one there.
-    fn delete(&mut self, id: Id) {
-        let Some(head) = self.chunks.floor(id).map(|chunk| chunk.head()) else { return };
-        if self.remove_from(head.first, id, id) == 0 {
-            return;
+    fn delete(&mut self, id: Id) -> Result<(), Malformed> {
+        let Some(head) = self.chunks.floor(id).map(|chunk| chunk.head()) else { return Ok(()) };
+        if self.remove_from(head.first, id, id)? == 0 {
+            return Ok(());
         }
         if head.live == 1 {
             self.take_chunk(head.first);
         }
         self.state.max_deleted = self.state.max_deleted.max(id);
+        Ok(())
     }
 
     /// Removes the entries between two identifiers from the chunk that begins with `first`; how many.
-    fn remove_from(&mut self, first: Id, low: Id, high: Id) -> u32 {
+    fn remove_from(&mut self, first: Id, low: Id, high: Id) -> Result<u32, Malformed> {
         if high < first {
-            return 0;
+            return Ok(0);
         }
-        let Some(chunk) = self.chunks.get_mut(first) else { return 0 };
+        let Some(chunk) = self.chunks.get_mut(first) else { return Ok(0) };
+        if chunk.slice().is_some() {
+            return Err(Malformed);
+        }
         let before = chunk.packed_len();
         let chunk = Arc::make_mut(chunk);
         let removed = chunk.remove(low, high);
         self.packed = self.packed + chunk.packed_len() - before;
         self.state.length -= u64::from(removed);
-        removed
+        Ok(removed)
     }
 }
 
@@ -194,13 +250,17 @@ impl Object for Stream {
     fn heap_bytes(&self) -> usize {
         /// A chunk, its place in a run, and what allocators add.
         const CHUNK: usize = size_of::<Chunk>() + 48;
-        size_of::<Stream>() + self.packed + self.chunks.len() * CHUNK + self.groups.heap_bytes()
+        let pieces = self.chunks.len() * CHUNK + self.paged.slices * size_of::<slice::Slice>();
+        size_of::<Stream>() + self.packed + pieces + self.groups.heap_bytes()
     }
 
     fn image_len(&self) -> usize {
         /// A chunk's head.
         const HEAD: usize = 40;
-        HEAD + self.packed + self.chunks.len() * HEAD + self.groups.image_len()
+        /// What a slice has beside that.
+        const SLICE: usize = 16;
+        let pieces = self.chunks.len() * HEAD + self.paged.slices * SLICE;
+        HEAD + self.packed + pieces + self.groups.image_len()
     }
 
     fn freeze(&self) -> Box<dyn Image> {
@@ -209,6 +269,10 @@ impl Object for Stream {
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn paged(&self) -> Option<&dyn Paged> {
+        Some(self)
     }
 }
 

@@ -32,6 +32,67 @@ pub(super) fn growth(key: u128, between: impl Fn(u128, u128) -> Option<(u128, u1
     }
 }
 
+/// What has to be known of a run of keys, beside its first and last one, to count the nodes of a
+/// tree that has it among others. The rest of the tree only meets the branches along its edges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shape {
+    /// A bit for the depth of each branch on the way to the first key, and to the last.
+    pub(super) left: u16,
+    pub(super) right: u16,
+    /// How many more nodes the run has than one with only those branches.
+    pub(super) hidden: i64,
+}
+
+impl Shape {
+    /// Of distinct keys in ascending order.
+    pub(super) fn of(keys: impl Iterator<Item = u128> + Clone) -> Shape {
+        let depths: Vec<u32> = keys.clone().zip(keys.skip(1)).map(|(a, b)| shared(a, b)).collect();
+        // A branch is on the way if there is none above it nearer to the edge.
+        let on_the_way = |bits: u16, depth: &u32| {
+            if *depth < bits.trailing_zeros() { bits | 1 << depth } else { bits }
+        };
+        let (left, right) = (depths.iter().fold(0, on_the_way), depths.iter().rfold(0, on_the_way));
+        let shape = Shape { left, right, hidden: 0 };
+        Shape { hidden: nodes(depths.into_iter()) as i64 - nodes(shape.depths()) as i64, ..shape }
+    }
+
+    /// The depths between the keys of a run with only the branches along the edges.
+    fn depths(self) -> impl Iterator<Item = u32> {
+        let left = (0..KEY).rev().filter(move |depth| self.left >> depth & 1 == 1);
+        left.chain((0..KEY).filter(move |depth| self.right >> depth & 1 == 1))
+    }
+}
+
+/// The nodes of a tree of one or more runs, each given by its first key, shape and last key.
+pub(super) fn nodes_of_runs(runs: impl Iterator<Item = (u128, Shape, u128)>) -> usize {
+    let (mut hidden, mut previous) = (0i64, None);
+    let depths = runs.flat_map(|(first, shape, last)| {
+        hidden = hidden.saturating_add(shape.hidden);
+        let between = previous.replace(last).map(|previous| shared(previous, first).min(KEY - 1));
+        between.into_iter().chain(shape.depths())
+    });
+    let shown = nodes(depths);
+    shown.saturating_add_signed(hidden as isize)
+}
+
+/// The nodes of a tree whose keys, in order, have so many bytes in common with the next one.
+fn nodes(depths: impl Iterator<Item = u32>) -> usize {
+    // The branches on the way to the current key.
+    let (mut open, mut total) = (Vec::new(), 0);
+    for depth in depths.map(Some).chain([None]) {
+        let mut child = KEY;
+        while let Some(branch) = open.pop_if(|branch| Some(*branch) > depth) {
+            total += below(Some(branch), child);
+            child = branch;
+        }
+        total += below(depth, child);
+        if open.last().copied() != depth {
+            open.extend(depth);
+        }
+    }
+    total
+}
+
 /// How many bytes two keys have in common.
 fn shared(a: u128, b: u128) -> u32 {
     (a ^ b).leading_zeros() / 8
@@ -89,6 +150,20 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn shapes_stand_for_their_runs(
+            keys in prop::collection::btree_set(prop::collection::vec(0u8..2, 8), 1..60),
+            spread: bool,
+            run in 1usize..9,
+        ) {
+            let shift = if spread { 64 } else { 0 };
+            let key = |key: Vec<u8>| u64::from_be_bytes(key.try_into().expect("8"));
+            let keys: Vec<u128> = keys.into_iter().map(|it| u128::from(key(it)) << shift).collect();
+            let runs = keys.chunks(run);
+            let runs = runs.map(|run| (run[0], Shape::of(run.iter().copied()), run[run.len() - 1]));
+            prop_assert_eq!(nodes_of_runs(runs), nodes(&keys));
+        }
+
         #[test]
         fn the_order_does_not_matter(keys in prop::collection::vec(prop::collection::vec(0u8..3, 16), 0..30), turn: usize) {
             let mut keys: Vec<u128> =

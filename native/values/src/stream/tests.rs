@@ -7,6 +7,7 @@ use ferric_engine::Object;
 use proptest::prelude::*;
 
 use super::*;
+use crate::page::{NoPages, PageFault};
 
 /// A change as a command would make it.
 #[derive(Clone, Debug)]
@@ -232,9 +233,9 @@ impl Pair {
     fn trim(&mut self, length: Option<u64>, from: u64, approximate: bool) {
         let bound = length.map_or(Bound::From(Id::new(from, 1)), Bound::Length);
         let trim = Trim { bound, approximate, limit: 0 };
-        let plan = trim.plan(self.stream.view(), None);
+        let plan = trim.plan(self.stream.view(), None, &mut NoPages).expect("no pages");
         let mut delta = Delta::default();
-        delta.trim(plan.chunks, plan.through);
+        plan.add_to(&mut delta);
         self.apply(delta);
         assert_eq!(self.model.trim(&trim), plan.removed);
     }
@@ -301,21 +302,34 @@ fn text_of(entry: &Entry<'_>) -> (Id, Fields) {
     (entry.id, words)
 }
 
+fn entries(view: View<'_>, range: (Id, Id), order: Order) -> Vec<(Id, Fields)> {
+    let mut all = Vec::new();
+    // A damaged image may claim to have pages.
+    let _ = view.visit::<PageFault>(range, order, &mut NoPages, |entry| {
+        all.push(text_of(&entry));
+        Ok(std::ops::ControlFlow::Continue(()))
+    });
+    all
+}
+
 fn check_entries(view: View<'_>, model: &Model) {
     let Model { last, max_deleted, added, .. } = *model;
     let length = model.entries.len() as u64;
     assert_eq!(view.state(), State { length, last, max_deleted, added });
     let expected = |from, to| model.entries.range(from..=to).map(|(id, f)| (*id, f.clone()));
     for (from, to) in [(Id::MIN, Id::MAX), (Id::new(9, 1), Id::new(33, 0)), (last, Id::MAX)] {
-        assert!(view.entries(from, to).map(|entry| text_of(&entry)).eq(expected(from, to)));
-        let back = view.entries_back(from, to).map(|entry| text_of(&entry));
+        assert!(entries(view, (from, to), Order::Ascending).into_iter().eq(expected(from, to)));
+        let back = entries(view, (from, to), Order::Descending).into_iter();
         assert!(back.eq(expected(from, to).rev()));
     }
     assert_eq!(view.first_id(), model.entries.keys().next().copied());
     assert_eq!(view.last_id(), model.entries.keys().next_back().copied());
     for ms in 0..60 {
         let id = Id::new(ms, 1);
-        assert_eq!(view.entry(id).is_some(), model.entries.contains_key(&id));
+        assert_eq!(
+            view.with_entry(id, &mut NoPages, |_| ()) == Ok(Some(())),
+            model.entries.contains_key(&id)
+        );
     }
     assert_eq!(view.chunk_count(), model.nodes.len());
     for (chunk, node) in view.chunks(Id::MIN).zip(&model.nodes) {
@@ -393,7 +407,7 @@ proptest! {
         let mut stream = Stream::decode(&image).unwrap_or_default();
         let _ = stream.apply(&delta);
         // Whatever came of it can be read, and written again.
-        let entries = stream.view().entries(Id::MIN, Id::MAX).count() as u64;
+        let entries = entries(stream.view(), (Id::MIN, Id::MAX), Order::Ascending).len() as u64;
         prop_assert_eq!(entries, stream.state.length);
         prop_assert!(Stream::decode(&stream.encode()).is_ok());
     }

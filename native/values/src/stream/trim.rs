@@ -3,8 +3,12 @@
 //! Approximate trimming removes whole chunks only and stops where it would have to open one; exact
 //! trimming goes on in that one. Which entries go is decided before anything is changed.
 
-use super::chunk;
-use super::{Id, View};
+use ferric_engine::{PageError, PageSource};
+
+use super::chunk::{self, Chunk};
+use super::paged::read_ahead;
+use super::{Delta, Id, View};
+use crate::page::PageFault;
 
 /// What is to be left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,20 +31,28 @@ pub struct Trim {
 }
 
 /// What goes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// So many chunks, the first ones.
+    /// So many chunks or whole slices, the first ones.
     pub chunks: u64,
     /// The entries up to this one of the chunk after them.
     pub through: Id,
     /// Number of entries that go.
     pub removed: u64,
+    /// If a slice follows these, the change that takes chunks from its beginning.
+    cut: Delta,
 }
 
 impl Plan {
     /// Whether nothing changes.
     pub fn is_empty(&self) -> bool {
         self.chunks == 0 && self.removed == 0
+    }
+
+    /// Adds the change to a delta.
+    pub fn add_to(&self, delta: &mut Delta) {
+        delta.extend(&self.cut);
+        delta.trim(self.chunks, self.through);
     }
 }
 
@@ -51,28 +63,88 @@ struct Candidate<'a> {
     entries: Option<chunk::View<'a>>,
 }
 
+impl<'a> Candidate<'a> {
+    fn of(chunk: chunk::View<'a>) -> Candidate<'a> {
+        Candidate { live: u64::from(chunk.head.live), last: chunk.head.last, entries: Some(chunk) }
+    }
+}
+
 impl Trim {
     /// What goes from a stream; with `added` after an entry with that identifier has been added, in a
     /// chunk of its own or in the last one.
-    pub fn plan(&self, view: View<'_>, added: Option<(Id, bool)>) -> Plan {
-        let mut length = view.state().length + u64::from(added.is_some());
+    ///
+    /// # Errors
+    /// The page in which trimming ends cannot be read.
+    pub fn plan(
+        &self,
+        view: View<'_>,
+        added: Option<(Id, bool)>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Plan, PageFault> {
+        let length = view.state().length + u64::from(added.is_some());
         let mut plan = Plan::default();
         for candidate in candidates(view, added) {
-            if self.is_done(length) || self.is_too_much(plan.removed + candidate.live) {
-                break;
-            }
-            if self.takes_all(&candidate, length) {
-                length -= candidate.live;
-                plan.removed += candidate.live;
+            if self.take(&candidate, length, &mut plan) {
                 plan.chunks += 1;
                 continue;
             }
-            if !self.approximate {
-                self.open(&candidate, length, &mut plan);
+            let slice = candidate.entries.filter(|piece| piece.page.is_some());
+            if let Some(slice) = slice.filter(|_| !self.is_done(length - plan.removed)) {
+                let outcome = self.cut(slice, length, &mut plan, pages);
+                let is_cold = outcome.as_ref().is_err_and(|it| it.error == PageError::Cold);
+                if is_cold || !plan.is_empty() {
+                    read_ahead(view.chunks(slice.head.first).skip(1), pages);
+                }
+                outcome?;
             }
             break;
         }
-        plan
+        Ok(plan)
+    }
+
+    /// Takes what goes of the next candidate; true if that is all of it. The stream had `length`
+    /// entries before the plan.
+    fn take(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) -> bool {
+        let length = length - plan.removed;
+        if self.is_done(length) || self.is_too_much(plan.removed + candidate.live) {
+            return false;
+        }
+        if self.takes_all(candidate, length) {
+            plan.removed += candidate.live;
+            return true;
+        }
+        if !self.approximate {
+            self.open(candidate, length, plan);
+        }
+        false
+    }
+
+    /// Goes on with the chunks of a slice that does not go as a whole.
+    fn cut(
+        &self,
+        piece: chunk::View<'_>,
+        length: u64,
+        plan: &mut Plan,
+        pages: &mut dyn PageSource,
+    ) -> Result<(), PageFault> {
+        let Some(slice) = piece.page else { return Ok(()) };
+        if matches!(self.bound, Bound::From(id) if id <= slice.first_entry) {
+            return Ok(());
+        }
+        let (chunks, before, mut whole) = (slice.open(piece.head, pages)?, plan.removed, 0);
+        while whole < chunks.len() && self.take(&Candidate::of(chunks.get(whole)?), length, plan) {
+            whole += 1;
+        }
+        if plan.removed == before {
+            return Ok(());
+        }
+        let all = chunks.all()?;
+        let opened = all.get(whole).filter(|_| plan.through != Id::MIN);
+        let rest = chunks.part(&all, whole + usize::from(opened.is_some())..all.len());
+        let pieces: Vec<Chunk> =
+            opened.map(|it| Chunk::copy_of(*it)).into_iter().chain(rest).collect();
+        plan.cut.replace(piece.head.first, 1, &pieces);
+        Ok(())
     }
 
     fn is_done(&self, length: u64) -> bool {
@@ -93,7 +165,7 @@ impl Trim {
     /// Takes entries from the beginning of a chunk. An entry that is only about to be added is never
     /// among them: were it to go, all before it would, and so the whole chunk.
     fn open(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) {
-        let Some(chunk) = candidate.entries else { return };
+        let Some(chunk) = candidate.entries.filter(|it| it.page.is_none()) else { return };
         let (mut through, mut count) = (Id::MIN, 0);
         let most = match self.bound {
             Bound::Length(max) => length - max,
@@ -113,14 +185,14 @@ impl Trim {
 fn candidates(view: View<'_>, added: Option<(Id, bool)>) -> impl Iterator<Item = Candidate<'_>> {
     let inside = added.and_then(|(id, alone)| (!alone).then_some(id));
     let outside = added.and_then(|(id, alone)| alone.then_some(id));
-    let count = view.chunk_count();
+    let count = view.piece_count();
     let chunks = view.chunks(Id::MIN).enumerate().map(move |(at, chunk)| {
-        let (live, last) = (u64::from(chunk.head.live), chunk.head.last);
+        let live = u64::from(chunk.head.live);
         match inside {
             Some(id) if at + 1 == count => {
                 Candidate { live: live + 1, last: id, entries: Some(chunk) }
             }
-            _ => Candidate { live, last, entries: Some(chunk) },
+            _ => Candidate::of(chunk),
         }
     });
     chunks.chain(outside.map(|id| Candidate { live: 1, last: id, entries: None }))

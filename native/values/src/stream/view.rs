@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use ferric_engine::Malformed;
 
-use super::chunk::{self, Chunk, Entries, Entry, Head};
+use super::chunk::{self, Chunk, Head};
+use super::slice::Slice;
 use super::{Collection, Id, State, Stream, image, runs};
 use crate::wire::Reader;
 
@@ -56,15 +57,33 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Number of chunks.
+    /// Number of chunks, those in pages included.
     pub fn chunk_count(&self) -> usize {
+        match self.source {
+            Source::Stream(Stream { chunks, paged, .. }) => {
+                chunks.len() - paged.slices + paged.chunks
+            }
+            Source::Image { count, .. } => count,
+        }
+    }
+
+    /// Number of resident chunks and slices.
+    pub fn piece_count(&self) -> usize {
         match self.source {
             Source::Stream(stream) => stream.chunks.len(),
             Source::Image { count, .. } => count,
         }
     }
 
-    /// The last chunk's head.
+    /// The last piece, if it is a slice.
+    #[inline]
+    pub(super) fn last_slice(&self) -> Option<(Head, &'a Slice)> {
+        let Source::Stream(stream) = self.source else { return None };
+        let last = stream.chunks.last()?;
+        Some((last.head(), last.slice()?))
+    }
+
+    /// The last chunk's head, once [`View::reopen`] has nothing to do.
     pub fn last_chunk(&self) -> Option<Head> {
         match self.source {
             Source::Stream(stream) => stream.chunks.last().map(|chunk| chunk.head()),
@@ -72,8 +91,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The chunks that may have entries from `from` on, in order.
-    pub fn chunks(&self, from: Id) -> Chunks<'a> {
+    /// The chunks and slices that may have entries from `from` on, in order.
+    pub(super) fn chunks(&self, from: Id) -> Chunks<'a> {
         match self.source {
             Source::Stream(stream) => Chunks::Stream(stream.chunks.from_floor(from)),
             Source::Image { count, chunks, .. } => Chunks::Image(chunks, count),
@@ -81,7 +100,7 @@ impl<'a> View<'a> {
     }
 
     /// The chunks that may have entries up to `to`, the last first.
-    fn chunks_back(&self, to: Id) -> Box<dyn Iterator<Item = chunk::View<'a>> + 'a> {
+    pub(super) fn chunks_back(&self, to: Id) -> Box<dyn Iterator<Item = chunk::View<'a>> + 'a> {
         match self.source {
             Source::Stream(stream) => {
                 Box::new(stream.chunks.back_from(to).map(|chunk| chunk.view()))
@@ -93,30 +112,9 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The entries from one identifier to another, in order.
-    #[inline]
-    pub fn entries(&self, from: Id, to: Id) -> Range<'a> {
-        Range { chunks: self.chunks(from), entries: None, from, to }
-    }
-
-    /// The entries from one identifier to another, the last first.
-    pub fn entries_back(&self, from: Id, to: Id) -> impl Iterator<Item = Entry<'a>> {
-        self.chunks_back(to).take_while(move |chunk| chunk.head.last >= from).flat_map(
-            move |chunk| {
-                let within = |entry: &Entry<'_>| from <= entry.id && entry.id <= to;
-                chunk.entries().filter(within).collect::<Vec<_>>().into_iter().rev()
-            },
-        )
-    }
-
-    /// The entry with this identifier.
-    pub fn entry(&self, id: Id) -> Option<Entry<'a>> {
-        self.entries(id, id).next()
-    }
-
     /// The identifier of the first entry.
     pub fn first_id(&self) -> Option<Id> {
-        self.entries(Id::MIN, Id::MAX).next().map(|entry| entry.id)
+        self.chunks(Id::MIN).find_map(|chunk| chunk.first_entry())
     }
 
     /// The identifier of the last entry.
@@ -148,35 +146,6 @@ impl<'a> Iterator for Chunks<'a> {
                 *left = left.checked_sub(1)?;
                 image::read_chunk(reader).ok()
             }
-        }
-    }
-}
-
-/// Entries in order.
-pub struct Range<'a> {
-    chunks: Chunks<'a>,
-    entries: Option<Entries<'a>>,
-    from: Id,
-    to: Id,
-}
-
-impl<'a> Iterator for Range<'a> {
-    type Item = Entry<'a>;
-
-    #[inline]
-    fn next(&mut self) -> Option<Entry<'a>> {
-        loop {
-            if let Some(entries) = &mut self.entries {
-                for entry in entries.by_ref() {
-                    if entry.id > self.to {
-                        return None;
-                    }
-                    if entry.id >= self.from {
-                        return Some(entry);
-                    }
-                }
-            }
-            self.entries = Some(self.chunks.next()?.entries());
         }
     }
 }

@@ -9,19 +9,27 @@ mod tests;
 mod write;
 
 use std::any::Any;
+use std::ops::ControlFlow;
 
-use ferric_engine::{Image, Key, Meta};
+use ferric_engine::{Entry, Image, Key, Meta, PageReader};
+use ferric_values::list::{End, List};
+use ferric_values::page::NoPages;
 use ferric_values::stream::Stream;
+use ferric_values::{Kind, StoredValue, wire};
 
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY};
+use crate::stored::{Lookup, MAX_COPY, paged_bytes};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 pub use modules::is_known as knows_module;
 
 /// Bytes of an image, or of a payload, of collections that a normal scheduler takes on.
 const MAX_BYTES: usize = 8 << 10;
+
+/// Bytes in pages up to which a value is dumped whatever the memory budget is. The payload is built
+/// in memory, and RESTORE takes none that is as long.
+const MAX_PAGED: u64 = 1 << 30;
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -74,6 +82,8 @@ enum Contents {
     Frozen(Box<dyn Image>),
     /// It would have to be made of its image again.
     Stream(Stream),
+    /// Written while its pages were at hand.
+    Payload(Vec<u8>),
 }
 
 /// `DUMP key`
@@ -94,8 +104,15 @@ pub fn payload_of<C: ?Sized>(
     key: &Key<'_>,
 ) -> Result<Option<(u64, Vec<u8>)>, Fault> {
     let lookup = Lookup::new(ctx);
-    let found = lookup.view(ctx.access, key, |entry| {
+    let found = lookup.view_paged(ctx.access, key, |entry, pages| {
         let Some(entry) = entry else { return Ok(None) };
+        if let Some(bytes) = paged_bytes(&entry) {
+            if bytes > MAX_PAGED.max(pages.memory_budget()) {
+                return Err(Fault::error("ERR the value is too large to dump; read it in ranges"));
+            }
+            lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
+            return Ok(Some((entry.meta, read_pages(entry, pages)?)));
+        }
         let contents = match entry.object {
             Some(object) => {
                 lookup.bound(object.image_len(), MAX_BYTES)?;
@@ -115,7 +132,10 @@ pub fn payload_of<C: ?Sized>(
     let Some((meta, contents)) = found else { return Ok(None) };
     let image = match contents {
         Contents::Image(image) => image,
-        Contents::Stream(stream) => return Ok(Some((meta.expiry_ms, write::stream(&stream)))),
+        Contents::Stream(stream) => {
+            return Ok(Some((meta.expiry_ms, write::stream(&stream, &mut NoPages)?)));
+        }
+        Contents::Payload(payload) => return Ok(Some((meta.expiry_ms, payload))),
         Contents::Frozen(mut frozen) => {
             let mut image = Vec::new();
             while frozen.write(&mut image, MAX_COPY) {}
@@ -126,7 +146,22 @@ pub fn payload_of<C: ?Sized>(
     Ok(Some((meta.expiry_ms, write::payload(meta, &image, thresholds, ctx.expiry_clock_ms())?)))
 }
 
+/// The contents of a list or stream that has pages.
+fn read_pages(entry: Entry<'_>, pages: &mut PageReader<'_>) -> Result<Contents, Fault> {
+    if entry.meta.kind == Kind::Stream as u8 {
+        let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
+        return Ok(Contents::Payload(write::stream(&stream, pages)?));
+    }
+    let (view, mut image) = (StoredValue::<List>::of(entry)?.view, Vec::new());
+    wire::put_number(&mut image, view.len() as u64);
+    view.visit::<Fault>(0..view.len(), End::Left, pages, |element| {
+        wire::put_bytes(&mut image, element);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(Contents::Image(image))
+}
+
 /// Bytes of a value that a normal scheduler takes on: strings are copied, all else is taken apart.
 fn limit(meta: Meta) -> usize {
-    if meta.kind == ferric_values::Kind::String as u8 { MAX_COPY } else { MAX_BYTES }
+    if meta.kind == Kind::String as u8 { MAX_COPY } else { MAX_BYTES }
 }

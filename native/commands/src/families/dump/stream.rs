@@ -1,11 +1,12 @@
 //! Streams, in both directions.
 
-use ferric_engine::Object;
+use ferric_engine::{Object, PageSource};
 use ferric_rdb::encode::{GroupContents, NodeLimits, StreamWriter, Writer};
 use ferric_rdb::packed::Element;
 use ferric_rdb::{self as rdb, Error, StreamState};
 use ferric_values::Collection;
-use ferric_values::stream::{Consumer, Delta, Group, Id, Stream, UNKNOWN};
+use ferric_values::page::PageFault;
+use ferric_values::stream::{Consumer, Delta, Group, Id, Order, Stream, UNKNOWN};
 use smallvec::SmallVec;
 
 /// A delta cannot be applied, because it says something twice or out of order.
@@ -25,11 +26,15 @@ fn inner(id: rdb::Id) -> Id {
 }
 
 /// Writes a stream.
-pub(super) fn write(writer: &mut Writer, stream: &Stream) {
+pub(super) fn write(
+    writer: &mut Writer,
+    stream: &Stream,
+    pages: &mut dyn PageSource,
+) -> Result<(), PageFault> {
     let (mut nodes, view) = (StreamWriter::new(NO_LIMITS), stream.view());
     // The words of an entry, one behind the other, and where each ends.
     let (mut text, mut ends) = (Vec::new(), Vec::new());
-    for chunk in view.chunks(Id::MIN) {
+    view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
         nodes.end_node();
         for entry in chunk.entries() {
             text.clear();
@@ -46,7 +51,8 @@ pub(super) fn write(writer: &mut Writer, stream: &Stream) {
                 ends.chunks_exact(2).map(|ends| (word(ends[0]), word(ends[1]))).collect();
             nodes.entry(outer(entry.id), &pairs);
         }
-    }
+        true
+    })?;
     let state = view.state();
     let state = StreamState {
         len: state.length,
@@ -56,6 +62,7 @@ pub(super) fn write(writer: &mut Writer, stream: &Stream) {
         added: state.added,
     };
     nodes.finish(writer, &state, stream.groups().map(|(name, group)| contents(name, group)));
+    Ok(())
 }
 
 /// What is written of a group.

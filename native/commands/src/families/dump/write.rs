@@ -1,12 +1,13 @@
 //! Values as payloads.
 
-use ferric_engine::Meta;
+use ferric_engine::{Meta, PageSource};
 use ferric_rdb::encode::{NodeSize, Writer};
 use ferric_rdb::payload;
 use ferric_resp::DoubleText;
 use ferric_values::hash::{self, Hash};
 use ferric_values::list::List;
 use ferric_values::numbers::parse_i64;
+use ferric_values::page::NoPages;
 use ferric_values::set::{self, Member, Set};
 use ferric_values::sorted::{self, SortedSet};
 use ferric_values::stream::Stream;
@@ -41,17 +42,17 @@ pub(super) fn payload(
         Some(Kind::SortedSet) => {
             write_sorted_set(&mut writer, SortedSet::view_image(image), meta.flags);
         }
-        Some(Kind::Stream) => return Ok(stream(&Stream::decode(image)?)),
+        Some(Kind::Stream) => return stream(&Stream::decode(image)?, &mut NoPages),
         _ => return Err(Fault::error("ERR a value of this type cannot be dumped")),
     }
     Ok(payload::seal(writer))
 }
 
 /// The payload of a stream.
-pub(super) fn stream(stream: &Stream) -> Vec<u8> {
+pub(super) fn stream(stream: &Stream, pages: &mut dyn PageSource) -> Result<Vec<u8>, Fault> {
     let mut writer = Writer::default();
-    stream::write(&mut writer, stream);
-    payload::seal(writer)
+    stream::write(&mut writer, stream, pages)?;
+    Ok(payload::seal(writer))
 }
 
 fn write_set(writer: &mut Writer, set: set::View<'_>, flags: u8) {

@@ -27,6 +27,7 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     lookup.note_use(&mut locked, &source)?;
     let mut meta = about.meta;
+    locked.share_pages(&source, &target)?;
     if !locked.share(&source, &target, meta, Source::Stays)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
         lookup.bound(entry.image_len(), MAX_COPY)?;

@@ -81,6 +81,7 @@ fn relocate(
     target: Key<'_>,
 ) -> Outcome {
     let about = locked.about(&source)?.ok_or(NO_SUCH_KEY)?;
+    locked.share_pages(&source, &target)?;
     if locked.share(&source, &target, about.meta, Source::Goes)? {
         field_expiry.note_value(&target, about.meta);
         return Ok(());

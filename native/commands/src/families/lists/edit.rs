@@ -1,6 +1,9 @@
 //! LSET, LINSERT, LREM and LTRIM: changes anywhere in a list.
 
-use ferric_values::list::{Delta, List, View};
+use std::ops::ControlFlow;
+
+use ferric_engine::PageSource;
+use ferric_values::list::{Delta, End, List, View};
 use ferric_values::pattern::is_option;
 
 use super::pop::trimmed;
@@ -36,26 +39,21 @@ pub fn linsert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup, pivot, element) = (ctx.key(args[1]), Lookup::new(ctx), args[3], args[4]);
     ctx.bound(element.len(), MAX_COPY)?;
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<List>(&mut locked, &key)? else {
-        ctx.reply.integer(0);
-        return Ok(());
-    };
-    let mut found = None;
-    for (at, other) in held.view.iter().enumerate() {
-        lookup.bound(at, MAX_COMPARED)?;
-        if other == pivot {
-            found = Some(at);
-            break;
-        }
-    }
-    let Some(at) = found else {
-        ctx.reply.integer(-1);
-        return Ok(());
-    };
-    let len = held.view.len() + 1;
-    ctx.reply.integer(len as i64);
-    let delta = Delta::new().insert(at + usize::from(after), element);
-    let change = held.change(held.meta, delta.bytes(), len)?;
+    let change = lookup.modify_paged::<List, _>(&mut locked, &key, |held, pages| {
+        let Some(held) = held else {
+            ctx.reply.integer(0);
+            return Ok(None);
+        };
+        let [at] = equal(&lookup, held.view, pages, pivot, 1)?[..] else {
+            ctx.reply.integer(-1);
+            return Ok(None);
+        };
+        let len = held.view.len() + 1;
+        ctx.reply.integer(len as i64);
+        let delta = Delta::new().insert(at + usize::from(after), element);
+        Ok(Some(held.change(held.meta, delta.bytes(), len)?))
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, (Class::List, "linsert"), key, change)
 }
 
@@ -64,17 +62,20 @@ pub fn lrem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = parse_i64_or_fault(args[2])?;
     let (key, lookup, element) = (ctx.key(args[1]), Lookup::new(ctx), args[3]);
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<List>(&mut locked, &key)? else {
-        ctx.reply.integer(0);
-        return Ok(());
-    };
-    let positions = equal(&lookup, held.view, element, count)?;
-    ctx.reply.integer(positions.len() as i64);
-    if positions.is_empty() {
-        return Ok(());
-    }
-    let left = held.view.len() - positions.len();
-    let change = held.change(held.meta, Delta::new().remove(&positions).bytes(), left)?;
+    let change = lookup.modify_paged::<List, _>(&mut locked, &key, |held, pages| {
+        let Some(held) = held else {
+            ctx.reply.integer(0);
+            return Ok(None);
+        };
+        let positions = equal(&lookup, held.view, pages, element, count)?;
+        ctx.reply.integer(positions.len() as i64);
+        if positions.is_empty() {
+            return Ok(None);
+        }
+        let left = held.view.len() - positions.len();
+        Ok(Some(held.change(held.meta, Delta::new().remove(&positions).bytes(), left)?))
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, (Class::List, "lrem"), key, change)
 }
 
@@ -83,6 +84,7 @@ pub fn lrem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn equal(
     lookup: &Lookup<'_>,
     view: View<'_>,
+    pages: &mut dyn PageSource,
     element: &[u8],
     count: i64,
 ) -> Result<Vec<usize>, Fault> {
@@ -90,33 +92,22 @@ fn equal(
     // An image can only be read from its beginning: all that are equal are found, and the last of them kept.
     let is_image = matches!(view, View::Image(..));
     let most = if count < 0 && is_image { u64::MAX } else { wanted };
-    let (mut positions, len) = (Vec::new(), view.len());
-    let mut compare = |compared: usize, at: usize, other: &[u8]| -> Result<bool, Fault> {
+    let from = if count < 0 && !is_image { End::Right } else { End::Left };
+    let (mut positions, len, mut compared) = (Vec::new(), view.len(), 0);
+    view.visit::<Fault>(0..len, from, pages, |other| {
         lookup.bound(compared, MAX_COMPARED)?;
         if other == element {
-            positions.push(at);
+            positions.push(if from == End::Left { compared } else { len - 1 - compared });
         }
-        Ok(positions.len() as u64 == most)
-    };
-    if count < 0 && !is_image {
-        for (compared, other) in view.backward(len).enumerate() {
-            if compare(compared, len - 1 - compared, other)? {
-                break;
-            }
-        }
+        compared += 1;
+        let is_done = positions.len() as u64 == most;
+        Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    if from == End::Right {
         positions.reverse();
-    } else {
-        for (at, other) in view.iter().enumerate() {
-            if compare(at, at, other)? {
-                break;
-            }
-        }
-        if count < 0 {
-            let more =
-                positions.len().saturating_sub(usize::try_from(wanted).unwrap_or(usize::MAX));
-            positions.drain(..more);
-        }
     }
+    let more = positions.len().saturating_sub(usize::try_from(wanted).unwrap_or(usize::MAX));
+    positions.drain(..more);
     Ok(positions)
 }
 

@@ -1,6 +1,8 @@
 //! LPOP, RPOP and LMPOP: taking elements from an end.
 
-use ferric_engine::Key;
+use std::ops::{ControlFlow, Range};
+
+use ferric_engine::{Key, PageSource};
 use ferric_resp::Encoder;
 use ferric_values::list::{self, Delta, End, List, View};
 use ferric_values::pattern::is_option;
@@ -32,23 +34,26 @@ fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome {
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<List>(&mut locked, &key)? else {
+    let change = lookup.modify_paged::<List, _>(&mut locked, &key, |held, pages| {
+        let Some(held) = held else {
+            if count.is_some() {
+                ctx.reply.null_array()
+            } else {
+                ctx.reply.null()
+            }
+            return Ok(None);
+        };
+        let taken = count.unwrap_or(1).min(held.view.len());
         if count.is_some() {
-            ctx.reply.null_array()
-        } else {
-            ctx.reply.null()
+            ctx.reply.array(taken);
         }
-        return Ok(());
-    };
-    let taken = count.unwrap_or(1).min(held.view.len());
-    if count.is_some() {
-        ctx.reply.array(taken);
-    }
-    if taken == 0 {
-        return Ok(());
-    }
-    reply_end(ctx.reply, &lookup, held.view, end, taken)?;
-    let change = popped(&held, end, taken)?;
+        if taken == 0 {
+            return Ok(None);
+        }
+        reply_end(ctx.reply, &lookup, (held.view, pages), end, taken)?;
+        popped(&held, end, taken).map(Some)
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, popping(end), key, change)
 }
 
@@ -72,13 +77,16 @@ pub(super) fn try_pop_many(
     let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     for key in &keys {
-        let Some(held) = lookup.modify_as::<List>(&mut locked, key)? else { continue };
-        let taken = count.min(held.view.len());
-        ctx.reply.array(2);
-        ctx.reply.bulk(key.bytes);
-        ctx.reply.array(taken);
-        reply_end(ctx.reply, &lookup, held.view, end, taken)?;
-        let change = popped(&held, end, taken)?;
+        let change = lookup.modify_paged::<List, _>(&mut locked, key, |held, pages| {
+            let Some(held) = held else { return Ok(None) };
+            let taken = count.min(held.view.len());
+            ctx.reply.array(2);
+            ctx.reply.bulk(key.bytes);
+            ctx.reply.array(taken);
+            reply_end(ctx.reply, &lookup, (held.view, pages), end, taken)?;
+            popped(&held, end, taken).map(Some)
+        })?;
+        let Some(change) = change else { continue };
         return commit_as(&mut locked, ctx.events, popping(end), *key, change);
     }
     match request {
@@ -112,24 +120,22 @@ pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), 
 pub(super) fn reply_end(
     reply: &mut Encoder,
     lookup: &Lookup<'_>,
-    view: View<'_>,
+    (view, pages): (View<'_>, &mut dyn PageSource),
     end: End,
     count: usize,
 ) -> Outcome {
     lookup.bound(count, MAX_KEYS)?;
     let mut copied = 0;
-    let mut add = |element: &[u8]| {
+    view.visit(outermost(view, end, count), end, pages, |element| {
         copied += element.len();
         reply.bulk(element);
-        lookup.bound(copied, MAX_COPY)
-    };
-    let len = view.len();
-    match end {
-        End::Left => view.range(0, count).try_for_each(&mut add),
-        // The usual case, for which nothing has to be turned round.
-        End::Right if count == 1 => view.range(len - 1, 1).try_for_each(&mut add),
-        End::Right => view.backward(len).take(count).try_for_each(&mut add),
-    }
+        lookup.bound(copied, MAX_COPY).map(ControlFlow::Continue)
+    })
+}
+
+/// The positions of the last `count` elements at an end, which are there.
+pub(super) fn outermost(view: View<'_>, end: End, count: usize) -> Range<usize> {
+    if end == End::Left { 0..count } else { view.len() - count..view.len() }
 }
 
 /// The change that takes `count` elements, which are there, from an end.
@@ -152,7 +158,7 @@ pub(super) fn trimmed(
 ) -> Result<ValueChange, Fault> {
     let left = held.view.len() - front - back;
     let delta = Delta::new().trim(front, back);
-    if left == 0 || left > MAX_KEYS || front + back <= MAX_KEYS {
+    if left == 0 || left > MAX_KEYS || front + back <= MAX_KEYS || held.view.has_pages() {
         return Ok(held.change(held.meta, delta.bytes(), left)?);
     }
     // Little is left of much: a new value, and the engine frees the old one when it has time.

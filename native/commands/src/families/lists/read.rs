@@ -1,6 +1,8 @@
 //! LLEN, LINDEX and LRANGE: looking at a list.
 
-use ferric_values::list::List;
+use std::ops::ControlFlow;
+
+use ferric_values::list::{End, List};
 
 use super::{extent, position};
 use crate::arguments::parse_i64_or_fault;
@@ -21,20 +23,21 @@ pub fn llen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn lindex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<List, _>(access, &key, |held| {
+    lookup.view_paged_as::<List, _>(access, &key, |held, pages| {
         let Some(held) = held else {
             reply.null();
             return Ok(());
         };
         let index = parse_i64_or_fault(args[2])?;
-        match position(index, held.view.len()).and_then(|at| held.view.get(at)) {
-            Some(element) => {
-                lookup.bound(element.len(), MAX_COPY)?;
-                reply.bulk(element);
-            }
-            None => reply.null(),
-        }
-        Ok(())
+        let Some(at) = position(index, held.view.len()) else {
+            reply.null();
+            return Ok(());
+        };
+        held.view.visit(at..at + 1, End::Left, pages, |element| {
+            lookup.bound(element.len(), MAX_COPY)?;
+            reply.bulk(element);
+            Ok(ControlFlow::Break(()))
+        })
     })
 }
 
@@ -43,7 +46,7 @@ pub fn lrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (parse_i64_or_fault(args[2])?, parse_i64_or_fault(args[3])?);
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<List, _>(access, &key, |held| {
+    lookup.view_paged_as::<List, _>(access, &key, |held, pages| {
         let Some(held) = held else {
             reply.array(0);
             return Ok(());
@@ -52,11 +55,11 @@ pub fn lrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         lookup.bound(count, MAX_KEYS)?;
         reply.array(count);
         let mut copied = 0;
-        for element in held.view.range(from, count) {
+        held.view.visit(from..from + count, End::Left, pages, |element| {
             copied += element.len();
             lookup.bound(copied, MAX_COPY)?;
             reply.bulk(element);
-        }
-        Ok(())
+            Ok(ControlFlow::Continue(()))
+        })
     })
 }

@@ -1,14 +1,16 @@
 //! LMOVE and RPOPLPUSH: moving an element from one end to another.
 
+use std::ops::ControlFlow;
+
 use ferric_engine::Key;
 use ferric_values::ValueChange;
-use ferric_values::list::{Delta, End, List, View};
+use ferric_values::list::{Delta, End, List};
 
-use super::pop::popped;
+use super::pop::{outermost, popped};
 use super::push::created;
 use super::{parse_end, popping, pushing};
 use crate::context::{Args, BlockRequest, Context};
-use crate::fault::Outcome;
+use crate::fault::{Fault, Outcome};
 use crate::notifications::Events;
 use crate::stored::{Lookup, MAX_COPY, commit};
 
@@ -34,9 +36,21 @@ pub(super) fn try_relocate(
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let (lookup, may_wait) = (Lookup::new(ctx), ctx.may_wait());
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    let held = lookup.modify_as::<List>(&mut locked, &source)?;
-    let element = held.as_ref().and_then(|held| outermost(held.view, from));
-    let (Some(held), Some(element)) = (held, element) else {
+    let (mut element, rotates) = (Vec::new(), source.bytes == target.bytes);
+    let taken = lookup.modify_paged::<List, _>(&mut locked, &source, |held, pages| {
+        let Some(held) = held else { return Ok(None) };
+        held.view.visit::<Fault>(outermost(held.view, from, 1), from, pages, |found| {
+            lookup.bound(found.len(), MAX_COPY)?;
+            element = found.to_vec();
+            Ok(ControlFlow::Break(()))
+        })?;
+        if !rotates {
+            return popped(&held, from, 1).map(Some);
+        }
+        let delta = Delta::new().pop(from, 1).push(to, &[&element]);
+        Ok(Some(held.change(held.meta, delta.bytes(), held.view.len())?))
+    })?;
+    let Some(taken) = taken else {
         return match request {
             Some(request) if may_wait => Err(ctx.caller.wait(request)),
             _ => {
@@ -45,17 +59,12 @@ pub(super) fn try_relocate(
             }
         };
     };
-    lookup.bound(element.len(), MAX_COPY)?;
-    ctx.reply.bulk(element);
-    if source.bytes == target.bytes {
-        let delta = Delta::new().pop(from, 1).push(to, &[element]);
-        let change = held.change(held.meta, delta.bytes(), held.view.len())?;
-        commit(&mut locked, &[(source, change)])?;
+    ctx.reply.bulk(&element);
+    if rotates {
+        commit(&mut locked, &[(source, taken)])?;
         note(ctx.events, (&source, from, false), (&target, to));
         return Ok(());
     }
-    let element = element.to_vec();
-    let taken = popped(&held, from, 1)?;
     let added = match lookup.modify_as::<List>(&mut locked, &target)? {
         Some(held) => {
             let delta = Delta::new().push(to, &[&element]);
@@ -78,12 +87,4 @@ fn note(
     let ((pushed, push), (popped, pop)) = (pushing(to), popping(from));
     events.note(pushed, push, target);
     events.note_change(popped, pop, source, emptied);
-}
-
-/// The element at an end.
-fn outermost(view: View<'_>, end: End) -> Option<&[u8]> {
-    match end {
-        End::Left => view.get(0),
-        End::Right => view.get(view.len().checked_sub(1)?),
-    }
 }

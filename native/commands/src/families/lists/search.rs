@@ -1,7 +1,10 @@
 //! LPOS: finding elements.
 
+use std::ops::ControlFlow;
+
+use ferric_engine::PageSource;
 use ferric_resp::Encoder;
-use ferric_values::list::{List, View};
+use ferric_values::list::{End, List, View};
 use ferric_values::pattern::is_option;
 
 use super::{MAX_COMPARED, parse_at_least};
@@ -60,15 +63,17 @@ pub fn lpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (element, options) = (args[2], Options::parse(&args[3..])?);
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<List, _>(access, &key, |held| match (held, options.count) {
+    lookup.view_paged_as::<List, _>(access, &key, |held, pages| match (held, options.count) {
         (Some(held), Some(_)) => {
             let mark = reply.begin_deferred();
-            let found = search(&lookup, held.view, element, &options, |at| reply_at(reply, at))?;
+            let found =
+                search(&lookup, (held.view, pages), element, &options, |at| reply_at(reply, at))?;
             reply.end_deferred_array(mark, found);
             Ok(())
         }
         (Some(held), None) => {
-            let found = search(&lookup, held.view, element, &options, |at| reply_at(reply, at))?;
+            let found =
+                search(&lookup, (held.view, pages), element, &options, |at| reply_at(reply, at))?;
             if found == 0 {
                 reply.null();
             }
@@ -92,48 +97,33 @@ fn reply_at(reply: &mut Encoder, at: usize) {
 /// Hands the wanted positions to `found`; returns their number.
 fn search(
     lookup: &Lookup<'_>,
-    view: View<'_>,
-    element: &[u8],
-    options: &Options,
-    found: impl FnMut(usize),
-) -> Result<usize, Fault> {
-    let len = view.len();
-    let most = if options.max_len == 0 { len } else { options.max_len.min(len) };
-    if options.backward {
-        let elements = view.backward(len).take(most).enumerate();
-        matches(lookup, elements.map(|(n, other)| (len - 1 - n, other)), element, options, found)
-    } else {
-        matches(lookup, view.range(0, most).enumerate(), element, options, found)
-    }
-}
-
-fn matches<'l>(
-    lookup: &Lookup<'_>,
-    elements: impl Iterator<Item = (usize, &'l [u8])>,
+    (view, pages): (View<'_>, &mut dyn PageSource),
     element: &[u8],
     options: &Options,
     mut found: impl FnMut(usize),
 ) -> Result<usize, Fault> {
-    let (mut matching, mut number) = (0u64, 0);
+    let len = view.len();
+    let most = if options.max_len == 0 { len } else { options.max_len.min(len) };
+    let (range, from) =
+        if options.backward { (len - most..len, End::Right) } else { (0..most, End::Left) };
     let wanted = match options.count {
         Some(count) if count > 0 && options.rank > 0 => count,
         Some(_) => usize::MAX,
         None => 1,
     };
-    for (compared, (at, other)) in elements.enumerate() {
+    let (mut compared, mut matching, mut number) = (0, 0u64, 0);
+    view.visit::<Fault>(range, from, pages, |other| {
         lookup.bound(compared, MAX_COMPARED)?;
-        if other != element {
-            continue;
-        }
-        matching += 1;
-        if matching >= options.rank {
-            found(at);
-            number += 1;
-            if number == wanted {
-                break;
+        if other == element {
+            matching += 1;
+            if matching >= options.rank {
+                found(if options.backward { len - 1 - compared } else { compared });
+                number += 1;
             }
         }
-    }
+        compared += 1;
+        Ok(if number == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
     Ok(number)
 }
 

@@ -31,11 +31,14 @@ fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome {
     let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     for key in &keys {
-        let Some(held) = lookup.modify_as::<List>(&mut locked, key)? else { continue };
-        ctx.reply.array(2);
-        ctx.reply.bulk(key.bytes);
-        reply_end(ctx.reply, &lookup, held.view, end, 1)?;
-        let change = popped(&held, end, 1)?;
+        let change = lookup.modify_paged::<List, _>(&mut locked, key, |held, pages| {
+            let Some(held) = held else { return Ok(None) };
+            ctx.reply.array(2);
+            ctx.reply.bulk(key.bytes);
+            reply_end(ctx.reply, &lookup, (held.view, pages), end, 1)?;
+            popped(&held, end, 1).map(Some)
+        })?;
+        let Some(change) = change else { continue };
         return commit_as(&mut locked, ctx.events, popping(end), *key, change);
     }
     if !may_wait {

@@ -5,7 +5,7 @@ mod pattern;
 mod related;
 mod vector;
 
-use ferric_engine::{Entry, Locked};
+use ferric_engine::{Entry, Keep, Locked, PageSource};
 use ferric_values::{Kind, list, registry};
 use options::{Options, Order};
 use pattern::Pattern;
@@ -103,7 +103,8 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
     let mut locked;
     let loaded;
     if store.is_none() && !options.reads_other_keys() {
-        loaded = lookup.view(access, &source, |entry| load(&lookup, entry, options))?;
+        loaded = lookup
+            .view_paged(access, &source, |entry, pages| load(&lookup, entry, pages, options))?;
         // No pattern names a key: nothing need be locked from here on.
         locked = access.acquire_all([])?;
     } else {
@@ -113,7 +114,10 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
         } else {
             access.acquire_all(std::iter::once(&source).chain(&store))?
         };
-        loaded = load(&lookup, lookup.read(&mut locked, &source)?, options)?;
+        lookup.read(&mut locked, &source)?;
+        loaded = lookup.again().with_pages(&mut locked, &source, Keep::Keys, |entry, pages| {
+            load(&lookup, entry, pages, options)
+        })?;
     }
     let numbers = arrange(&mut keys, &mut locked, &loaded, options)?;
     let chosen = &numbers[loaded.from..loaded.from + loaded.count];
@@ -152,6 +156,7 @@ struct Loaded {
 fn load(
     lookup: &Lookup<'_>,
     entry: Option<Entry<'_>>,
+    pages: &mut dyn PageSource,
     options: &Options<'_>,
 ) -> Result<Loaded, Fault> {
     let mut elements = Strings::default();
@@ -173,7 +178,7 @@ fn load(
         from = 0;
     }
     lookup.bound(first + wanted, MAX_KEYS)?;
-    registry::elements(&entry, first, wanted, &mut |element| {
+    registry::elements(&entry, first, wanted, pages, &mut |element| {
         elements.push(element);
         lookup.bound(elements.bytes(), MAX_COPY)
     })?;

@@ -1,5 +1,6 @@
 //! XADD and XTRIM.
 
+use ferric_engine::PageSource;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Bound, Delta, Id, Stream, Trim, View};
 use ferric_values::thresholds::Thresholds;
@@ -149,24 +150,24 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(fields.len(), MAX_KEYS)?;
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let mut locked = ctx.access.acquire(&key)?;
-    let held = lookup.modify_as::<Stream>(&mut locked, &key)?;
     let addition = Addition { options: &options, fields, size: size as u64, now_ms, thresholds };
-    let (added, change) = match held {
+    let made = lookup.modify_paged::<Stream, _>(&mut locked, &key, |held, pages| match held {
         Some(held) => {
-            let added = addition.to(held.view, &lookup)?;
+            let added = addition.to(held.view, &lookup, pages)?;
             let change = held.change(held.meta, added.delta.as_bytes(), 1)?;
-            (added, change)
+            Ok(Some((added, change)))
         }
-        None if options.no_mkstream => {
-            ctx.reply.null();
-            return Ok(());
-        }
+        None if options.no_mkstream => Ok(None),
         None => {
             let empty = Stream::default();
-            let added = addition.to(empty.view(), &lookup)?;
+            let added = addition.to(empty.view(), &lookup, pages)?;
             let change = ValueChange::put(&empty.after(&added.delta)?, 0, 0);
-            (added, change)
+            Ok(Some((added, change)))
         }
+    })?;
+    let Some((added, change)) = made else {
+        ctx.reply.null();
+        return Ok(());
     };
     ctx.reply.bulk(added.id.text().as_bytes());
     commit_as(&mut locked, ctx.events, (Class::Stream, "xadd"), key, change)?;
@@ -196,20 +197,32 @@ struct Addition<'a> {
 
 impl Addition<'_> {
     /// What it does to this stream.
-    fn to(&self, view: View<'_>, lookup: &Lookup<'_>) -> Result<Added, Fault> {
+    fn to(
+        &self,
+        view: View<'_>,
+        lookup: &Lookup<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Added, Fault> {
         let id = new_id(self.options.wanted, view.state().last, self.now_ms)?;
         if self.size > MAX_NODE {
             return Err(Fault::error("ERR Elements are too large to be stored"));
         }
+        let reopened;
+        let (view, mut delta) = match view.reopen(pages)? {
+            None => (view, Delta::default()),
+            Some(delta) => {
+                reopened = view.to_stream()?.after(&delta)?;
+                (reopened.view(), delta)
+            }
+        };
         let alone = self.needs_chunk(view);
-        let mut delta = Delta::default();
         delta.append(id, alone, self.fields);
         let mut trims = false;
         if let Some(trim) = self.options.trim {
-            let plan = trim.plan(view, Some((id, alone)));
+            let plan = trim.plan(view, Some((id, alone)), pages)?;
             lookup.bound(plan.chunks as usize, MAX_KEYS)?;
             if !plan.is_empty() {
-                delta.trim(plan.chunks, plan.through);
+                plan.add_to(&mut delta);
                 trims = plan.removed > 0;
             }
         }
@@ -258,18 +271,21 @@ pub fn xtrim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let trim = options.trim.ok_or(SYNTAX)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<Stream>(&mut locked, &key)? else {
-        ctx.reply.integer(0);
-        return Ok(());
-    };
-    let plan = trim.plan(held.view, None);
-    lookup.bound(plan.chunks as usize, MAX_KEYS)?;
-    ctx.reply.integer(plan.removed as i64);
-    if plan.is_empty() {
-        return Ok(());
-    }
-    let mut delta = Delta::default();
-    delta.trim(plan.chunks, plan.through);
-    let change = held.change(held.meta, delta.as_bytes(), 1)?;
+    let change = lookup.modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
+        let Some(held) = held else {
+            ctx.reply.integer(0);
+            return Ok(None);
+        };
+        let plan = trim.plan(held.view, None, pages)?;
+        lookup.bound(plan.chunks as usize, MAX_KEYS)?;
+        ctx.reply.integer(plan.removed as i64);
+        if plan.is_empty() {
+            return Ok(None);
+        }
+        let mut delta = Delta::default();
+        plan.add_to(&mut delta);
+        Ok(Some(held.change(held.meta, delta.as_bytes(), 1)?))
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, (Class::Stream, "xtrim"), key, change)
 }

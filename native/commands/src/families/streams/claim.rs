@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ferric_engine::PageSource;
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Entry, Group, Id, Stream};
+use ferric_values::stream::{Delta, Group, Id, Stream};
 
 use super::ids::{parse, parse_from};
 use super::pending::since;
@@ -77,35 +78,46 @@ impl Options {
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]`
 pub fn xclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
-    let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let mut budget = Budget::new(ctx);
-    let mut locked = ctx.access.acquire(&key)?;
-    let held = lookup.read_as::<Stream>(&mut locked, &key)?;
-    let stream = held.as_ref().map(|held| held.view.to_stream()).transpose()?;
-    let (Some(held), Some(stream)) = (&held, &stream) else {
-        return Err(no_group(args[1], args[2], ""));
-    };
-    let group = stream.group(args[2]).ok_or_else(|| no_group(args[1], args[2], ""))?;
-    let refusal = "ERR Invalid min-idle-time argument for XCLAIM";
-    let min_idle_ms = parse_or(args[4], refusal)?.max(0);
-    let ids: Vec<Id> = args[5..].iter().map_while(|word| parse(word).ok()).collect();
-    let options = Options::parse(&args[5 + ids.len()..], now_ms)?;
-    let mut claim = Claim::new(stream, group, args[2], now_ms);
-    claim.min_idle_ms = min_idle_ms;
-    claim.options = options;
-    let mark = ctx.reply.begin_deferred();
-    let mut count = 0;
-    for id in ids {
-        if let Some(entry) = claim.take(id) {
-            claim.put(ctx.reply, &entry);
-            count += 1;
+    run(ctx, args, |claim, reply| {
+        let refusal = "ERR Invalid min-idle-time argument for XCLAIM";
+        claim.min_idle_ms = parse_or(args[4], refusal)?.max(0);
+        let ids: Vec<Id> = args[5..].iter().map_while(|word| parse(word).ok()).collect();
+        claim.options = Options::parse(&args[5 + ids.len()..], claim.now_ms)?;
+        let mark = reply.begin_deferred();
+        let mut count = 0;
+        for id in ids {
+            if claim.take(id)? {
+                claim.put(reply, id)?;
+                count += 1;
+            }
+            budget.spend(reply)?;
         }
-        budget.spend(ctx.reply)?;
-    }
-    ctx.reply.end_deferred_array(mark, count);
-    let is_new = claim.creates(args[3]);
-    let Some(delta) = claim.finish(args[3]) else { return Ok(()) };
-    let change = held.change(held.meta, delta.as_bytes(), 1)?;
+        reply.end_deferred_array(mark, count);
+        Ok(())
+    })
+}
+
+/// Has `decide` claim entries for the consumer that `args` name and reply, and writes the outcome.
+fn run(
+    ctx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    decide: impl FnOnce(&mut Claim<'_>, &mut Encoder) -> Outcome,
+) -> Outcome {
+    let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
+    let mut locked = ctx.access.acquire(&key)?;
+    lookup.read(&mut locked, &key)?;
+    let made = lookup.again().modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
+        let held = held.ok_or_else(|| no_group(args[1], args[2], ""))?;
+        let stream = held.view.to_stream()?;
+        let group = stream.group(args[2]).ok_or_else(|| no_group(args[1], args[2], ""))?;
+        let mut claim = Claim::new((&stream, pages), group, args[2], now_ms);
+        decide(&mut claim, ctx.reply)?;
+        let is_new = claim.creates(args[3]);
+        let Some(delta) = claim.finish(args[3]) else { return Ok(None) };
+        Ok(Some((held.change(held.meta, delta.as_bytes(), 1)?, is_new)))
+    })?;
+    let Some((change, is_new)) = made else { return Ok(()) };
     tend(&mut locked, &[(key, change)])?;
     if is_new {
         ctx.events.note(Class::Stream, "xgroup-createconsumer", &key);
@@ -122,6 +134,7 @@ fn time(given: Option<i64>, now_ms: u64) -> u64 {
 /// Entries on their way to a consumer.
 struct Claim<'a> {
     stream: &'a Stream,
+    pages: &'a mut dyn PageSource,
     group: &'a Group,
     name: &'a [u8],
     now_ms: u64,
@@ -134,9 +147,14 @@ struct Claim<'a> {
 
 impl<'a> Claim<'a> {
     /// Of the pending entries of a group with this name.
-    fn new(stream: &'a Stream, group: &'a Group, name: &'a [u8], now_ms: u64) -> Claim<'a> {
+    fn new(
+        (stream, pages): (&'a Stream, &'a mut dyn PageSource),
+        group: &'a Group,
+        name: &'a [u8],
+        now_ms: u64,
+    ) -> Claim<'a> {
         let (options, changed) = (Options::default(), BTreeMap::new());
-        Claim { stream, group, name, now_ms, min_idle_ms: 0, options, changed }
+        Claim { stream, pages, group, name, now_ms, min_idle_ms: 0, options, changed }
     }
 
     /// When a pending entry was delivered, and how often.
@@ -147,25 +165,25 @@ impl<'a> Claim<'a> {
     }
 
     /// Claims an entry if it has waited long enough. One that was deleted is no longer pending.
-    fn take(&mut self, id: Id) -> Option<Entry<'a>> {
+    fn take(&mut self, id: Id) -> Result<bool, Fault> {
         let pending = self.pending(id);
-        let Some(entry) = self.stream.view().entry(id) else {
+        if self.stream.view().with_entry(id, self.pages, |_| ())?.is_none() {
             if pending.is_some() {
                 self.changed.insert(id, None);
             }
-            return None;
-        };
+            return Ok(false);
+        }
         let deliveries = match pending {
             Some((delivered_ms, deliveries)) if self.is_idle(delivered_ms) => deliveries,
             // Redis makes it pending, and then counts the claim as another delivery.
             None if self.options.force => 1,
-            _ => return None,
+            _ => return Ok(false),
         };
         let more = u64::from(!self.options.just_id);
         let deliveries = self.options.deliveries.unwrap_or(deliveries.wrapping_add(more));
         let time_ms = time(self.options.time_ms, self.now_ms);
         self.changed.insert(id, Some((time_ms, deliveries)));
-        Some(entry)
+        Ok(true)
     }
 
     fn is_idle(&self, delivered_ms: u64) -> bool {
@@ -173,12 +191,13 @@ impl<'a> Claim<'a> {
     }
 
     /// A claimed entry, as it was asked for.
-    fn put(&self, reply: &mut Encoder, entry: &Entry<'_>) {
+    fn put(&mut self, reply: &mut Encoder, id: Id) -> Outcome {
         if self.options.just_id {
-            put_id(reply, entry.id);
+            put_id(reply, id);
         } else {
-            put_entry(reply, entry);
+            self.stream.view().with_entry(id, self.pages, |entry| put_entry(reply, &entry))?;
         }
+        Ok(())
     }
 
     /// Whether the claim creates this consumer.
@@ -255,56 +274,41 @@ fn parse_count(word: &[u8]) -> Result<u64, Fault> {
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub fn xautoclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let sweep = Sweep::parse(args)?;
-    let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
-    let mut budget = Budget::new(ctx);
-    let mut locked = ctx.access.acquire(&key)?;
-    let held = lookup.read_as::<Stream>(&mut locked, &key)?;
-    let stream = held.as_ref().map(|held| held.view.to_stream()).transpose()?;
-    let (Some(held), Some(stream)) = (&held, &stream) else {
-        return Err(no_group(args[1], args[2], ""));
-    };
-    let group = stream.group(args[2]).ok_or_else(|| no_group(args[1], args[2], ""))?;
-    if sweep.count > MAX_MEMORY.unsigned_abs() {
-        return Err(Fault::error(
-            "ERR Insufficient memory, failed allocating transient memory, COUNT too high.",
-        ));
-    }
-    let mut claim = Claim::new(stream, group, args[2], now_ms);
-    claim.min_idle_ms = sweep.min_idle_ms;
-    claim.options.just_id = sweep.just_id;
-    let swept = claim.sweep(&sweep, &lookup)?;
-    let reply = &mut *ctx.reply;
-    reply.array(3);
-    put_id(reply, swept.next);
-    reply.array(swept.claimed.len());
-    for entry in &swept.claimed {
-        claim.put(reply, entry);
-        budget.spend(reply)?;
-    }
-    reply.array(swept.gone.len());
-    swept.gone.iter().for_each(|id| put_id(reply, *id));
-    let is_new = claim.creates(args[3]);
-    let Some(delta) = claim.finish(args[3]) else { return Ok(()) };
-    let change = held.change(held.meta, delta.as_bytes(), 1)?;
-    tend(&mut locked, &[(key, change)])?;
-    if is_new {
-        ctx.events.note(Class::Stream, "xgroup-createconsumer", &key);
-    }
-    Ok(())
+    let (lookup, mut budget) = (Lookup::new(ctx), Budget::new(ctx));
+    run(ctx, args, |claim, reply| {
+        if sweep.count > MAX_MEMORY.unsigned_abs() {
+            return Err(Fault::error(
+                "ERR Insufficient memory, failed allocating transient memory, COUNT too high.",
+            ));
+        }
+        claim.min_idle_ms = sweep.min_idle_ms;
+        claim.options.just_id = sweep.just_id;
+        let swept = claim.sweep(&sweep, &lookup)?;
+        reply.array(3);
+        put_id(reply, swept.next);
+        reply.array(swept.claimed.len());
+        for &id in &swept.claimed {
+            claim.put(reply, id)?;
+            budget.spend(reply)?;
+        }
+        reply.array(swept.gone.len());
+        swept.gone.iter().for_each(|id| put_id(reply, *id));
+        Ok(())
+    })
 }
 
 /// What XAUTOCLAIM came across.
-struct Swept<'a> {
+struct Swept {
     /// Where to go on; the least identifier at the end.
     next: Id,
-    claimed: Vec<Entry<'a>>,
+    claimed: Vec<Id>,
     /// Pending, but deleted.
     gone: Vec<Id>,
 }
 
-impl<'a> Claim<'a> {
+impl Claim<'_> {
     /// Claims pending entries in order.
-    fn sweep(&mut self, sweep: &Sweep, lookup: &Lookup<'_>) -> Result<Swept<'a>, Fault> {
+    fn sweep(&mut self, sweep: &Sweep, lookup: &Lookup<'_>) -> Result<Swept, Fault> {
         let (mut attempts, mut left) = (sweep.count.saturating_mul(ATTEMPTS), sweep.count);
         let mut pending = self.group.pending().from(sweep.from);
         let mut swept = Swept { next: Id::MIN, claimed: Vec::new(), gone: Vec::new() };
@@ -314,10 +318,10 @@ impl<'a> Claim<'a> {
             attempts -= 1;
             looked_at += 1;
             lookup.bound(looked_at, MAX_KEYS)?;
-            match self.take(entry.id) {
-                Some(claimed) => swept.claimed.push(claimed),
-                None if self.pending(entry.id).is_none() => swept.gone.push(entry.id),
-                None => continue,
+            match self.take(entry.id)? {
+                true => swept.claimed.push(entry.id),
+                false if self.pending(entry.id).is_none() => swept.gone.push(entry.id),
+                false => continue,
             }
             left -= 1;
         }

@@ -15,21 +15,22 @@ pub fn xdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<Stream>(&mut locked, &key)? else {
-        ctx.reply.integer(0);
-        return Ok(());
-    };
-    let mut ids = args[2..].iter().map(|word| parse(word)).collect::<Result<Vec<_>, _>>()?;
-    ids.retain(|id| held.view.entry(*id).is_some());
-    ids.sort_unstable();
-    ids.dedup();
-    ctx.reply.integer(ids.len() as i64);
-    if ids.is_empty() {
-        return Ok(());
-    }
-    let mut delta = Delta::default();
-    delta.delete(&ids);
-    let change = held.change(held.meta, delta.as_bytes(), 1)?;
+    let change = lookup.modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
+        let Some(held) = held else {
+            ctx.reply.integer(0);
+            return Ok(None);
+        };
+        let mut ids = args[2..].iter().map(|word| parse(word)).collect::<Result<Vec<_>, _>>()?;
+        ids.sort_unstable();
+        ids.dedup();
+        let (delta, count) = held.view.delete(&ids, pages)?;
+        ctx.reply.integer(count as i64);
+        if count == 0 {
+            return Ok(None);
+        }
+        Ok(Some(held.change(held.meta, delta.as_bytes(), 1)?))
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, (Class::Stream, "xdel"), key, change)
 }
 

@@ -1,20 +1,21 @@
 //! XINFO.
 
+use ferric_engine::{PageSource, Paged};
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Consumer, Entry, Group, Id, Stream, UNKNOWN, View};
+use ferric_values::stream::{Consumer, Group, Id, Stream, UNKNOWN, View};
 
 use super::lag::Counting;
 use super::pending::since;
 use super::reply::{
-    Budget, limit, no_group_at_key, put_entries, put_entry, put_id, wrong_subcommand,
+    Budget, Selection, limit, no_group_at_key, put_entries, put_entry, put_id, wrong_subcommand,
 };
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families;
 use crate::fault::{Fault, Outcome};
-use crate::stored::Lookup;
+use crate::stored::{Lookup, MAX_KEYS};
 
 const HELP: &[&str] = &[
     "CONSUMERS <key> <group>",
@@ -34,20 +35,20 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 fn about(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-    tell: impl FnOnce(&mut Encoder, &Stream, &mut Budget<'_>) -> Outcome,
+    tell: impl FnOnce(&mut Encoder, &Stream, &mut Budget<'_>, &mut dyn PageSource) -> Outcome,
 ) -> Outcome {
     let (key, lookup, mut budget) = (ctx.key(args[2]), Lookup::new(ctx), Budget::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<Stream, _>(access, &key, |held| {
+    lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         let held = held.ok_or(Fault::error("ERR no such key"))?;
-        tell(reply, &*held.view.to_stream()?, &mut budget)
+        tell(reply, &*held.view.to_stream()?, &mut budget, pages)
     })
 }
 
 /// `XINFO CONSUMERS key group`
 pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let now_ms = ctx.now_ms();
-    about(ctx, args, |reply, stream, budget| {
+    about(ctx, args, |reply, stream, budget, _| {
         let group = stream.group(args[3]).ok_or_else(|| no_group_at_key(args[2], args[3]))?;
         reply.array(group.consumer_count());
         for consumer in group.consumers() {
@@ -65,7 +66,7 @@ pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `XINFO GROUPS key`
 pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    about(ctx, args, |reply, stream, budget| {
+    about(ctx, args, |reply, stream, budget, _| {
         let counting = counting(stream.view());
         reply.array(stream.groups().len());
         for (name, group) in stream.groups() {
@@ -82,16 +83,27 @@ pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    about(ctx, args, |reply, stream, budget| {
+    let lookup = Lookup::new(ctx);
+    about(ctx, args, |reply, stream, budget, pages| {
+        if stream.footprint().slices > 0 {
+            // Counting the nodes of the radix tree visits each of them.
+            lookup.bound(stream.view().piece_count(), MAX_KEYS)?;
+        }
         let Some(count) = parse_full(args)? else {
             reply.map(10);
             put_state(reply, stream);
-            return put_ends(reply, stream);
+            return put_ends(reply, stream, pages);
         };
         reply.map(9);
         put_state(reply, stream);
         reply.bulk_str("entries");
-        put_entries(reply, budget, stream.view().entries(Id::MIN, Id::MAX), count)?;
+        put_entries(
+            reply,
+            budget,
+            (stream.view(), pages),
+            Selection::from(Id::MIN, count),
+            |_| {},
+        )?;
         reply.bulk_str("groups");
         reply.array(stream.groups().len());
         let counting = counting(stream.view());
@@ -152,18 +164,16 @@ fn put_state(reply: &mut Encoder, stream: &Stream) {
 }
 
 /// The three fields that only the short form has.
-fn put_ends(reply: &mut Encoder, stream: &Stream) -> Outcome {
+fn put_ends(reply: &mut Encoder, stream: &Stream, pages: &mut dyn PageSource) -> Outcome {
     let view = stream.view();
     put_number(reply, "groups", stream.groups().len() as i64);
-    let mut put = |name, entry: Option<Entry<'_>>| {
+    for (name, id) in [("first-entry", view.first_id()), ("last-entry", view.last_id())] {
         reply.bulk_str(name);
-        match entry {
-            Some(entry) => put_entry(reply, &entry),
-            None => reply.null(),
+        let put = id.map(|id| view.with_entry(id, pages, |entry| put_entry(reply, &entry)));
+        if put.transpose()?.flatten().is_none() {
+            reply.null();
         }
-    };
-    put("first-entry", view.entries(Id::MIN, Id::MAX).next());
-    put("last-entry", view.last_id().and_then(|id| view.entry(id)));
+    }
     Ok(())
 }
 

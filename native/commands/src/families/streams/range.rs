@@ -1,10 +1,10 @@
 //! XLEN, XRANGE and XREVRANGE.
 
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Id, Stream};
+use ferric_values::stream::{Id, Order, Stream};
 
 use super::ids::parse_range;
-use super::reply::{Budget, put_entries};
+use super::reply::{Budget, Selection, put_entries};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -23,35 +23,31 @@ pub fn xlen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `XRANGE key start end [COUNT count]`
 pub fn xrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let range = parse_range(args[2], args[3])?;
-    reply_range(ctx, args, range, false)
+    reply_range(ctx, args, range, Order::Ascending)
 }
 
 /// `XREVRANGE key end start [COUNT count]`
 pub fn xrevrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let range = parse_range(args[3], args[2])?;
-    reply_range(ctx, args, range, true)
+    reply_range(ctx, args, range, Order::Descending)
 }
 
 fn reply_range(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-    (from, to): (Id, Id),
-    reverse: bool,
+    range: (Id, Id),
+    order: Order,
 ) -> Outcome {
     let count = parse_count(&args[4..])?;
     let (key, lookup, mut budget) = (ctx.key(args[1]), Lookup::new(ctx), Budget::new(ctx));
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<Stream, _>(access, &key, |held| {
+    lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         match (held, count) {
             (None, _) => reply.array(0),
             (Some(_), Some(0)) => reply.null_array(),
-            (Some(held), count) if reverse => {
-                let entries = held.view.entries_back(from, to);
-                put_entries(reply, &mut budget, entries, count.unwrap_or(0))?;
-            }
             (Some(held), count) => {
-                let entries = held.view.entries(from, to);
-                put_entries(reply, &mut budget, entries, count.unwrap_or(0))?;
+                let wanted = Selection { range, order, most: count.unwrap_or(0) };
+                put_entries(reply, &mut budget, (held.view, pages), wanted, |_| {})?;
             }
         }
         Ok(())

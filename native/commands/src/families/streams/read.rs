@@ -1,16 +1,18 @@
 //! XREAD, and the words that it shares with XREADGROUP.
 
+use ferric_engine::{Entry, Keep, PageSource};
 use ferric_resp::{DeferredLength, Encoder, Protocol};
+use ferric_values::page::NoPages;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Id, Stream, Text, View};
 use ferric_values::{Kind, StoredValue};
 
 use super::ids::{is_sign, parse};
-use super::reply::{Budget, put_entries};
+use super::reply::{Budget, Selection, put_entries};
 use crate::arguments::{check_end, parse_i64_or_fault};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome};
-use crate::stored::Lookup;
+use crate::stored::{Lookup, has_pages};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
@@ -148,8 +150,11 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, mut budget, may_wait) = (Lookup::new(ctx), Budget::new(ctx), ctx.may_wait());
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut has_news) = (Vec::with_capacity(keys.len()), false);
+    let mut any_paged = false;
     for (key, word) in keys.iter().zip(request.after) {
-        let held = lookup.read_as::<Stream>(&mut locked, key)?;
+        let entry = lookup.read(&mut locked, key)?;
+        any_paged |= entry.as_ref().is_some_and(has_pages);
+        let held = entry.map(StoredValue::<Stream>::of).transpose()?;
         let from = start(word, held.as_ref().map(|held| &held.view))?;
         has_news |= held.and_then(|held| held.view.last_id()).is_some_and(|top| top > from);
         after.push(from);
@@ -166,17 +171,27 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let request = BlockRequest::new(&words, request.keys, Kind::Stream, timeout_ms);
         return Err(ctx.caller.wait(request));
     }
-    let mut values = lookup.keep_all(&mut locked, &keys)?;
     let mut served = Served::begin(ctx.reply);
-    for (number, (key, after)) in keys.iter().zip(after).enumerate() {
-        let Some(entry) = values.entry(number, key)? else { continue };
-        let held = StoredValue::<Stream>::of(entry)?;
-        if held.view.last_id().is_none_or(|last| last <= after) {
-            continue;
+    let mut serve = |number: usize, entry: Option<Entry<'_>>, pages: &mut dyn PageSource| {
+        let Some(held) = entry.map(StoredValue::<Stream>::of).transpose()? else { return Ok(()) };
+        let has_more = held.view.last_id().is_some_and(|last| last > after[number]);
+        let Some(from) = after[number].next().filter(|_| has_more) else { return Ok(()) };
+        served.stream(ctx.reply, keys[number].bytes);
+        let wanted = Selection::from(from, request.count);
+        put_entries(ctx.reply, &mut budget, (held.view, pages), wanted, |_| {})
+    };
+    if any_paged {
+        for (number, key) in keys.iter().enumerate() {
+            let keep = if number + 1 == keys.len() { Keep::Pages } else { Keep::Keys };
+            lookup
+                .again()
+                .with_pages(&mut locked, key, keep, |it, pages| serve(number, it, pages))?;
         }
-        let Some(from) = after.next() else { continue };
-        served.stream(ctx.reply, key.bytes);
-        put_entries(ctx.reply, &mut budget, held.view.entries(from, Id::MAX), request.count)?;
+    } else {
+        let mut values = lookup.keep_all(&mut locked, &keys)?;
+        for (number, key) in keys.iter().enumerate() {
+            serve(number, values.entry(number, key)?, &mut NoPages)?;
+        }
     }
     served.end(ctx.reply);
     Ok(())

@@ -1,5 +1,6 @@
 //! XREADGROUP.
 
+use ferric_engine::PageSource;
 use ferric_resp::Encoder;
 use ferric_values::stream::{Delta, Group, Id, Stream, View};
 use ferric_values::{Collection, Kind};
@@ -7,7 +8,7 @@ use ferric_values::{Collection, Kind};
 use super::ids::{is_sign, parse};
 use super::lag::Counting;
 use super::read::{Request, Served};
-use super::reply::{Budget, limit, no_group, put_entry, put_id};
+use super::reply::{Budget, Selection, limit, no_group, put_entries, put_entry, put_id};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
@@ -54,17 +55,20 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut deltas: Vec<Delta> = Vec::with_capacity(keys.len());
     let mut newcomer_at = Vec::new();
     for (at, key) in keys.iter().enumerate() {
-        let Some(held) = lookup.modify_as::<Stream>(&mut locked, key)? else { continue };
-        let mut stream = held.view.to_stream()?;
-        let before = (0..at).filter(|earlier| keys[*earlier].bytes == key.bytes);
-        for earlier in before {
-            stream = std::borrow::Cow::Owned(stream.after(&deltas[earlier])?);
-        }
-        let delta = delivery.from(&stream, key.bytes, after[at])?;
-        let is_new = stream.group(name).is_some_and(|group| group.named(consumer).is_none());
-        if is_new && !delta.is_empty() {
-            newcomer_at.push(key);
-        }
+        let delta = lookup.modify_paged::<Stream, _>(&mut locked, key, |held, pages| {
+            let Some(held) = held else { return Ok(Delta::default()) };
+            let mut stream = held.view.to_stream()?;
+            let before = (0..at).filter(|earlier| keys[*earlier].bytes == key.bytes);
+            for earlier in before {
+                stream = std::borrow::Cow::Owned(stream.after(&deltas[earlier])?);
+            }
+            let delta = delivery.from(&stream, pages, key.bytes, after[at])?;
+            let is_new = stream.group(name).is_some_and(|group| group.named(consumer).is_none());
+            if is_new && !delta.is_empty() {
+                newcomer_at.push(key);
+            }
+            Ok(delta)
+        })?;
         deltas.push(delta);
     }
     if let Some(timeout_ms) = request.block_ms
@@ -145,7 +149,13 @@ struct Delivery<'a, 'c> {
 
 impl Delivery<'_, '_> {
     /// Delivers from one stream; what changes in it.
-    fn from(&mut self, stream: &Stream, key: &[u8], start: Start) -> Result<Delta, Fault> {
+    fn from(
+        &mut self,
+        stream: &Stream,
+        pages: &mut dyn PageSource,
+        key: &[u8],
+        start: Start,
+    ) -> Result<Delta, Fault> {
         let mut delta = Delta::default();
         let Some(group) = stream.group(self.name) else { return Ok(delta) };
         // Who finds nothing new has not been there, for Redis 7.0: not even a consumer is created.
@@ -156,26 +166,30 @@ impl Delivery<'_, '_> {
         self.served.stream(self.reply, key);
         delta.group(self.name);
         match start {
-            Start::New => self.new_ones(stream.view(), group, &mut delta)?,
-            Start::Pending(after) => self.again(stream.view(), group, after, &mut delta)?,
+            Start::New => self.new_ones((stream.view(), pages), group, &mut delta)?,
+            Start::Pending(after) => {
+                self.again((stream.view(), pages), group, after, &mut delta)?
+            }
         }
         Ok(delta)
     }
 
     /// Entries that the group has not been delivered; there are some.
-    fn new_ones(&mut self, view: View<'_>, group: &Group, delta: &mut Delta) -> Outcome {
+    fn new_ones(
+        &mut self,
+        (view, pages): (View<'_>, &mut dyn PageSource),
+        group: &Group,
+        delta: &mut Delta,
+    ) -> Outcome {
         let counting = Counting::new(view.state(), view.first_id());
         let from = group.last.next().unwrap_or(Id::MAX);
         let mut read = group.read;
         let mut ids = Vec::new();
-        let mark = self.reply.begin_deferred();
-        for entry in view.entries(from, Id::MAX).take(limit(self.request.count)) {
-            put_entry(self.reply, &entry);
-            self.budget.spend(self.reply)?;
-            read = counting.advance(read, entry.id);
-            ids.push(entry.id);
-        }
-        self.reply.end_deferred_array(mark, ids.len());
+        let wanted = Selection::from(from, self.request.count);
+        put_entries(self.reply, &mut self.budget, (view, pages), wanted, |id| {
+            read = counting.advance(read, id);
+            ids.push(id);
+        })?;
         delta.place_group(ids.last().copied().unwrap_or(group.last), read);
         delta.consumer(self.consumer, self.now_ms, self.now_ms);
         if !self.request.no_ack {
@@ -185,7 +199,13 @@ impl Delivery<'_, '_> {
     }
 
     /// The consumer's pending entries once more.
-    fn again(&mut self, view: View<'_>, group: &Group, after: Id, delta: &mut Delta) -> Outcome {
+    fn again(
+        &mut self,
+        (view, pages): (View<'_>, &mut dyn PageSource),
+        group: &Group,
+        after: Id,
+        delta: &mut Delta,
+    ) -> Outcome {
         let consumer = group.named(self.consumer);
         delta.consumer(self.consumer, self.now_ms, consumer.map_or(0, |before| before.active_ms));
         let from = after.next().unwrap_or(Id::MAX);
@@ -194,9 +214,8 @@ impl Delivery<'_, '_> {
         let mark = self.reply.begin_deferred();
         let mut count = 0;
         for &id in pending.take(limit(self.request.count)) {
-            match view.entry(id) {
-                Some(entry) => {
-                    put_entry(self.reply, &entry);
+            match view.with_entry(id, pages, |entry| put_entry(self.reply, &entry))? {
+                Some(()) => {
                     let deliveries = group.pending().get(id).map_or(0, |entry| entry.deliveries);
                     batch.add(delta, self.now_ms, deliveries.wrapping_add(1), id);
                 }

@@ -1,7 +1,10 @@
 //! What the family's replies have in common.
 
+use std::ops::ControlFlow;
+
+use ferric_engine::PageSource;
 use ferric_resp::Encoder;
-use ferric_values::stream::{Entry, Id, Word};
+use ferric_values::stream::{Entry, Id, Order, View, Word};
 
 use crate::context::Context;
 use crate::families::as_c_string;
@@ -58,23 +61,43 @@ pub fn put_entry(reply: &mut Encoder, entry: &Entry<'_>) {
     }
 }
 
-/// An array of entries, `most` at most; 0: all.
+/// Which entries of a stream are replied.
+pub struct Selection {
+    /// The least and the greatest ID.
+    pub range: (Id, Id),
+    /// Which of them comes first.
+    pub order: Order,
+    /// How many at most; 0: all.
+    pub most: u64,
+}
+
+impl Selection {
+    /// The first `most` entries from an ID on.
+    pub fn from(id: Id, most: u64) -> Selection {
+        Selection { range: (id, Id::MAX), order: Order::Ascending, most }
+    }
+}
+
+/// An array of entries, of each of which `note` is told.
 ///
 /// # Errors
-/// [`Fault::Rerun`] when that is too much for this scheduler.
-pub fn put_entries<'a>(
+/// [`Fault::Rerun`] when that is too much for this scheduler, or a page cannot be read.
+pub fn put_entries(
     reply: &mut Encoder,
     budget: &mut Budget<'_>,
-    entries: impl Iterator<Item = Entry<'a>>,
-    most: u64,
+    (view, pages): (View<'_>, &mut dyn PageSource),
+    Selection { range, order, most }: Selection,
+    mut note: impl FnMut(Id),
 ) -> Result<(), Fault> {
     let mark = reply.begin_deferred();
     let mut count = 0;
-    for entry in entries.take(limit(most)) {
+    view.visit::<Fault>(range, order, pages, |entry| {
         put_entry(reply, &entry);
         budget.spend(reply)?;
+        note(entry.id);
         count += 1;
-    }
+        Ok(if count == limit(most) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
     reply.end_deferred_array(mark, count);
     Ok(())
 }

@@ -1,0 +1,202 @@
+//! Reading pages. They never change, so this needs no lock, whichever shard they belong to.
+
+use std::sync::atomic::Ordering;
+
+use crossbeam_epoch::{self as epoch, Guard};
+
+use super::keys::{self, PageKey};
+use crate::address::{Region, region};
+use crate::core::Core;
+use crate::fetch::{ColdRef, Landing};
+use crate::index::Slot;
+use crate::paged::{PageError, PageId, PageSource};
+use crate::record::compressed::decompress;
+use crate::record::in_memory::RecordRef;
+use crate::record::{HEADER, Header, Kind, MAX_VALUE, View};
+use crate::spaces::PAGES;
+
+/// Pages that a reader which may not block reads at most. They must be in memory at the same time.
+const MAX_PAGES: u32 = 8;
+/// Pages that are read ahead at most, and the part of a shard's memory that they may take.
+const MAX_AHEAD: usize = 8;
+const AHEAD_PART: u64 = 32;
+/// How often a page is looked for again because compaction or the cache has just moved it.
+const MAX_MOVES: u32 = 16;
+
+/// A page that was read from disk, past the cache.
+pub(crate) struct LoadedPage {
+    id: PageId,
+    bytes: Vec<u8>,
+}
+
+/// Reads the pages of a root that stays as it is meanwhile.
+pub struct PageReader<'e> {
+    core: &'e Core,
+    /// Keeps the memory of `current`. Taken at the first use: most values have no pages.
+    guard: Option<Guard>,
+    current: Option<(PageId, RecordRef)>,
+    /// Whether it reads from disk itself.
+    blocks: bool,
+    pages_read: u32,
+    pub(crate) loaded: Option<LoadedPage>,
+    /// The entries, with their shards, that a cold page may have.
+    pub(crate) missing: Vec<(u16, Slot)>,
+}
+
+enum Place {
+    Memory(RecordRef),
+    /// The entries with the page's hash whose records are on disk only.
+    Disk(u16, Vec<Slot>),
+}
+
+impl<'e> PageReader<'e> {
+    #[inline]
+    pub(crate) fn new(core: &'e Core, blocks: bool) -> PageReader<'e> {
+        let missing = Vec::new();
+        PageReader {
+            core,
+            guard: None,
+            current: None,
+            blocks,
+            pages_read: 0,
+            loaded: None,
+            missing,
+        }
+    }
+
+    /// The store's memory budget in bytes, for whoever would copy a whole value.
+    pub fn memory_budget(&self) -> u64 {
+        self.core.memory.max()
+    }
+
+    fn find(&mut self, key: &PageKey, counts: bool) -> Place {
+        let (core, guard) = (self.core, &*self.guard.get_or_insert_with(epoch::pin));
+        let (shard, mut cold, mut record) = (core.shard_of(key), Vec::new(), None);
+        let space = core.views[usize::from(shard)].space(core.page_space(), guard);
+        let found = space.and_then(|space| {
+            space.index.find(core.hash(key), guard, |slot| {
+                record = core.record(slot.address(), guard);
+                cold.extend(record.is_none().then_some(slot));
+                record.is_some_and(|record| record.has_key(key))
+            })
+        });
+        let (Some(slot), Some(record)) = (found, record) else { return Place::Disk(shard, cold) };
+        if counts && region(slot.address()) == Region::Cache {
+            core.chunks.touch(slot.address(), guard);
+        }
+        Place::Memory(record)
+    }
+
+    /// Makes the page the current or the loaded one.
+    fn open(&mut self, id: PageId) -> Result<(), PageError> {
+        self.pages_read += 1;
+        if !self.blocks && self.pages_read > MAX_PAGES {
+            return Err(PageError::Long);
+        }
+        let (key, mut tried) = (keys::of_page(id), Vec::new());
+        for _ in 0..MAX_MOVES {
+            // A long scan must not keep memory from being freed.
+            (self.current, self.guard) = (None, None);
+            let (shard, cold) = match self.find(&key, true) {
+                Place::Memory(record) => {
+                    self.current = Some((id, record));
+                    return Ok(());
+                }
+                Place::Disk(shard, cold) => (shard, cold),
+            };
+            self.guard = None;
+            if cold.iter().all(|slot| tried.contains(&slot.address())) {
+                break;
+            }
+            if self.core.stopped.load(Ordering::Relaxed) {
+                return Err(PageError::Closed);
+            }
+            if !self.blocks {
+                return Err(self.miss(shard, cold));
+            }
+            for address in cold.into_iter().map(Slot::address) {
+                if let Some(bytes) = self.load(address, &key) {
+                    self.core.pages.suspects.lock().remove(&address);
+                    self.loaded = Some(LoadedPage { id, bytes });
+                    return Ok(());
+                }
+                tried.push(address);
+            }
+        }
+        tried.into_iter().for_each(|address| self.core.suspect(address));
+        Err(PageError::Damaged)
+    }
+
+    fn miss(&mut self, shard: u16, cold: Vec<Slot>) -> PageError {
+        let suspects = self.core.pages.suspects.lock();
+        if cold.iter().any(|slot| suspects.contains(&slot.address())) {
+            // Fetching it again might never end. A reader that blocks finds out what is wrong.
+            return PageError::Long;
+        }
+        self.missing.extend(cold.into_iter().map(|slot| (shard, slot)));
+        PageError::Cold
+    }
+
+    /// The value of the record at `address`, if that is intact and has this key.
+    fn load(&self, address: u64, key: &PageKey) -> Option<Vec<u8>> {
+        let place = self.core.locate(address)?;
+        let mut head = [0; HEADER];
+        place.file.read_exact_at(&mut head, place.offset).ok()?;
+        let header = Header::decode(&head)?;
+        let start = HEADER + header.key_len as usize;
+        let len = start + header.value_len as usize;
+        if place.offset + len as u64 > place.end {
+            return None;
+        }
+        let mut bytes = vec![0; len];
+        place.file.read_exact_at(&mut bytes, place.offset).ok()?;
+        let view = View::read(&bytes, address).ok().filter(|view| view.key == key)?;
+        if view.header.kind == Kind::PutCompressed {
+            return decompress(view.value, MAX_VALUE).ok();
+        }
+        bytes.drain(..start);
+        Some(bytes)
+    }
+}
+
+impl PageSource for PageReader<'_> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        let is_loaded = |reader: &Self| reader.loaded.as_ref().is_some_and(|page| page.id == id);
+        if !is_loaded(self) && self.current.is_none_or(|(current, _)| current != id) {
+            self.open(id)?;
+        }
+        match (self.current, &self.loaded) {
+            (Some((current, record)), _) if current == id => {
+                // SAFETY: a page is written once, before its entry is published, and never updated
+                // in place. `guard` keeps the memory, and is only replaced through `&mut self`.
+                Ok(unsafe { record.content(&record.header()) }.1)
+            }
+            (_, loaded) => loaded.as_ref().map(|page| &page.bytes[..]).ok_or(PageError::Damaged),
+        }
+    }
+
+    fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>) {
+        let mut left = self.core.memory.max() / self.core.shards.len() as u64 / AHEAD_PART;
+        let mut wanted = Vec::new();
+        for id in ids.take(MAX_AHEAD) {
+            let len = match self.find(&keys::of_page(id), false) {
+                Place::Memory(record) => record.header().total_len(),
+                Place::Disk(shard, cold) => {
+                    // Size classes end at 2^31.
+                    wanted.extend(cold.iter().map(|slot| {
+                        let of = (shard, PAGES, slot.hash());
+                        ColdRef::to_cache(slot.address(), slot.size_bound() as u32, of)
+                    }));
+                    cold.iter().map(|slot| slot.weight()).sum()
+                }
+            };
+            left = left.saturating_sub(len);
+            if left == 0 {
+                break;
+            }
+        }
+        if !wanted.is_empty() {
+            self.core.fetcher.fetch(wanted, Box::new(|| {}));
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Lists and streams with pages.
+
+mod model;
+mod store;
+
+use std::time::{Duration, Instant};
+
+use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::{Keep, tools};
+use ferric_values::StoredValue;
+use ferric_values::list::{End, List};
+
+use store::{LITTLE_MEMORY, Store};
+
+use crate::context::Fault;
+
+/// Adds `count` numbered elements of 1,000 bytes to the list or stream `key`.
+fn fill(store: &mut Store, command: &str, key: &str, count: usize) {
+    for n in 1..=count {
+        match command {
+            "XADD" => store.run(&format!("XADD {key} {n}-1 f {}", element(n))),
+            _ => store.run(&format!("{command} {key} {}", element(n))),
+        };
+    }
+}
+
+fn element(n: usize) -> String {
+    format!("e{n:0999}")
+}
+
+fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+#[test]
+fn a_queue_larger_than_memory_keeps_little_in_its_root() {
+    for (add, length, last) in [("RPUSH", "LLEN", "LINDEX q -1"), ("XADD", "XLEN", "XRANGE q 1500 +")]
+    {
+        let mut store = Store::new(0, LITTLE_MEMORY);
+        fill(&mut store, add, "q", 1500);
+        assert!(store.stats().object_bytes < 100_000, "{:?}", store.stats());
+        assert!(store.number("MEMORY USAGE q") > 1_500_000);
+        assert_eq!(store.number("DBSIZE"), 1);
+        let mut store = store.reopened();
+        assert_eq!(store.number(&format!("{length} q")), 1500);
+        assert!(store.run(last).contains(&element(1500)));
+        assert!(store.stats().object_bytes < 100_000, "{:?}", store.stats());
+    }
+}
+
+#[test]
+fn many_medium_queues_share_a_small_budget() {
+    let mut store = Store::new(0, 8 << 20);
+    let batch = vec![element(0); 10].join(" ");
+    for round in 0..12 {
+        (0..60).for_each(|queue| _ = store.run(&format!("RPUSH q{queue} {batch}")));
+        if round == 0 {
+            store.engine().sweep_now();
+        }
+    }
+    store.engine().tidy_pages();
+    // Each is below the size at which a value gets pages while memory is plentiful.
+    assert!(store.stats().object_bytes < 60 * 120_000 / 2, "{:?}", store.stats());
+    assert!(store.stats().page_records > 60);
+}
+
+#[test]
+fn a_consumer_finds_its_pages_read_ahead() {
+    let mut store = Store::new(4000, u64::MAX);
+    fill(&mut store, "RPUSH", "q", 400);
+    store.memory = 6 << 20;
+    fill(&mut store, "RPUSH", "other", 2500);
+    let mut store = store.reopened();
+    store.engine().sweep_now();
+    assert_eq!(store.run("LPOP q"), bulk(&element(1)));
+    // Only one page has been asked for.
+    store.wait_until(|stats| stats.fetched >= 5);
+    assert_eq!(store.number("LLEN q"), 399);
+}
+
+#[test]
+fn a_value_without_pages_is_converted_in_the_background() {
+    let mut store = Store::new(0, u64::MAX);
+    fill(&mut store, "RPUSH", "list", 100);
+    fill(&mut store, "XADD", "stream", 100);
+    let digest = store.run("DEBUG DIGEST");
+    assert_eq!(store.page_records(), 0);
+    store.run("CONFIG SET page-size 5000");
+    assert!(store.page_records() > 30);
+    assert!(store.stats().object_bytes < 30_000, "{:?}", store.stats());
+    assert_eq!(store.run("DEBUG DIGEST"), digest);
+}
+
+#[test]
+fn pages_go_however_their_value_does() {
+    let ways = ["DEL q", "SET q 1", "FLUSHDB", "LPOP q 50", "LTRIM q 1 0", "PEXPIREAT q 1", "RENAME k q"];
+    for way in ways {
+        let mut store = Store::new(2000, u64::MAX);
+        store.run("SET k 1");
+        fill(&mut store, "RPUSH", "q", 50);
+        assert_eq!(store.page_records(), 26, "{way}");
+        store.run(way);
+        // A new process has to find out by itself.
+        assert_eq!(store.crashed(1).page_records(), 0, "{way}");
+        assert_eq!(store.page_records(), 0, "{way}");
+    }
+}
+
+#[test]
+fn pages_go_when_their_value_expires() {
+    let mut store = Store::new(2000, u64::MAX);
+    fill(&mut store, "XADD", "q", 20);
+    store.run("PEXPIRE q 1000");
+    assert!(store.page_records() > 0);
+    store.pass_time(10_000);
+    assert_eq!(store.number("EXISTS q"), 0);
+    assert_eq!(store.page_records(), 0);
+}
+
+#[test]
+fn a_copy_shares_the_pages_until_the_last_user_goes() {
+    let mut store = Store::new(2000, u64::MAX);
+    fill(&mut store, "RPUSH", "a", 20);
+    let written = store.stats().pages_written;
+    for command in ["COPY a b DB 1", "RENAME a c", "MOVE c 2", "SWAPDB 1 0", "LPOP b 10"] {
+        assert!(!store.run(command).starts_with('-'), "{command}");
+    }
+    assert_eq!((store.page_records(), store.stats().pages_written), (10 + 2, written));
+    store.run("SELECT 2");
+    assert_eq!(store.run("LINDEX c 0"), bulk(&element(1)));
+    store.run("FLUSHDB");
+    assert_eq!(store.page_records(), 5 + 1);
+    assert_eq!(store.crashed(1).run("LINDEX b 0"), bulk(&element(11)));
+}
+
+#[test]
+fn a_long_read_keeps_its_pages_while_the_value_is_deleted() {
+    let mut store = Store::new(2000, u64::MAX);
+    fill(&mut store, "RPUSH", "q", 20);
+    let engine = std::sync::Arc::clone(store.engine());
+    let mut access = engine.enter(0);
+    let key = access.key(0, ferric_commands::slot::shard_of(b"q", 3), b"q");
+    let read = access.lock(&key).read_pages(&key, Keep::Pages, |entry, pages| {
+        assert_eq!(store.number("DEL q"), 1);
+        assert_eq!(store.page_records(), 11);
+        let (view, mut count) = (StoredValue::<List>::of(entry)?.view, 0);
+        view.visit::<Fault>(0..20, End::Left, pages, |found| {
+            count += 1;
+            assert_eq!(found, element(count).as_bytes());
+            Ok(std::ops::ControlFlow::Continue(()))
+        })?;
+        Ok::<_, Fault>(count)
+    });
+    assert_eq!(read, Ok(Ok(20)));
+    assert_eq!(store.page_records(), 0);
+}
+
+#[test]
+fn slices_that_edits_leave_behind_are_merged() {
+    let mut store = Store::new(400, u64::MAX);
+    for n in 0..200 {
+        store.run(&format!("RPUSH q {n} {}", "x".repeat(200)));
+        store.run(&format!("XADD s {}-1 f {}", n + 1, if n % 2 == 0 { "y".into() } else { "x".repeat(4100) }));
+    }
+    let before = store.page_records();
+    assert_eq!(store.number(&format!("LREM q 0 {}", "x".repeat(200))), 200);
+    (0..100).for_each(|n| _ = store.run(&format!("XDEL s {}-1", 2 * n + 2)));
+    let digest = store.run("DEBUG DIGEST");
+    assert!(store.page_records() < before / 4, "{} of {before}", store.page_records());
+    assert_eq!(store.run("DEBUG DIGEST"), digest);
+}
+
+#[test]
+fn eviction_counts_pages_and_takes_no_more_than_it_needs() {
+    let mut store = Store::new(4000, u64::MAX);
+    for queue in 0..4 {
+        fill(&mut store, "RPUSH", &format!("q{queue}"), 100);
+    }
+    store.run("CONFIG SET maxmemory-policy allkeys-random");
+    let limit = store.stats().data_bytes - 20_000;
+    store.run(&format!("CONFIG SET maxmemory {limit}"));
+    store.wait_until(|stats| stats.data_bytes <= limit);
+    assert_eq!(store.number("DBSIZE"), 3);
+    assert_eq!(store.page_records(), 3 * 26);
+    assert!(!store.run("DEBUG DIGEST").starts_with('-'));
+}
+
+#[test]
+fn popping_frees_a_full_disk() {
+    let mut store = Store::new(4000, u64::MAX);
+    store.fixture.disk.disk_full_after(4 << 20);
+    let push = format!("RPUSH q {}", vec![element(7); 8].join(" "));
+    while !store.run(&push).starts_with("-MISCONF") {}
+    let len = store.number("LLEN q");
+    assert!(len > 1000, "only {len} elements fit");
+    assert_eq!(store.run("LPOP q"), bulk(&element(7)));
+    assert_eq!(store.run("LTRIM q -100 -1"), "+OK\r\n");
+    assert!(store.page_records() < 40);
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while store.run(&push).starts_with("-MISCONF") {
+        assert!(Instant::now() < deadline, "the space never came back");
+        store.engine().sweep_now();
+    }
+}
+
+#[test]
+fn a_damaged_page_is_named_and_can_be_trimmed_away() {
+    let mut store = Store::new(2000, LITTLE_MEMORY);
+    store.run(&format!("RPUSH q {} {}", "a".repeat(1000), "b".repeat(1000)));
+    fill(&mut store, "RPUSH", "q", 500);
+    store.engine().close().expect("it closes");
+    let (disk, page) = (&store.fixture.disk, format!("a{}", "b".repeat(10)));
+    for path in disk.file_names() {
+        let file = disk.open(&path, OpenMode::Read).expect("a file");
+        let mut bytes = vec![0; file.len().expect("a length") as usize];
+        file.read_exact_at(&mut bytes, 0).expect("its bytes");
+        if let Some(at) = bytes.windows(page.len()).position(|it| it == page.as_bytes()) {
+            disk.corrupt(&path, at as u64, 1).expect("a flipped bit");
+        }
+    }
+    let damaged = std::sync::Arc::new(disk.snapshot());
+    let mut store = store.reopened();
+    let refusal = "-ERR the page with elements 0 to 1 is damaged or lost; trim them to go on\r\n";
+    assert_eq!(store.run("LPOP q"), refusal);
+    assert_eq!(store.run("LINDEX q 2"), bulk(&element(1)));
+    assert_eq!(store.run("LTRIM q 2 -1"), "+OK\r\n");
+    assert_eq!(store.run("LPOP q"), bulk(&element(1)));
+
+    // Salvaging keeps the other pages, and counts none as a key.
+    let mut settings = tools::Settings::new(damaged.clone());
+    let report = tools::salvage("store".as_ref(), "salvaged".as_ref(), &mut settings);
+    assert_eq!(report.expect("salvaged").keys.iter().sum::<u64>(), 1);
+    let mut store = Store::open((*damaged).clone(), "salvaged", 2000, u64::MAX, store.now_ms);
+    assert_eq!(store.run("LINDEX q 1"), refusal);
+    assert_eq!(store.run("LRANGE q 2 -1").matches("$1000").count(), 500);
+}

@@ -1,0 +1,137 @@
+//! A server with a manual clock, driven as a connection drives it.
+
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Engine, ManualClock, Stats};
+
+use crate::executor::Next;
+use crate::options::ServerOptions;
+use crate::testing::{Fixture, encode};
+
+/// Memory for the segment that is written, and little more.
+pub(super) const LITTLE_MEMORY: u64 = (4 << 20) + (64 << 10) + (256 << 10);
+/// Only a test that would hang waits this long.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) struct Store {
+    pub fixture: Fixture,
+    page_size: usize,
+    /// The budget of the next opening.
+    pub memory: u64,
+    clock: Arc<ManualClock>,
+    pub now_ms: u64,
+    /// How often commands stopped for the disk, and moved to a thread that may block.
+    pub cold_stops: usize,
+    pub long_calls: usize,
+}
+
+impl Store {
+    pub fn new(page_size: usize, memory: u64) -> Store {
+        Store::open(SimIo::new(), "store", page_size, memory, 1_800_000_000_000)
+    }
+
+    pub fn open(disk: SimIo, dir: &str, page_size: usize, memory: u64, now_ms: u64) -> Store {
+        let clock = Arc::new(ManualClock::new(now_ms));
+        let parameters = vec![("page-size".to_owned(), page_size.to_string())];
+        let options = ServerOptions { parameters, ..ServerOptions::default() };
+        let fixture = Fixture::over_with(disk, options, |engine| {
+            (engine.dir, engine.clock) = (dir.into(), Arc::clone(&clock) as _);
+            (engine.segment_size, engine.max_memory) = (64 << 10, memory);
+            engine.merge_rate = 0;
+        });
+        Store { fixture, page_size, memory, clock, now_ms, cold_stops: 0, long_calls: 0 }
+    }
+
+    fn over(&self, disk: SimIo) -> Store {
+        let store = Store::open(disk, "store", self.page_size, self.memory, self.now_ms);
+        Store { cold_stops: self.cold_stops, long_calls: self.long_calls, ..store }
+    }
+
+    pub fn reopened(self) -> Store {
+        self.engine().close().expect("it closes");
+        self.over(self.fixture.disk.clone())
+    }
+
+    /// Another server, over what a power cut might leave now.
+    pub fn crashed(&self, seed: u64) -> Store {
+        let mut images = self.fixture.disk.crash_images(seed, 4);
+        self.over(images.swap_remove(seed as usize % images.len()))
+    }
+
+    pub fn engine(&self) -> &Arc<Engine> {
+        self.fixture.server.engine()
+    }
+
+    pub fn stats(&self) -> Stats {
+        self.engine().stats()
+    }
+
+    pub fn pass_time(&mut self, ms: u64) {
+        self.now_ms += ms;
+        self.clock.set(self.now_ms);
+    }
+
+    /// Pages and holders, once the background work on them is done.
+    pub fn page_records(&self) -> u64 {
+        // A round gives up on what it finds locked, so one that changes nothing is awaited.
+        let mut before = None;
+        loop {
+            self.engine().tidy_pages();
+            let now = Some(self.stats().page_records);
+            if std::mem::replace(&mut before, now) == now {
+                return self.stats().page_records;
+            }
+        }
+    }
+
+    pub fn compact(&self) {
+        let (sender, receiver) = mpsc::channel();
+        self.engine().merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+        receiver.recv_timeout(TIMEOUT).expect("in time").expect("compacted");
+    }
+
+    pub fn wait_until(&self, done: impl Fn(&Stats) -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
+        while !done(&self.stats()) {
+            assert!(Instant::now() < deadline, "{:?}", self.stats());
+            self.engine().sweep_now();
+        }
+    }
+
+    /// Runs a pipeline to its end, and waits until its replies may be sent.
+    pub fn send(&mut self, mut input: &[u8]) -> Vec<u8> {
+        let (mut out, mut long, mut wait) = (Vec::new(), false, 0);
+        loop {
+            let Fixture { server, session, .. } = &mut self.fixture;
+            let progress = server.execute_at(session, input, &mut out, long, self.now_ms * 1000);
+            (input, long, wait) = (b"", progress.next == Next::Long, wait.max(progress.wait));
+            match progress.next {
+                Next::Read => break,
+                Next::Again => {}
+                Next::Long => self.long_calls += 1,
+                Next::Cold => {
+                    self.cold_stops += 1;
+                    self.fixture.fetch(progress.missing);
+                }
+                Next::Busy => self.fixture.wait_until_writable(),
+                next => panic!("{next:?}"),
+            }
+        }
+        self.fixture.settle(wait);
+        out
+    }
+
+    /// Runs a command whose words are separated by spaces.
+    pub fn run(&mut self, command: &str) -> String {
+        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        String::from_utf8_lossy(&self.send(&encode(&words))).into_owned()
+    }
+
+    /// Runs a command that replies with an integer.
+    pub fn number(&mut self, command: &str) -> u64 {
+        let reply = self.run(command);
+        reply.trim_end().trim_start_matches(':').parse().expect(&reply)
+    }
+}

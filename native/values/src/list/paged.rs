@@ -1,0 +1,217 @@
+//! Lists with pages: reading through them, and making them.
+
+use std::ops::{ControlFlow, Range};
+
+use ferric_engine::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+
+use super::directory::{Content, Node};
+use super::slice::Slice;
+use super::{Delta, End, List, View};
+use crate::page::{Page, PageFault, PageWriter, WORD, next_page, short_run};
+
+/// Resident elements that are not at an end are spilled once there are so many pages of them.
+const SCATTERED_PAGES: usize = 4;
+/// A resident run at the right end is looked for within so many pages of it.
+const NEAR_PAGES: usize = 16;
+
+impl View<'_> {
+    /// Whether some of the elements are in pages. Then only [`View::visit`] can read them.
+    #[inline]
+    pub fn has_pages(self) -> bool {
+        matches!(self, View::List(list) if list.directory.slices() > 0)
+    }
+
+    /// Hands the elements at these positions, as far as they exist, to `each`, beginning at one end
+    /// of the range.
+    ///
+    /// # Errors
+    /// A page cannot be read, or what `each` returns.
+    #[inline]
+    pub fn visit<E: From<PageFault>>(
+        self,
+        range: Range<usize>,
+        from: End,
+        pages: &mut dyn PageSource,
+        mut each: impl FnMut(&[u8]) -> Result<ControlFlow<()>, E>,
+    ) -> Result<(), E> {
+        let range = range.start..range.end.min(self.len());
+        let mut failure = None;
+        let mut goes_on = |element: &[u8]| match each(element) {
+            Ok(flow) => flow.is_continue(),
+            Err(error) => {
+                failure = Some(error);
+                false
+            }
+        };
+        match self {
+            _ if range.is_empty() => {}
+            View::List(list) if self.has_pages() => list.visit(range, from, pages, &mut goes_on)?,
+            _ if from == End::Left || range.len() == 1 => {
+                self.range(range.start, range.len()).all(goes_on);
+            }
+            _ => _ = self.backward(range.end).take(range.len()).all(goes_on),
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+impl List {
+    fn page(&self, slice: Slice) -> PageId {
+        PageId { family: self.family, number: slice.page }
+    }
+
+    /// [`View::visit`] of a range that is not empty, for as long as `each` returns true.
+    fn visit(
+        &self,
+        range: Range<usize>,
+        from: End,
+        pages: &mut dyn PageSource,
+        each: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<(), PageFault> {
+        let mut next = if from == End::Left { range.start } else { range.end - 1 };
+        let Some(place) = self.directory.locate(next) else { return Ok(()) };
+        let mut nodes = self.directory.nodes_from(place, from);
+        let (mut left, mut first, mut reads_ahead) = (range.len(), Some(place.at), false);
+        let mut outcome = Ok(());
+        while left > 0
+            && let Some(node) = nodes.next()
+        {
+            let at = first.take().unwrap_or(if from == End::Left { 0 } else { node.len - 1 });
+            let (start, there) =
+                (next - at, if from == End::Left { node.len - at } else { at + 1 });
+            let count = there.min(left);
+            let places =
+                (0..count).map(|step| if from == End::Left { at + step } else { at - step });
+            match self.visit_node(node, places, pages, each) {
+                Ok(goes_on) => left = if goes_on { left - count } else { 0 },
+                Err(error) => {
+                    let last = start + node.len - 1;
+                    outcome = Err(PageFault::new(error, || format!("elements {start} to {last}")));
+                    reads_ahead = error == PageError::Cold;
+                    break;
+                }
+            }
+            // A consumer finishes each node once, and comes back for the following ones.
+            reads_ahead |= count == there;
+            next = if from == End::Left { next + count } else { next.saturating_sub(count) };
+        }
+        if reads_ahead {
+            // Resident nodes are skipped only so far that this stays cheap.
+            let slices = nodes.take(64).filter_map(Node::slice);
+            pages.read_ahead(&mut slices.map(|slice| self.page(slice)));
+        }
+        outcome
+    }
+
+    fn visit_node(
+        &self,
+        node: &Node,
+        mut places: impl Iterator<Item = usize>,
+        pages: &mut dyn PageSource,
+        each: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<bool, PageError> {
+        let slice = match &node.content {
+            Content::Chunk(chunk) => return Ok(places.all(|at| each(chunk.get(at)))),
+            Content::Slice(slice) => *slice,
+        };
+        let page = Page::parse(pages.read(self.page(slice))?)?;
+        for at in places {
+            if !each(page.item(slice.from as usize + at)?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The position of the first element of a resident run that is worth a page of `len` bytes.
+    fn run_to_spill(&self, len: usize) -> Option<usize> {
+        let directory = &self.directory;
+        // Bytes and elements of the run at an end; `None` if that is longer than `most`.
+        let run_at = |end: End, most: usize| {
+            let mut run = directory.nodes(end).take_while(|node| node.slice().is_none());
+            run.try_fold((0, 0), |(bytes, count), node| {
+                Some((bytes + node.bytes(), count + node.len)).filter(|_| bytes <= most)
+            })
+        };
+        if run_at(End::Left, len).is_none_or(|(bytes, _)| bytes >= len) {
+            return Some(0);
+        }
+        match run_at(End::Right, NEAR_PAGES * len) {
+            Some((bytes, count)) if bytes >= len => Some(directory.len() - count),
+            _ if directory.resident_bytes() < SCATTERED_PAGES * len => None,
+            _ => {
+                let slices = directory.nodes(End::Left).take_while(|node| node.slice().is_some());
+                Some(slices.map(|node| node.len).sum())
+            }
+        }
+    }
+}
+
+/// The page with the elements from position `at` on.
+fn new_page(id: PageId, at: usize, page: PageWriter) -> NewPage {
+    let bytes = u32::try_from(page.len()).unwrap_or(u32::MAX);
+    let slice = Slice { page: id.number, from: 0, bytes };
+    let delta = Delta::new().page(at, id.family, slice, page.count()).bytes().to_vec();
+    NewPage { bytes: page.finish(), delta }
+}
+
+impl Paged for List {
+    #[inline]
+    fn footprint(&self) -> Footprint {
+        let (directory, slices) = (&self.directory, self.directory.slices());
+        Footprint {
+            family: if slices > 0 { self.family } else { 0 },
+            resident: directory.resident_bytes(),
+            growing: 0,
+            paged: directory.paged_bytes(),
+            slices,
+        }
+    }
+
+    fn page_numbers(&self, out: &mut Vec<u64>) {
+        out.extend(self.directory.nodes(End::Left).filter_map(Node::slice).map(|it| it.page));
+    }
+
+    fn spill(&self, request: PageRequest) -> Option<NewPage> {
+        let at = self.run_to_spill(request.len)?;
+        let nodes = self.directory.nodes_from(self.directory.locate(at)?, End::Left);
+        let chunks = nodes.map_while(Node::chunk);
+        let elements = chunks.flat_map(|chunk| (0..chunk.len()).map(|at| chunk.get(at)));
+        let (count, len) = next_page(elements.clone().map(|it| it.len() + WORD), request.len);
+        if count == 0 || len > request.max_len {
+            return None;
+        }
+        let mut page = PageWriter::new(len);
+        elements.take(count).for_each(|element| page.push(|out| out.extend_from_slice(element)));
+        Some(new_page(request.id, at, page))
+    }
+
+    fn merge(
+        &self,
+        request: PageRequest,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<NewPage>, PageError> {
+        let nodes = self.directory.nodes(End::Left);
+        let Some(run) = short_run(nodes.clone().map(Node::bytes), request.len) else {
+            return Ok(None);
+        };
+        let at = nodes.clone().take(run.start).map(|node| node.len).sum();
+        let (mut page, mut merged) = (PageWriter::new(request.len), 0);
+        for node in nodes.skip(run.start).take(run.len()) {
+            // The lengths were estimates.
+            if merged >= 2 && page.len() >= request.len {
+                break;
+            }
+            let mut add = |element: &[u8]| {
+                page.push(|out| out.extend_from_slice(element));
+                true
+            };
+            match self.visit_node(node, 0..node.len, pages, &mut add) {
+                Err(PageError::Long) if merged >= 2 => break,
+                outcome => outcome?,
+            };
+            merged += 1;
+        }
+        Ok((page.len() <= request.max_len).then(|| new_page(request.id, at, page)))
+    }
+}

@@ -1,0 +1,316 @@
+//! Streams with pages: reading through them, changing what is in them, and making them.
+//!
+//! A change of a chunk that is in a page splits its slice, and brings that one chunk back into the
+//! root. The delta carries the chunk, so applying it needs no page.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use ferric_engine::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+
+use super::chunk::{self, Chunk, Entry};
+use super::slice::{Slice, paged_len};
+use super::{Delta, Id, Stream, View, image};
+use crate::page::{PageFault, PageWriter, next_page, short_run};
+
+/// Resident chunks that are not at the end are spilled once there are so many pages of them.
+const SCATTERED_PAGES: usize = 4;
+/// A resident run at the end is looked for within so many pages of it.
+const NEAR_PAGES: usize = 16;
+/// The last chunk, which is still growing, is only spilled to pages that are shorter than this.
+const TINY_PAGE: usize = 1 << 10;
+
+/// Which end of a range is visited first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The least ID.
+    Ascending,
+    /// The greatest ID.
+    Descending,
+}
+
+type EachChunk<'f> = dyn FnMut(chunk::View<'_>) -> bool + 'f;
+
+impl View<'_> {
+    /// Hands the entries from one ID to another to `each`.
+    ///
+    /// # Errors
+    /// A page cannot be read, or what `each` returns.
+    #[inline]
+    pub fn visit<E: From<PageFault>>(
+        &self,
+        (from, to): (Id, Id),
+        order: Order,
+        pages: &mut dyn PageSource,
+        mut each: impl FnMut(Entry<'_>) -> Result<ControlFlow<()>, E>,
+    ) -> Result<(), E> {
+        let mut failure = None;
+        let mut goes_on = |entry: Entry<'_>| match each(entry) {
+            Ok(flow) => flow.is_continue(),
+            Err(error) => {
+                failure = Some(error);
+                false
+            }
+        };
+        self.visit_chunks((from, to), order, pages, &mut |chunk| {
+            let entries = chunk.entries().skip_while(|entry| entry.id < from);
+            let mut entries = entries.take_while(|entry| entry.id <= to);
+            match order {
+                Order::Ascending => entries.all(&mut goes_on),
+                Order::Descending => {
+                    entries.collect::<Vec<_>>().into_iter().rev().all(&mut goes_on)
+                }
+            }
+        })?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// What `read` returns for the entry with this ID, if there is one.
+    ///
+    /// # Errors
+    /// Its page cannot be read.
+    pub fn with_entry<R>(
+        &self,
+        id: Id,
+        pages: &mut dyn PageSource,
+        mut read: impl FnMut(Entry<'_>) -> R,
+    ) -> Result<Option<R>, PageFault> {
+        let mut result = None;
+        self.visit((id, id), Order::Ascending, pages, |entry| {
+            result = Some(read(entry));
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(result)
+    }
+
+    /// Hands the chunks that may have entries from one ID to another to `each`, for as long as that
+    /// returns true.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    pub fn visit_chunks(
+        &self,
+        (from, to): (Id, Id),
+        order: Order,
+        pages: &mut dyn PageSource,
+        each: &mut EachChunk<'_>,
+    ) -> Result<(), PageFault> {
+        let (mut ascending, mut descending);
+        let pieces: &mut dyn Iterator<Item = chunk::View<'_>> = match order {
+            Order::Ascending => {
+                ascending = self.chunks(from).take_while(|piece| piece.head.first <= to);
+                &mut ascending
+            }
+            Order::Descending => {
+                descending = self.chunks_back(to).take_while(|piece| piece.head.last >= from);
+                &mut descending
+            }
+        };
+        let (mut reads_ahead, mut outcome) = (false, Ok(true));
+        while outcome == Ok(true)
+            && let Some(piece) = pieces.next()
+        {
+            outcome = match piece.page {
+                _ if piece.head.live == 0 || piece.head.tail < from => Ok(true),
+                None => Ok(each(piece)),
+                Some(slice) => slice.open(piece.head, pages).and_then(|chunks| {
+                    let range = chunks.floor(from)?..chunks.floor(to)? + 1;
+                    for step in 0..range.len() {
+                        let (at, entrance) = match order {
+                            Order::Ascending => (range.start + step, 0),
+                            Order::Descending => (range.end - 1 - step, chunks.len() - 1),
+                        };
+                        // A consumer that enters a page comes back for the following ones.
+                        reads_ahead |= at == entrance;
+                        if !each(chunks.get(at)?) {
+                            return Ok(false);
+                        }
+                    }
+                    Ok(true)
+                }),
+            };
+        }
+        if outcome.as_ref().map_or_else(|fault| fault.error == PageError::Cold, |_| reads_ahead) {
+            read_ahead(pieces, pages);
+        }
+        outcome.map(drop)
+    }
+
+    /// The change that deletes those of these sorted IDs that exist, and how many they are.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    pub fn delete(
+        &self,
+        ids: &[Id],
+        pages: &mut dyn PageSource,
+    ) -> Result<(Delta, usize), PageFault> {
+        let (mut delta, mut resident, mut paged) = (Delta::default(), Vec::new(), Vec::new());
+        let mut left = ids;
+        while let [id, rest @ ..] = left {
+            let piece =
+                self.chunks(*id).next().filter(|it| (it.head.first..=it.head.tail).contains(id));
+            let Some((head, slice)) = piece.and_then(|it| Some((it.head, it.page?))) else {
+                resident.extend(self.with_entry(*id, pages, |entry| entry.id)?);
+                left = rest;
+                continue;
+            };
+            let (here, rest) = left.split_at(left.partition_point(|id| *id <= head.tail));
+            let chunks = slice.open(head, pages)?;
+            let (all, mut pieces, mut next) = (chunks.all()?, Vec::new(), 0);
+            for (at, chunk) in all.iter().enumerate() {
+                let within = &here[here.partition_point(|id| *id < chunk.head.first)..];
+                if within.first().is_none_or(|id| *id > chunk.head.tail) {
+                    continue;
+                }
+                let existing = chunk.entries().map(|entry| entry.id);
+                let gone: Vec<Id> =
+                    existing.filter(|id| within.binary_search(id).is_ok()).collect();
+                if gone.is_empty() {
+                    continue;
+                }
+                pieces.extend(chunks.part(&all, next..at));
+                if gone.len() < chunk.head.live as usize {
+                    let mut kept = Chunk::copy_of(*chunk);
+                    gone.iter().for_each(|&id| _ = kept.remove(id, id));
+                    pieces.push(kept);
+                }
+                paged.extend(gone);
+                next = at + 1;
+            }
+            if next > 0 {
+                pieces.extend(chunks.part(&all, next..all.len()));
+                delta.replace(head.first, 1, &pieces);
+            }
+            left = rest;
+        }
+        if let Some(&greatest) = paged.last() {
+            let state = self.state();
+            delta.set_state(state.last, state.added, state.max_deleted.max(greatest));
+        }
+        if !resident.is_empty() {
+            delta.delete(&resident);
+        }
+        Ok((delta, paged.len() + resident.len()))
+    }
+
+    /// If the last chunk is in a page, the change that brings it back, so that it can grow.
+    ///
+    /// # Errors
+    /// The page cannot be read.
+    #[inline]
+    pub fn reopen(&self, pages: &mut dyn PageSource) -> Result<Option<Delta>, PageFault> {
+        let Some((head, slice)) = self.last_slice() else { return Ok(None) };
+        let chunks = slice.open(head, pages)?;
+        let (all, mut delta) = (chunks.all()?, Delta::default());
+        let last = all.last().map(|last| Chunk::copy_of(*last));
+        let pieces: Vec<Chunk> =
+            chunks.part(&all, 0..all.len() - 1).into_iter().chain(last).collect();
+        delta.replace(head.first, 1, &pieces);
+        Ok(Some(delta))
+    }
+}
+
+/// Has the pages of the first of these pieces read.
+pub(super) fn read_ahead<'a>(
+    pieces: impl Iterator<Item = chunk::View<'a>>,
+    pages: &mut dyn PageSource,
+) {
+    // Resident chunks are skipped only so far that this stays cheap.
+    pages.read_ahead(&mut pieces.take(64).filter_map(|piece| Some(piece.page?.page)));
+}
+
+/// Whether a piece is a chunk that can go into a page.
+fn is_spillable(piece: &chunk::View<'_>) -> bool {
+    piece.page.is_none() && piece.head.live > 0
+}
+
+/// The page with these chunks, which replaces `count` pieces of the stream.
+fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewPage> {
+    let mut page = PageWriter::new(chunks.iter().map(paged_len).sum());
+    chunks.iter().for_each(|chunk| page.push(|out| image::put_chunk(out, *chunk)));
+    let mut delta = Delta::default();
+    delta.replace(chunks.first()?.head.first, count, &[Slice::of(id, 0, chunks)?]);
+    Some(NewPage { bytes: page.finish(), delta: delta.as_bytes().to_vec() })
+}
+
+impl Stream {
+    /// The pieces from the one with this ID on that pages of `len` bytes may take.
+    fn closed_pieces(&self, from: Id, len: usize) -> impl Iterator<Item = chunk::View<'_>> {
+        let open = self.chunks.last().filter(|it| len >= TINY_PAGE && it.slice().is_none());
+        let is_closed =
+            move |piece: &&Arc<Chunk>| open.is_none_or(|open| !Arc::ptr_eq(open, piece));
+        self.chunks.from(from).take_while(is_closed).map(|piece| piece.view())
+    }
+
+    /// The ID of the first chunk of a resident run that is worth a page of `len` bytes.
+    fn run_to_spill(&self, len: usize) -> Option<Id> {
+        let open = self.chunks.last().filter(|_| len >= TINY_PAGE).map(|last| last.packed_len());
+        let run = self.chunks.back_from(Id::MAX).skip(usize::from(open.is_some()));
+        let mut run = run.map(|piece| piece.view()).take_while(is_spillable);
+        let near = run.try_fold((0, Id::MIN), |(bytes, _), chunk| {
+            Some((bytes + paged_len(&chunk), chunk.head.first))
+                .filter(|_| bytes <= NEAR_PAGES * len)
+        });
+        match near {
+            Some((bytes, first)) if bytes >= len => Some(first),
+            Some(_) if self.packed - open.unwrap_or(0) < SCATTERED_PAGES * len => None,
+            _ => Some(self.closed_pieces(Id::MIN, len).find(is_spillable)?.head.first),
+        }
+    }
+}
+
+impl Paged for Stream {
+    #[inline]
+    fn footprint(&self) -> Footprint {
+        let family = if self.paged.slices > 0 { self.paged.family } else { 0 };
+        let growing = self.chunks.last().map_or(0, |last| last.packed_len());
+        Footprint {
+            family,
+            resident: self.packed,
+            growing,
+            paged: self.paged.bytes,
+            slices: self.paged.slices,
+        }
+    }
+
+    fn page_numbers(&self, out: &mut Vec<u64>) {
+        out.extend(self.chunks.iter().filter_map(|piece| Some(piece.slice()?.page.number)));
+    }
+
+    fn spill(&self, request: PageRequest) -> Option<NewPage> {
+        let from = self.run_to_spill(request.len)?;
+        let run = || self.closed_pieces(from, request.len).take_while(is_spillable);
+        let (count, len) = next_page(run().map(|chunk| paged_len(&chunk)), request.len);
+        if len > request.max_len {
+            return None;
+        }
+        new_page(request.id, count, &run().take(count).collect::<Vec<_>>())
+    }
+
+    fn merge(
+        &self,
+        request: PageRequest,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<NewPage>, PageError> {
+        let pieces = || self.closed_pieces(Id::MIN, request.len);
+        // An empty chunk ends a run, as one that fills a page does.
+        let len =
+            |it: chunk::View<'_>| if it.head.live > 0 { paged_len(&it) } else { request.len + 1 };
+        let run = short_run(pieces().map(len), request.len);
+        let Some(run) = run.filter(|_| request.len <= request.max_len) else { return Ok(None) };
+        let (mut chunks, mut merged) = (Vec::new(), 0);
+        for piece in pieces().skip(run.start).take(run.len()) {
+            let all = match piece.page {
+                None => Ok(vec![piece]),
+                Some(slice) => slice.open(piece.head, pages).and_then(|chunks| chunks.all()),
+            };
+            match all.map_err(|fault| fault.error) {
+                Err(PageError::Long) if merged >= 2 => break,
+                all => chunks.extend(all?.into_iter().map(Chunk::copy_of)),
+            }
+            merged += 1;
+        }
+        Ok(new_page(request.id, merged, &chunks.iter().map(Chunk::view).collect::<Vec<_>>()))
+    }
+}
