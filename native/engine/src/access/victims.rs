@@ -53,7 +53,7 @@ impl Access<'_> {
     pub fn exceeds(&self, limit: u64) -> bool {
         self.core.data_bytes() > limit
             && self.core.spaces.uncounted.load(Relaxed) == 0
-            && !self.core.pages.has_uncollected()
+            && !self.core.pages.awaits_collection()
     }
 
     /// The most urgent of about `samples` entries of each key space but the reserved one, all of one shard; with `expiring`,

@@ -57,6 +57,8 @@ pub(crate) struct Pages {
     /// How often roots were deleted, and how many of those times the collector has dealt with.
     dropped: AtomicU64,
     collected: AtomicU64,
+    /// Somebody waits for that.
+    is_urgent: AtomicBool,
     /// Pages that were written since the store was opened.
     pub written: AtomicU64,
     sleep: Mutex<()>,
@@ -64,15 +66,19 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Notes that roots were deleted, and has their pages collected at once.
+    /// Notes that roots were deleted.
     pub(crate) fn note_dropped(&self) {
         self.dropped.fetch_add(1, Ordering::AcqRel);
-        self.wake();
     }
 
-    /// Whether the size of the data still includes pages of deleted roots.
-    pub(crate) fn has_uncollected(&self) -> bool {
-        self.dropped.load(Ordering::Acquire) != self.collected.load(Ordering::Acquire)
+    /// Whether the size of the data still includes pages of deleted roots. If so, they are collected
+    /// at once, since the caller cannot tell how much else has to go until then.
+    pub(crate) fn awaits_collection(&self) -> bool {
+        let awaits = self.dropped.load(Ordering::Acquire) != self.collected.load(Ordering::Acquire);
+        if awaits && !self.is_urgent.swap(true, Ordering::AcqRel) {
+            self.wake();
+        }
+        awaits
     }
 
     pub(crate) fn wake(&self) {

@@ -56,6 +56,8 @@ pub(crate) struct Worker {
 struct Progress {
     /// The family that was looked at last.
     family: u64,
+    /// How often roots had been deleted when this pass through the families began.
+    dropped: u64,
     chains: tidy::Cursor,
 }
 
@@ -70,7 +72,7 @@ impl Worker {
         let mut pause = ROUND;
         loop {
             let mut sleep = pages.sleep.lock();
-            if !core.stopped.load(Ordering::Relaxed) && !pages.has_uncollected() {
+            if !core.stopped.load(Ordering::Relaxed) && !pages.is_urgent.load(Ordering::Acquire) {
                 pages.wake.wait_for(&mut sleep, pause);
             }
             drop(sleep);
@@ -85,16 +87,15 @@ impl Worker {
     pub(crate) fn round(&self, all: bool) -> Duration {
         let (core, pages) = (&*self.core, &self.core.pages);
         let progress = &mut *self.progress.lock();
-        let dropped = pages.dropped.load(Ordering::Acquire);
+        let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
         let works = core.knows_pages() && !core.log.follows();
-        let is_urgent = pages.has_uncollected();
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all);
+        let most = if all || is_urgent { usize::MAX } else { FAMILIES };
+        if progress.family == 0 || most == usize::MAX {
+            (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));
+        }
         let mut marking = Duration::ZERO;
         if works && collect::complete_registry(core).is_ok() {
-            let most = if all || is_urgent { usize::MAX } else { FAMILIES };
-            if most == usize::MAX {
-                progress.family = 0;
-            }
             for _ in 0..most {
                 progress.family = pages.registry.lock().after(progress.family).unwrap_or(0);
                 if progress.family == 0 || core.stopped.load(Ordering::Relaxed) {
@@ -102,8 +103,12 @@ impl Worker {
                 }
                 let _ = collect::collect(core, progress.family, &mut marking);
             }
+        } else {
+            progress.family = 0;
         }
-        pages.collected.store(dropped, Ordering::Release);
+        if progress.family == 0 {
+            pages.collected.store(progress.dropped, Ordering::Release);
+        }
         if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(ROUND, LONGEST_PAUSE) }
     }
 }

@@ -34,7 +34,8 @@ fn bulk(text: &str) -> String {
 
 #[test]
 fn a_queue_larger_than_memory_keeps_little_in_its_root() {
-    for (add, length, last) in [("RPUSH", "LLEN", "LINDEX q -1"), ("XADD", "XLEN", "XRANGE q 1500 +")]
+    for (add, length, last) in
+        [("RPUSH", "LLEN", "LINDEX q -1"), ("XADD", "XLEN", "XRANGE q 1500 +")]
     {
         let mut store = Store::new(0, LITTLE_MEMORY);
         fill(&mut store, add, "q", 1500);
@@ -93,7 +94,8 @@ fn a_value_without_pages_is_converted_in_the_background() {
 
 #[test]
 fn pages_go_however_their_value_does() {
-    let ways = ["DEL q", "SET q 1", "FLUSHDB", "LPOP q 50", "LTRIM q 1 0", "PEXPIREAT q 1", "RENAME k q"];
+    let ways =
+        ["DEL q", "SET q 1", "FLUSHDB", "LPOP q 50", "LTRIM q 1 0", "PEXPIREAT q 1", "RENAME k q"];
     for way in ways {
         let mut store = Store::new(2000, u64::MAX);
         store.run("SET k 1");
@@ -157,16 +159,20 @@ fn a_long_read_keeps_its_pages_while_the_value_is_deleted() {
 
 #[test]
 fn slices_that_edits_leave_behind_are_merged() {
-    let mut store = Store::new(400, u64::MAX);
-    for n in 0..200 {
-        store.run(&format!("RPUSH q {n} {}", "x".repeat(200)));
-        store.run(&format!("XADD s {}-1 f {}", n + 1, if n % 2 == 0 { "y".into() } else { "x".repeat(4100) }));
+    let mut store = Store::new(2000, u64::MAX);
+    store.run("CONFIG SET stream-node-max-entries 1");
+    let (filler, mut unwanted) = ("x".repeat(100), String::new());
+    for n in 1..=100 {
+        store.run(&format!("RPUSH q {n:0100} {}", [&*filler; 19].join(" ")));
+        store.run(&format!("XADD s {n}-1 f kept"));
+        store.run(&format!("XADD s {n}-2 f {}", filler.repeat(20)));
+        unwanted += &format!(" {n}-2");
     }
     let before = store.page_records();
-    assert_eq!(store.number(&format!("LREM q 0 {}", "x".repeat(200))), 200);
-    (0..100).for_each(|n| _ = store.run(&format!("XDEL s {}-1", 2 * n + 2)));
+    assert_eq!(store.number(&format!("LREM q 0 {filler}")), 1900);
+    assert_eq!(store.number(&format!("XDEL s{unwanted}")), 100);
     let digest = store.run("DEBUG DIGEST");
-    assert!(store.page_records() < before / 4, "{} of {before}", store.page_records());
+    assert!(store.page_records() < before / 3, "{} of {before}", store.page_records());
     assert_eq!(store.run("DEBUG DIGEST"), digest);
 }
 

@@ -13,7 +13,8 @@ const LISTS: [&str; 3] = ["l0", "l1", "l2"];
 const STREAMS: [&str; 2] = ["s0", "s1"];
 
 /// Commands to choose from; the words that `Generator::word` knows are replaced.
-const PUSHES: &[&str] = &["RPUSH %l %E", "LPUSH %l %E", "XADD %s %new f %e", "XADD %s %new g %e h %n"];
+const PUSHES: &[&str] =
+    &["RPUSH %l %E", "LPUSH %l %E", "XADD %s %new f %e", "XADD %s %new g %e h %n"];
 const COMMANDS: &[&str] = &[
     "LPOP %l",
     "RPOP %l",
@@ -92,7 +93,9 @@ impl Generator {
             "%l" => self.pick(&LISTS),
             "%s" => self.pick(&STREAMS),
             "%e" => self.element(),
-            "%E" => (0..self.rng.usize(1..40)).map(|_| self.element()).collect::<Vec<_>>().join(" "),
+            "%E" => {
+                (0..self.rng.usize(1..40)).map(|_| self.element()).collect::<Vec<_>>().join(" ")
+            }
             "%n" => self.rng.u32(1..12).to_string(),
             "-%n" => format!("-{}", self.rng.u32(1..12)),
             "c%n" => self.pick(&["c", "d"]),
@@ -147,7 +150,8 @@ fn run(seed: u64) -> Store {
     for step in 0..STEPS {
         let input = generator.step();
         let [expected, actual] = [plain.send(&input), paged.send(&input)];
-        let [input, expected, actual] = [&input, &expected, &actual].map(|it| it.escape_ascii().to_string());
+        let [input, expected, actual] =
+            [&input, &expected, &actual].map(|it| it.escape_ascii().to_string());
         assert_eq!(actual, expected, "seed {seed}, step {step}: {input}");
         match generator.rng.u32(..200) {
             0..20 => paged.engine().tidy_pages(),
@@ -173,9 +177,12 @@ fn run(seed: u64) -> Store {
 
 #[test]
 fn pages_change_no_reply() {
-    let variable = |name, default| std::env::var(name).map_or(default, |it| it.parse().expect(name));
-    let (first, rounds): (u64, u64) = (variable("FERRIC_TEST_SEED", 0), variable("FERRIC_TEST_ROUNDS", 1));
+    let variable =
+        |name, default| std::env::var(name).map_or(default, |it| it.parse().expect(name));
+    let (first, rounds): (u64, u64) =
+        (variable("FERRIC_TEST_SEED", 0), variable("FERRIC_TEST_ROUNDS", 1));
     let stores = (first..first + 3 * rounds).map(run);
-    let (cold, long) = stores.fold((0, 0), |sum, it| (sum.0 + it.cold_stops, sum.1 + it.long_calls));
+    let (cold, long) =
+        stores.fold((0, 0), |sum, it| (sum.0 + it.cold_stops, sum.1 + it.long_calls));
     assert!(cold > 0 && long > 0, "{cold} stops for the disk, {long} long calls");
 }
