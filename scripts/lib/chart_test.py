@@ -121,7 +121,6 @@ class Values(unittest.TestCase):
             "UNIX_SOCKET_PERM": "settings: {UNIX_SOCKET_PERM: 0660}",
             "HEALTH_PORT": "settings: {HEALTH_PORT: 0}",
             "BIND": "settings: {BIND: [a, b]}",
-            "settings.PORT must": "settings: {PORT: 0, TLS_PORT: 6379}",
             "HEALTH_BIND": "settings: {BIND: 127.0.0.1}",
             "--port: set settings.PORT": "args: [--timeout, 60, --port, 7000]",
             "image.tag": "image: {tag: 1.10}",

@@ -73,11 +73,17 @@ leader() {
   return 1
 }
 
+# on_node <number> <argument>...: runs bin/ferricstore for that node.
+on_node() { FERRICSTORE_NODE_NAME="$CLUSTER_NAME$1@127.0.0.1" "$RELEASE/bin/ferricstore" "${@:2}"; }
+
+# transfer_to <number>: returns when that node leads.
+transfer_to() { on_node "$1" cluster transfer-leader "$CLUSTER_NAME$1@127.0.0.1" >/dev/null; }
+
 note_leader() { LEADER="$(leader)"; }
 
 is_ready() { [[ "$(ask "$1" /health/ready)" == "HTTP/1.1 200"* ]]; }
 
-# run_haproxy: becomes HAProxy, which sends clients to the node that leads.
+# run_haproxy: becomes HAProxy, which sends new clients to the node that leads, or else to any.
 run_haproxy() {
   haproxy_configuration >"$CLUSTER_DATA/haproxy.cfg"
   exec setpriv --pdeathsig TERM haproxy -db -f "$CLUSTER_DATA/haproxy.cfg"
@@ -92,16 +98,28 @@ defaults
   timeout server 1h
   # Clients try again by themselves, and sooner than HAProxy, which would hold them for a second or more at a node that has just died.
   retries 0
+  # A busy node takes its time to answer, and being thought dead costs it all of its clients. A dead one refuses at once.
+  timeout check 1s
+  default-server inter 200ms fastinter 50ms fall 1 rise 1
 
+backend leader
+  option httpchk GET /health/leader
+$(haproxy_servers)
+
+# Connections outlast a change of leader, so only a node that is down loses them.
 listen redis
   bind 127.0.0.1:$CLUSTER_PORT
-  # A busy leader takes its time to answer, and being thought dead costs it all of its clients. A dead one refuses at once.
-  timeout check 1s
-  option httpchk GET /health/leader
-  default-server inter 200ms fastinter 50ms fall 1 rise 1 on-marked-down shutdown-sessions
+  option httpchk GET /health/live
+$(haproxy_servers on-marked-down shutdown-sessions)
 END_OF_CONFIGURATION
   local node
+  for node in "${NODES[@]}"; do echo "  use-server node$node if { srv_is_up(leader/node$node) }"; done
+}
+
+# haproxy_servers <option>...
+haproxy_servers() {
+  local node
   for node in "${NODES[@]}"; do
-    echo "  server node$node 127.0.0.1:$((CLUSTER_PORT + node)) check port $((CLUSTER_PORT + 100 + node))"
+    echo "  server node$node 127.0.0.1:$((CLUSTER_PORT + node)) check port $((CLUSTER_PORT + 100 + node)) $*"
   done
 }

@@ -107,10 +107,10 @@ defmodule FerricStore.Dashboard.API do
 
   defp name_leader({:error, "CLUSTERDOWN" <> _} = error) do
     case Cluster.status() do
-      %{leader: leader} when leader != nil ->
+      %{finalized: false, leader: leader} when leader != nil ->
         {:error, "CLUSTERDOWN This node follows #{leader}: open the dashboard on that node."}
 
-      _nobody ->
+      _forwards_or_no_leader ->
         error
     end
   end

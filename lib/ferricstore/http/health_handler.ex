@@ -38,7 +38,7 @@ defmodule FerricStore.HTTP.HealthHandler do
 
   defp placement(check, cluster), do: place(check, cluster[:standing])
 
-  # A node that follows passes its clients on.
+  # A follower forwards its clients' commands.
   defp place(_check, nil), do: :ok
   defp place(:live, _standing), do: :ok
   defp place(_check, :leader), do: :ok

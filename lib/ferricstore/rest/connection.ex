@@ -6,7 +6,8 @@ defmodule FerricStore.REST.Connection do
 
     * It makes the TLS handshake itself, with the current `FerricStore.REST.Credentials`. Ranch
       would keep the certificate that it was started with.
-    * On a follower it forwards the connection to the leader (`FerricStore.REST.Relay`).
+    * On a follower of a cluster that is not finalized, it forwards the connection to the leader
+      (`FerricStore.REST.Relay`).
     * It declines `Upgrade: h2c`, because Cowboy loses the body of a request that it upgrades.
       Clients that start with HTTP/2 get HTTP/2.
     * It ends the session as soon as the connection closes. Cowboy lingers for a second first,

@@ -1,4 +1,5 @@
-//! Clients of a follower: what they send goes to the leader, and its replies come back.
+//! Clients of a follower whose cluster is not finalized: what they send goes to the leader, and its
+//! replies come back. Later, commands are forwarded instead; see `links.rs`.
 //!
 //! One thread moves the bytes of all of them. It does not parse them: sessions, flow control and
 //! limits are the leader's. TLS ends here.

@@ -36,9 +36,6 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- range list "PORT" "TLS_PORT" "HTTP_PORT" "HTTPS_PORT" "HEALTH_PORT" "CLUSTER_PORT" "DATA_DIR" "BIND" "HEALTH_BIND" }}
 {{- $_ := set $setting . (include "ferricstore.setting" (list $ .)) }}
 {{- end }}
-{{- if and (gt (int .Values.replicas) 1) (eq $setting.PORT "0") }}
-{{- fail "settings.PORT must be a port if there are several replicas, because followers forward to it" }}
-{{- end }}
 {{- if has ($setting.HEALTH_BIND | default $setting.BIND) (list "127.0.0.1" "localhost" "::1") }}
 {{- fail "settings.HEALTH_BIND, which defaults to BIND, must not be loopback, because the probes use the pod's address" }}
 {{- end }}

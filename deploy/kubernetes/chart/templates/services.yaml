@@ -1,4 +1,4 @@
-# For clients. A node that follows passes them on to the leader.
+# For clients. Every node serves them; a follower forwards their commands to the leader.
 apiVersion: v1
 kind: Service
 metadata:

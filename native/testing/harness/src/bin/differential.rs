@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! differential [--seed N] [--count N | --seconds N | --forever] [--server PATH|redis]
-//!              [--keep-going] [--report FILE]
+//!              [--follower] [--keep-going] [--report FILE]
 //! ```
 //!
 //! Sessions have consecutive seeds, so that the seed of a difference runs that session first.
@@ -48,13 +48,13 @@ fn main() -> ExitCode {
 fn run() -> Result<bool, Failure> {
     let options = Options::from_process(
         &["seed", "count", "seconds", "server", "report"],
-        &["forever", "keep-going"],
+        &["forever", "keep-going", "follower"],
     )?;
     let scratch = Scratch::new("differential")?;
-    let start = |product, name: &str| {
-        Server::start(Settings::new(product, Durability::Soon, scratch.path().join(name)))
-    };
-    let ours = start(options.product("server"), "ours")?;
+    let ours =
+        Settings::new(options.product("server"), Durability::Soon, scratch.path().join("ours"));
+    let ours =
+        if options.has("follower") { Server::start_follower(&ours)? } else { Server::start(ours)? };
     let settings = Settings::new(Product::Redis, Durability::Never, scratch.path().join("redis"));
     let pair = Pair::new(ours, Server::start(settings)?)?;
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);

@@ -1,5 +1,6 @@
 //! Servers under test: child processes on ports and in directories of their own.
 
+mod follower;
 mod place;
 pub(crate) mod process;
 mod ready;
@@ -118,6 +119,8 @@ pub struct Server {
     port: u16,
     health_port: u16,
     log: PathBuf,
+    /// The other nodes, if it is a follower in a cluster of its own.
+    others: Vec<Server>,
 }
 
 impl Server {
@@ -149,7 +152,7 @@ impl Server {
         let mut command = command(&settings, port, health_port);
         command.stdin(Stdio::null()).stdout(output).stderr(errors);
         let process = Process::spawn(command).map_err(context("server program"))?;
-        Ok(Server { process, settings, port, health_port, log })
+        Ok(Server { process, settings, port, health_port, log, others: Vec::new() })
     }
 
     /// Waits until a started server answers PING and reports itself ready.
@@ -255,7 +258,8 @@ impl Server {
     /// See [`ServerError`].
     pub fn reopen(&mut self) -> Result<(), ServerError> {
         self.process.kill();
-        *self = Server::start(self.settings.clone())?;
+        let restarted = Server::start(self.settings.clone())?;
+        self.others = std::mem::replace(self, restarted).others;
         Ok(())
     }
 

@@ -31,15 +31,21 @@ pub(super) fn answers_ping(port: u16, password: Option<&str>) -> Result<(), Stri
 
 /// Whether the HTTP port says that the store is ready.
 pub(super) fn is_healthy(port: u16) -> Result<(), String> {
-    let head = http_status(port).map_err(|error| format!("no HTTP reply ({error})"))?;
+    let head = http_status(port, "ready").map_err(|error| format!("no HTTP reply ({error})"))?;
     if head.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(format!("not healthy ({head})")) }
 }
 
-fn http_status(port: u16) -> std::io::Result<String> {
+/// Whether it says that the node leads.
+pub(super) fn leads(port: u16) -> bool {
+    http_status(port, "leader").is_ok_and(|head| head.starts_with("HTTP/1.1 200 "))
+}
+
+fn http_status(port: u16, check: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;
-    stream
-        .write_all(b"GET /health/ready HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+    let request =
+        format!("GET /health/{check} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
     let mut reply = Vec::new();
     stream.read_to_end(&mut reply)?;
     let text = String::from_utf8_lossy(&reply);
