@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, Guard};
 use ferric_engine::io::sim::SimIo;
@@ -25,6 +25,9 @@ use crate::{atoms, memory, waiting};
 
 /// Time between two syncs in async mode.
 const ASYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long reopening waits for other threads to let go of the closed engine.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// An open store.
 pub(crate) struct Store {
@@ -216,6 +219,11 @@ fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> 
     cluster.node.close(&server);
     let retired = server.retire().map(|next| store.replace(next));
     waiting::deliver_here(env);
+    // Whoever lets go of the old engine last frees its memory, which should be this thread.
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
+    while Arc::strong_count(&server) > 1 && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
     Ok(match retired {
         Ok(()) => atoms::ok().encode(env),
         Err(error) => (atoms::error(), refusal(error)).encode(env),

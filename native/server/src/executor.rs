@@ -516,7 +516,10 @@ impl<'c> Batch<'c> {
                 Step::Command => {}
                 Step::Incomplete { .. } => return Next::Read,
                 // The decoder reports it again after the leader's replies.
-                Step::Error(_) if self.session.forward.is_collecting() => return Next::Waiting,
+                Step::Error(_) if self.session.forward.is_collecting() => {
+                    self.session.forward.is_malformed = true;
+                    return Next::Waiting;
+                }
                 Step::Error(error) => {
                     error.write_reply(&mut self.reply);
                     self.server.stats().error(b"ERR");

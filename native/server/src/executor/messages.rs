@@ -12,7 +12,7 @@ impl Server {
     /// that only commands need. `None` if it has commands that are not done.
     pub(super) fn deliver(&self, session: &Session, out: &mut Vec<u8>) -> Option<Progress> {
         let waits = session.blocked().is_some() || session.resuming().is_some();
-        if waits || session.input.decoder.buffered() > 0 {
+        if waits || session.forward.is_malformed || session.input.decoder.buffered() > 0 {
             return None;
         }
         let (start, client) = (out.len(), session.client());

@@ -78,6 +78,9 @@ impl Batch<'_> {
             return self.lead(entry, args, runs);
         }
         match runs {
+            Runs::Node if !self.server.is_open() && needs_store(entry) => {
+                self.fail(entry, b"LOADING this node is reopening its store")
+            }
             Runs::Node => self.execute(entry, args),
             Runs::Announced => self.announce(entry, args),
             Runs::Login => self.log_in(entry, args),
@@ -389,6 +392,11 @@ impl Batch<'_> {
         self.session.send_round(self.server, self.long || !self.session.has_own_thread());
         Some(Next::Waiting)
     }
+}
+
+/// Whether a command about the node works on its files.
+fn needs_store(entry: &CommandEntry) -> bool {
+    entry.command.group == "server" && entry.has(Flag::Admin) && !entry.has(Flag::Loading)
 }
 
 /// The password or token of an AUTH or HELLO.

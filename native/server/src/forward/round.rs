@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
-use ferric_resp::{Decoder, Encoder, Limits, Protocol, Step};
+use ferric_resp::{Decoder, Encoder, Limits, Protocol};
 
 use super::has_effects;
 use super::router::Link;
@@ -151,6 +151,8 @@ pub(crate) struct Forward {
     pub watch: RemoteWatch,
     /// Says when to look for a leader again.
     pub held: Option<Arc<Slot>>,
+    /// A protocol error follows the round's commands.
+    pub is_malformed: bool,
     /// Commands that have not run, and come before the session's input.
     pub again: Vec<u8>,
     /// The commands of the last call, if they only read and their replies await the log.
@@ -302,7 +304,8 @@ impl Session {
     /// of a subscription, or a value that an invalidation is about.
     pub(crate) fn holds_mail(&self) -> bool {
         let round = &self.forward.round;
-        let is_pending = round.phase != Phase::Idle && round.blocked.is_none();
+        let is_pending =
+            round.phase != Phase::Idle && round.blocked.as_ref().is_none_or(Vec::is_empty);
         self.running.answer.is_some()
             || is_pending
                 && (round.purpose == Purpose::Confirmation || self.client().tracking().is_on())
@@ -324,9 +327,8 @@ impl Session {
             return;
         }
         let mut input = std::mem::take(&mut self.forward.again);
-        let mut before = std::mem::take(&mut self.input.decoder);
-        input.extend_from_slice(before.pending());
-        if before.buffered() == 0 && matches!(before.feed(&[], limits).next(), Step::Error(_)) {
+        input.extend_from_slice(std::mem::take(&mut self.input.decoder).pending());
+        if self.forward.is_malformed {
             // The decoder has dropped the malformed input that must still end the connection.
             input.extend_from_slice(b"*?\r\n");
         }

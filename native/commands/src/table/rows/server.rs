@@ -194,6 +194,8 @@ pub static COMMANDS: &[Command] = &[
         summary: "Replies when everything written so far is durable.",
         complexity: "O(N) with N bytes that are not durable yet",
         of_server: true,
+        // It promises that all earlier writes are durable.
+        runs: Runs::Leader,
         ..ROW
     },
     Command {

@@ -8,6 +8,7 @@ use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
 use crate::clients::Transport;
 use crate::gate::UNKNOWN;
+use crate::tracking::Sending;
 
 const DOWN: &str = "CLUSTERDOWN This node cannot reach a leader";
 
@@ -45,12 +46,32 @@ fn replies_keep_their_order_among_local_and_refused_commands() {
 }
 
 #[test]
+fn a_protocol_error_is_answered_after_the_commands_before_it() {
+    for is_declined in [false, true] {
+        let (mut world, [mut client]) = start([1]);
+        let progress = world.servers[1].execute(
+            &mut client.session,
+            b"INCR n\r\n*x\r\n",
+            &mut Vec::new(),
+            true,
+        );
+        client.proceed(&progress.next, b"");
+        if is_declined {
+            world.change_leader(2, true);
+        }
+        let replies = client.receive(&mut world, 2);
+        assert_eq!(replies, "1; ERR Protocol error: invalid multibulk length; (closed)");
+    }
+}
+
+#[test]
 fn commands_about_a_node_stay_there_also_in_a_transaction() {
     let (mut world, [mut leader, mut client]) = start([0, 1]);
     client.send("MULTI; INCR a; CLIENT SETNAME me; SELECT 2; RPUSH l x; LRANGE l 0 -1; EXEC");
     assert!(client.receive(&mut world, 7).ends_with("; [1 OK OK 1 [x]]"));
     assert_eq!(client.run(&mut world, "CLIENT GETNAME; LLEN l"), "me; 1");
     assert!(!leader.run(&mut world, "CLIENT LIST").contains("name=me"));
+    assert!(client.run(&mut world, "BGSAVE").starts_with("LOADING"), "its store is closed here");
     let set = "CONFIG SET notify-keyspace-events Kl maxmemory-clients 77000000";
     let get = "CONFIG GET notify-keyspace-events; CONFIG GET maxmemory-clients";
     assert_eq!(client.run(&mut world, set), "OK");
@@ -160,6 +181,20 @@ fn an_invalidation_follows_the_value_that_it_is_about() {
     assert_eq!(reader.receive(&mut world, 2), "1; [invalidate [k]]");
     world.change_leader(2, false);
     assert_eq!(reader.receive(&mut world, 1), "[invalidate nil]");
+}
+
+#[test]
+fn an_invalidation_does_not_overtake_a_read_that_the_leader_has_paused() {
+    let (mut world, [mut admin, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3");
+    assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON"), "OK");
+    assert_eq!(admin.run(&mut world, "CLIENT PAUSE 600000 WRITE"), "OK");
+    reader.send("SET k 1; GET k");
+    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+    world.servers[1].tracking().invalidate_all(Sending::now(world.servers[1].config()));
+    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+    assert_eq!(admin.run(&mut world, "CLIENT UNPAUSE"), "OK");
+    assert_eq!(reader.receive(&mut world, 3), "OK; 1; [invalidate nil]");
 }
 
 #[test]

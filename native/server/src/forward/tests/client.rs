@@ -103,7 +103,7 @@ impl Client {
         }
     }
 
-    fn proceed(&mut self, next: &Next, replies: &[u8]) {
+    pub(super) fn proceed(&mut self, next: &Next, replies: &[u8]) {
         self.received.extend_from_slice(replies);
         self.is_idle = *next == Next::Read;
         let flag = Arc::clone(&self.is_ready);

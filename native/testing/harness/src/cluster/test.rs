@@ -24,13 +24,17 @@ const DISK: u64 = 1 << 30;
 const LITTLE_MEMORY: &str = "16777216";
 
 /// What error replies say while there are faults: nobody leads, the disk is full, and a merge has ended for one of both.
-const EXPECTED: [&str; 6] = [
+const EXPECTED: [&str; 9] = [
     "CLUSTERDOWN",
     "MISCONF",
     "No space left on device",
     "interrupted",
     "could not be rewritten",
     "compaction needs more disk space",
+    // Maintenance runs on the node addressed, which may be reopening its store.
+    "LOADING",
+    "closed",
+    "no longer the leader",
 ];
 
 /// What is tested.
