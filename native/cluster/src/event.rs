@@ -16,6 +16,10 @@ pub enum Event {
     Message(Box<Received>),
     /// Replies wait for a majority to confirm that this node leads.
     ConfirmationWanted,
+    /// Reads wait for a barrier.
+    BarrierWanted,
+    /// A connection on which this member sent Raft messages has ended, and none has replaced it.
+    Disconnected(u64),
     /// The store is about to write a frame of its own.
     Sealed(FrameAt),
     /// The store's disk has all frames up to this number, which is of this term.

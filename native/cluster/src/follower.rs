@@ -110,6 +110,18 @@ impl Store for Follower {
     fn confirm(&mut self, ticket: u64) {
         self.engine.confirm(ticket);
     }
+
+    fn take_barrier(&mut self) -> Option<u64> {
+        self.engine.take_barrier()
+    }
+
+    fn grant_barrier(&mut self, number: u64) {
+        self.engine.grant_barrier(number);
+    }
+
+    fn refuse_barrier(&mut self, round: u64) {
+        self.engine.refuse_barrier(round);
+    }
 }
 
 impl Drop for Follower {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ferric_consensus::wire::{self, Awaited, Packet};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
+use crate::backlog::Backlog;
 use crate::channel::Channel;
 use crate::event::{Event, Received};
 use crate::greeting::{Greeting, Purpose};
@@ -19,6 +20,8 @@ use crate::{request, snapshot};
 
 /// Time between two looks whether the node has ended.
 const LOOK: Duration = Duration::from_millis(200);
+/// Short, because a leader whose connections were reset has little time to show that it is alive.
+const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
 /// Connections at a time: three for each node, and those that are being replaced.
 const MOST: usize = 256;
 /// A socket that only reads learns no other way that its peer has given up during a partition.
@@ -49,7 +52,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
     let count = Arc::new(());
     while shared.strong_count() > 0 {
         let Ok((stream, from)) = listener.accept() else {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(ACCEPT_INTERVAL);
             continue;
         };
         if Arc::strong_count(&count) > MOST {
@@ -108,11 +111,25 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         || shared.upgrade().is_some_and(|node| node.incoming.lock().get(&key) == Some(&number));
     let backlog = Arc::clone(&node.backlog);
     drop(node);
+    let outcome = receive(stream, purpose, own.cluster, (shared, &backlog), &is_wanted);
+    if let Some(node) = shared.upgrade().filter(|_| is_wanted()) {
+        node.tell(Event::Disconnected(key.0));
+    }
+    outcome
+}
+
+/// Passes on a member's Raft messages for as long as its connection `is_wanted`.
+fn receive(
+    stream: Stream,
+    purpose: Purpose,
+    cluster: u128,
+    (shared, backlog): (&Weak<Shared>, &Arc<Backlog>),
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<()> {
     // A connection without a word is looked at now and then.
     stream.set_timeout(LOOK)?;
     let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
-    let mut source =
-        Patient { stream: BufReader::with_capacity(size, stream), is_wanted: &is_wanted };
+    let mut source = Patient { stream: BufReader::with_capacity(size, stream), is_wanted };
     let mut buffer = Vec::new();
     while is_wanted() {
         while purpose == Purpose::Frames && !backlog.wait_for_space(LOOK) {
@@ -135,7 +152,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         }
         let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
         let charge = backlog.charge(frames.len());
-        let received = Received { cluster: own.cluster, message: *message, frames, charge };
+        let received = Received { cluster, message: *message, frames, charge };
         node.tell(Event::Message(Box::new(received)));
     }
     Ok(())

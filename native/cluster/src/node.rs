@@ -170,7 +170,15 @@ impl Node {
         answer.recv_timeout(ANSWER_TIMEOUT).ok()
     }
 
-    /// Whether this node leads and no other one can: what has been read so far may be answered.
+    /// Whether no other node can lead, so that a read that begins now is current. Without it, a
+    /// leader's reads need an [`Engine::read_barrier`].
+    #[inline]
+    #[must_use]
+    pub fn has_read_lease(&self) -> bool {
+        self.shared.has_read_lease(now_ms)
+    }
+
+    /// Whether this node leads and has heard from a majority recently.
     #[inline]
     #[must_use]
     pub fn serves(&self) -> bool {

@@ -97,4 +97,8 @@ impl Agreement for Shared {
     fn confirmation_wanted(&self) {
         self.tell(Event::ConfirmationWanted);
     }
+
+    fn barrier_wanted(&self) {
+        self.tell(Event::BarrierWanted);
+    }
 }

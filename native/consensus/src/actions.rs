@@ -25,6 +25,8 @@ pub struct Actions {
     pub members: Option<(Members, FrameId)>,
     /// Reads with a ticket up to this one may be answered.
     pub confirmed: Option<u64>,
+    /// The answer to [`crate::ReplicaSet::request_read_index`].
+    pub read_index: Option<u64>,
     /// Members that need frames which merging has removed here: each needs a copy of the store.
     pub behind: Vec<u64>,
 }

@@ -65,6 +65,12 @@ impl Message {
         matches!(self.raft.msg_type, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
     }
 
+    /// Whether it asks for a read index or brings one. Release 1eb4713 knows neither.
+    #[must_use]
+    pub fn is_read_index(&self) -> bool {
+        matches!(self.raft.msg_type, MessageType::MsgReadIndex | MessageType::MsgReadIndexResp)
+    }
+
     /// In a response to the leader: for how many milliseconds the sender withholds its vote after
     /// each contact. Older versions send none.
     pub(crate) fn promise_ms(&self) -> Option<u64> {

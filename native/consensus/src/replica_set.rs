@@ -2,8 +2,10 @@
 
 mod catch_up;
 mod disk;
+mod failover;
 mod guard;
 mod members;
+mod read_index;
 mod role;
 mod standing;
 #[cfg(test)]
@@ -24,6 +26,8 @@ use crate::storage::{LogView, proposal};
 use catch_up::CatchUp;
 pub use disk::Disk;
 use disk::Health;
+use failover::Suspicion;
+use read_index::ReadIndex;
 
 /// Bytes of frames that go with one message, but for a single longer frame.
 const MESSAGE_SIZE: u64 = 1 << 20;
@@ -46,6 +50,8 @@ pub struct Settings {
     /// The election timeout with which it ran before, in milliseconds. A leader may still rely on
     /// it, so the member neither votes nor campaigns for that long.
     pub promised_ms: u64,
+    /// Whether a read index may rest on the leader's lease, rather than on a confirmation round.
+    pub trusts_lease: bool,
 }
 
 impl Settings {
@@ -94,6 +100,8 @@ pub struct ReplicaSet {
     ballot: Ballot,
     reads: Reads,
     lease: Lease,
+    read_index: ReadIndex,
+    suspicion: Option<Suspicion>,
     /// Until a frame at or behind this one is agreed, it may lack frames that it has answered for, so its vote counts for nothing.
     lacking: Option<FrameId>,
     /// The last frame whose membership change was in effect at the start. A member that has lost
@@ -148,7 +156,7 @@ impl ReplicaSet {
             check_quorum: true,
             pre_vote: true,
             max_uncommitted_size: NO_LIMIT,
-            // Followers learn what is agreed with the next frame or sign of life: nobody waits for them to know it.
+            // Followers learn what is agreed with the next frame or heartbeat, unless they serve reads.
             skip_bcast_commit: true,
             ..Config::default()
         };
@@ -169,6 +177,8 @@ impl ReplicaSet {
             ballot,
             reads: Reads::default(),
             lease: Lease::default(),
+            read_index: ReadIndex::new(settings.seed),
+            suspicion: None,
             lacking: missing.then(|| FrameId::end_of_term(known.term.max(log.expected.term))),
             members_of,
             was_founded_alone: members_of == 0 && members.voters == [settings.node],
@@ -209,11 +219,14 @@ impl ReplicaSet {
             // `raft` forgets a silent leader only by campaigning, which some members never do.
             self.raft.raft.leader_id = raft::INVALID_ID;
         }
+        let mut actions = Actions::default();
+        self.tick_read_index(&mut actions);
+        self.replace_lost_leader();
         if !self.may_stand() || self.delays_campaign() {
             // Time still passes: `raft` gives no vote within an election timeout of its leader.
             let elapsed = &mut self.raft.raft.election_elapsed;
             *elapsed = self.settings.election_ticks.min(*elapsed + 1);
-            return self.drive();
+            return self.drive_on(actions);
         }
         if self.was_founded_alone && self.is_alone() && !self.leads() {
             // Who has always been alone has nobody to wait for. Where others have gone, one of them may have a lease.
@@ -224,7 +237,7 @@ impl ReplicaSet {
             self.patience = self.draw();
         }
         self.resign_if_impaired();
-        self.drive()
+        self.drive_on(actions)
     }
 
     /// A message has come, with all frames that it lists, each intact and the one that is listed.
@@ -234,9 +247,12 @@ impl ReplicaSet {
     pub fn receive(&mut self, message: Message, now: u64) -> Result<Actions, Refused> {
         self.now = now;
         self.check(&message)?;
+        if message.is_read_index() {
+            return Ok(self.receive_read_index(&message.raft));
+        }
         let promise_ms = message.promise_ms();
         let Message { raft: mut message, sent, heard, end, lossy, impaired, corrupt } = message;
-        if self.ignores(&message) {
+        if self.ignores(&message) || self.outranks(&message) {
             return Ok(self.drive());
         }
         let (kind, from, term) = (message.msg_type, message.from, message.term);
@@ -267,7 +283,7 @@ impl ReplicaSet {
                 let earlier =
                     if (from, term) == (self.heard.0, self.heard.1) { self.heard.2 } else { 0 };
                 self.heard = (from, term, sent.max(earlier));
-                self.silence = 0;
+                (self.silence, self.suspicion) = (0, None);
                 self.note_leader_end(FrameId { number: end, term });
             }
             MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse
@@ -341,7 +357,7 @@ impl ReplicaSet {
         Ok((ticket, self.drive()))
     }
 
-    /// Whether what was read before `now` may be answered without asking anybody.
+    /// Whether it still counts as leader at `now`. Reads need [`ReplicaSet::has_read_lease`].
     #[must_use]
     pub fn has_lease(&self, now: u64) -> bool {
         self.serves_until().is_some_and(|until| now < until)
@@ -391,7 +407,11 @@ impl ReplicaSet {
 
     /// Does what follows from the last event.
     fn drive(&mut self) -> Actions {
-        let mut actions = Actions::default();
+        self.drive_on(Actions::default())
+    }
+
+    /// The same, adding to `actions`.
+    fn drive_on(&mut self, mut actions: Actions) -> Actions {
         loop {
             self.follow_role(&mut actions);
             if self.opening.is_some() {
@@ -463,7 +483,10 @@ impl ReplicaSet {
         }
         for state in ready.take_read_states() {
             let ticket = state.request_ctx.try_into().map_or(0, u64::from_le_bytes);
-            actions.confirmed = self.reads.answered(ticket).or(actions.confirmed);
+            if let Some(confirmed) = self.reads.answered(ticket) {
+                actions.confirmed = Some(confirmed);
+                self.answer_confirmed(confirmed, actions);
+            }
         }
         let last = entries.last().map(|last| FrameId { number: last.index, term: last.term });
         let mut step =

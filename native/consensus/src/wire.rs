@@ -36,7 +36,7 @@ const IMPAIRED: u8 = 4;
 const CORRUPT: u8 = 8;
 
 /// Messages that members send each other, by the number they have here. All others are a node's own affair.
-const KINDS: [MessageType; 9] = [
+const KINDS: [MessageType; 11] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
     MessageType::MsgHeartbeat,
@@ -46,6 +46,8 @@ const KINDS: [MessageType; 9] = [
     MessageType::MsgRequestVote,
     MessageType::MsgRequestVoteResponse,
     MessageType::MsgTimeoutNow,
+    MessageType::MsgReadIndex,
+    MessageType::MsgReadIndexResp,
 ];
 
 /// Why bytes are no packet.

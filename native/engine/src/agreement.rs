@@ -50,6 +50,11 @@ pub trait Agreement: Send + Sync + 'static {
     ///
     /// [`Engine::take_unconfirmed`]: crate::Engine::take_unconfirmed
     fn confirmation_wanted(&self) {}
+
+    /// A read barrier has been requested: see [`Engine::take_barrier`].
+    ///
+    /// [`Engine::take_barrier`]: crate::Engine::take_barrier
+    fn barrier_wanted(&self) {}
 }
 
 /// The end of a store's log.

@@ -28,6 +28,8 @@ pub struct Opening {
 pub struct Board {
     /// The end of the leader's lease; 0 without one.
     serves_until: AtomicU64,
+    /// By how much the read lease ends earlier.
+    read_margin: AtomicU64,
     pub(super) is_finalized: AtomicBool,
     /// What this node says in a handshake.
     pub own: RwLock<Greeting>,
@@ -54,11 +56,20 @@ pub struct Board {
 }
 
 impl Board {
-    /// Whether the node leads and no other one can, so that what it has read is current. `now` is
-    /// only called if it has a lease.
+    /// Whether the node leads and has heard from a majority recently. `now` is only called if it
+    /// has a lease.
     pub fn serves(&self, now: impl FnOnce() -> u64) -> bool {
         let until = self.serves_until.load(Ordering::Acquire);
         until != 0 && now() < until
+    }
+
+    /// Whether no other node can lead, so that a read that begins now is current.
+    pub fn has_read_lease(&self, now: impl FnOnce() -> u64) -> bool {
+        self.serves(|| now() + self.read_margin.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_read_margin(&self, margin_ms: u64) {
+        self.read_margin.store(margin_ms, Ordering::Relaxed);
     }
 
     pub(super) fn serve_until(&self, until: u64) {

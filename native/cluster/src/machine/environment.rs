@@ -100,4 +100,13 @@ pub trait Store {
 
     /// Releases the replies up to this ticket.
     fn confirm(&mut self, ticket: u64);
+
+    /// Begins a round for the read barriers that have been requested, if any.
+    fn take_barrier(&mut self) -> Option<u64>;
+
+    /// The last round is passed when the frames up to `number` are committed and applied.
+    fn grant_barrier(&mut self, number: u64);
+
+    /// Fails the barriers up to this round that have not been passed.
+    fn refuse_barrier(&mut self, round: u64);
 }

@@ -1,6 +1,7 @@
 //! A node's logic as a state machine: events and ticks go in, and calls on an [`Environment`] come
 //! out. It has no threads, sockets or clock, so that the simulation runs the code that ships.
 
+mod barriers;
 mod board;
 mod commands;
 mod environment;
@@ -84,6 +85,7 @@ struct Open<S> {
     closing: bool,
     /// ReadIndex rounds in progress, at most two, each with the last reply that it covers.
     rounds: VecDeque<(u64, u64)>,
+    barriers: barriers::Barriers,
     proposal: Option<membership::Proposal>,
     /// The commit index at each of the last [`ELECTION_TICKS`] ticks.
     commits: VecDeque<u64>,
@@ -115,6 +117,7 @@ impl<E: Environment> Machine<E> {
         if !self.is_removed() || now < self.needed_until {
             self.step(|set| Some(set.tick(now)));
         }
+        self.expire_barriers(now);
         self.lower_promise(now);
         self.try_to_resume(now);
         self.continue_hand_over(now);
@@ -135,6 +138,10 @@ impl<E: Environment> Machine<E> {
                 self.publish_replicas(self.env.now_ms());
             }
             Event::ConfirmationWanted => self.begin_confirmation(),
+            Event::BarrierWanted => self.begin_barrier(),
+            // A leader of the previous release reads for most of an election timeout.
+            Event::Disconnected(_) if !self.board.is_finalized() || self.is_removed() => {}
+            Event::Disconnected(id) => self.step(|set| Some(set.disconnected(id))),
             Event::Sealed(frame) => self.sealed(frame),
             Event::Written(number, term) => self.written(FrameId { number, term: term.into() }),
             Event::Prepared(term) => {

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
 use ferric_engine::replica::{FrameAt, LogEnd};
 
+use super::barriers::Barriers;
 use super::leadership::HandOver;
 use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, Open, Store};
 use crate::event::Received;
@@ -27,6 +28,7 @@ impl<E: Environment> Machine<E> {
             election_ticks: ELECTION_TICKS as usize,
             seed: self.env.random(),
             promised_ms: member.promised_ms,
+            trusts_lease: !self.settings.read_index,
         };
         let (members, members_of) = (&member.members, member.members_of.number);
         let set = match ReplicaSet::new(settings, &log, member.ballot, members, members_of) {
@@ -35,6 +37,7 @@ impl<E: Environment> Machine<E> {
         };
         self.board.opening.lock().last_frame = None;
         self.release_old_store(set.is_lossy());
+        self.board.set_read_margin(set.read_lease_margin());
         let written = set.last();
         self.open = Some(Open {
             store,
@@ -48,6 +51,7 @@ impl<E: Environment> Machine<E> {
             handing_over: None,
             closing: false,
             rounds: VecDeque::new(),
+            barriers: Barriers::default(),
             proposal: None,
             commits: VecDeque::new(),
         });
@@ -163,7 +167,8 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn act(&mut self, actions: Actions) {
-        let Actions { role, ballot, send, agreed, members, behind, confirmed, .. } = actions;
+        let Actions { role, ballot, send, agreed, members, behind, confirmed, read_index, .. } =
+            actions;
         let steps_down = self.leading().is_some() && matches!(role, Some(Role::Follower { .. }));
         if steps_down {
             // Before MEMBER is written, which may hang.
@@ -211,6 +216,9 @@ impl<E: Environment> Machine<E> {
             open.end_confirmation(round);
         }
         self.publish_standing();
+        if let Some(read_index) = read_index {
+            self.end_barrier(read_index);
+        }
     }
 
     /// Lets compaction have the part of the log that no member will be sent.

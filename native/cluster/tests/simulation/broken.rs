@@ -36,11 +36,30 @@ pub enum Broken {
     NothingIsKept,
     /// A backup links the segment that the store still writes to.
     BackupLinksTheLastSegment,
+    /// A follower reads at once, without a read index.
+    ReadsSkipTheBarrier,
+    /// A barrier is passed when the read index arrives, before its frame has been applied.
+    BarrierIsPassedEarly,
+    /// A follower shows whatever its index holds.
+    ReadsAreNotValidated,
+    /// A follower shows a committed frame that it is still applying.
+    FramesAreNotAtomic,
+    /// A leader reads without a barrier for as long as it counts as leader.
+    ReadsIgnoreTheReadLease,
+    /// Shards are not consecutive ranges of one order of keys.
+    ShardsAreNotRanges,
+}
+
+impl Broken {
+    /// Whether it shows only in runs with readers on all nodes.
+    pub fn needs_readers(self) -> bool {
+        self as u8 >= Broken::ReadsSkipTheBarrier as u8
+    }
 }
 
 /// What can be broken with model stores, how the checks have to describe the result, and a seed
 /// that shows it. If a change makes that seed miss, the test searches for another, which is slower.
-pub const WITH_MODELS: [(Broken, &str, u64); 15] = [
+pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
     (Broken::VotesAreForgotten, "two leaders", 1),
     (Broken::AcknowledgesBeforeSync, "no majority", 1),
     (Broken::LeaderCommitsAlone, "no majority", 1),
@@ -56,10 +75,17 @@ pub const WITH_MODELS: [(Broken, &str, u64); 15] = [
     (Broken::SnapshotFailureIsNotReported, "no progress", 10),
     (Broken::SnapshotWaitsForCommit, "no progress", 12),
     (Broken::NothingIsKept, "no progress", 32),
+    (Broken::ReadsSkipTheBarrier, "stale read", 1),
+    (Broken::BarrierIsPassedEarly, "stale read", 2),
+    (Broken::ReadsAreNotValidated, "uncommitted read", 1),
+    (Broken::FramesAreNotAtomic, "partial frame", 2),
+    (Broken::ReadsIgnoreTheReadLease, "stale read", 14),
 ];
 
 /// The same for real stores.
-pub const WITH_STORES: [(Broken, &str, u64); 2] = [
+pub const WITH_STORES: [(Broken, &str, u64); 4] = [
     (Broken::LeaderCommitsAlone, "no majority", 1),
     (Broken::BackupLinksTheLastSegment, "shared inode", 1),
+    (Broken::ReadsAreNotValidated, "uncommitted read", 1),
+    (Broken::ShardsAreNotRanges, "incomplete scan", 1),
 ];

@@ -104,6 +104,14 @@ impl World {
             }
             _ => {}
         }
+        let rarity = if self.breaks(Broken::ReadsIgnoreTheReadLease) { 20 } else { 80 };
+        if let Some(leader) = self.leader().filter(|_| self.habits.has_readers)
+            && self.rng.u8(..rarity) == 0
+        {
+            log::debug!("a firewall resets the connections from n{leader}");
+            self.network.isolate(leader, &mut self.rng);
+            self.reset_connections_from(leader)?;
+        }
         for at in 0..self.nodes.len() {
             if self.nodes[at].process.is_none() && self.rng.u8(..15) == 0 {
                 self.restart(at)?;
@@ -126,8 +134,15 @@ impl World {
             (Fault::Partition, _) => self.network.partition(at, rng),
             (Fault::SlowLink, _) => self.network.slow_down(at),
             (Fault::HealNetwork, _) => self.network.heal(),
-            (Fault::ConnectionReset, _) => self.disconnect_except(at, &[]),
-            (Fault::Kill, _) => self.kill(at)?,
+            (Fault::ConnectionReset, _) => {
+                self.disconnect_except(at, &[]);
+                let all: Vec<_> = self.nodes.iter().filter_map(|node| node.status()).collect();
+                all.iter().try_for_each(|status| self.report_disconnect(at, status.id))?;
+            }
+            (Fault::Kill, _) => {
+                self.reset_connections_from(at)?;
+                self.kill(at)?;
+            }
             (Fault::Restart, _) => self.restart(at)?,
             (Fault::Shutdown, _) => self.shut_down(at)?,
             (Fault::PowerCut, _) => self.cut_power(at)?,

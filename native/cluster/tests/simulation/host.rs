@@ -223,10 +223,18 @@ impl World {
                 record.synced = FrameId::default();
             }
         }
+        // The tests' route divides keys by a remainder, which makes ranges only for 1 and 3 shards.
+        let shards = match at % 2 {
+            1 if self.broken == Some(Broken::ShardsAreNotRanges) => 2,
+            1 if self.habits.has_readers => 1,
+            _ => 3,
+        };
         let engine = match self.kind {
-            Kind::Model => Model::open(disk, &dir, last_frame, self.broken)
-                .map(|engine| Box::new(engine) as Box<dyn Engine>),
-            Kind::Real => Real::open(disk, &dir, identity, last_frame, self.broken)
+            Kind::Model => Model::open(disk, &dir, last_frame, self.broken).map(|mut engine| {
+                engine.applies_slowly = self.habits.has_readers;
+                Box::new(engine) as Box<dyn Engine>
+            }),
+            Kind::Real => Real::open(disk, &dir, (identity, shards), last_frame, self.broken)
                 .map(|engine| Box::new(engine) as _),
         };
         let store = match engine {

@@ -105,6 +105,9 @@ impl World {
         if self.nodes[to].is_old && life == self.nodes[to].life && message.changes().count() > 0 {
             return Err(format!("cluster version exceeded: n{to} is sent a membership change"));
         }
+        if self.nodes[to].is_old && life == self.nodes[to].life && message.is_read_index() {
+            return Err(format!("cluster version exceeded: n{to} is asked for a read index"));
+        }
         let count = message.frames().len() as u64;
         let parcel = Parcel { from, life, cluster, message: wire::encode(message), frames };
         let [first, second] = self.network.delays((from, to), count, self.now, &mut self.rng);

@@ -14,6 +14,7 @@ mod model;
 mod network;
 mod node;
 mod operator;
+mod readers;
 mod real;
 mod seeds;
 mod snapshots;
@@ -25,7 +26,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use broken::Broken;
 use checks::Outcome;
-use world::{Kind, POSITION, Summary, World};
+use world::{Kind, POSITION, READER_SEEDS, Summary, World};
 
 /// A run ends after so many failing seeds.
 const MAX_FAILURES: usize = 20;
@@ -64,7 +65,7 @@ fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> 
     catch_unwind(run).unwrap_or_else(|_| Err("panic: see above".into()))
 }
 
-fn hold_invariants(kind: Kind, seeds: Range<u64>) {
+fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
     if let Some(level) = from_env("FERRIC_TEST_TRACE") {
         let _ = log::set_logger(&Trace).map(|()| log::set_max_level(level));
     }
@@ -76,6 +77,13 @@ fn hold_invariants(kind: Kind, seeds: Range<u64>) {
     let failed: Vec<u64> = seeds.clone().filter(fails).take(MAX_FAILURES).collect();
     assert!(failed.is_empty(), "{failed:?} failed; repeat with `scripts/check simulate --seed`");
     println!("{kind:?}, seeds {seeds:?}: {summary:?}");
+    summary
+}
+
+/// As many seeds, of those that have readers on all nodes.
+fn with_readers(seeds: Range<u64>) -> Range<u64> {
+    let first = READER_SEEDS + seeds.start % READER_SEEDS;
+    first..first + (seeds.end - seeds.start)
 }
 
 #[test]
@@ -86,6 +94,20 @@ fn invariants_hold_with_model_stores() {
 #[test]
 fn invariants_hold_with_real_stores() {
     hold_invariants(Kind::Real, seeds("FERRIC_TEST_STORES", 10));
+}
+
+#[test]
+fn invariants_hold_with_model_stores_and_follower_reads() {
+    let seeds = with_readers(seeds("FERRIC_TEST_SEEDS", 60));
+    let summary = hold_invariants(Kind::Model, seeds.clone());
+    assert!(seeds.count() < 10 || summary.follower_reads > 0);
+}
+
+#[test]
+fn invariants_hold_with_real_stores_and_follower_reads() {
+    let seeds = with_readers(seeds("FERRIC_TEST_STORES", 4));
+    let summary = hold_invariants(Kind::Real, seeds.clone());
+    assert!(seeds.count() < 4 || summary.follower_reads > 0 && summary.scans > 0);
 }
 
 #[test]

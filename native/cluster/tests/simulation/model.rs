@@ -15,6 +15,7 @@ use crate::broken::Broken;
 use crate::checks::{Outcome, Write};
 use crate::disk::{DIR, Disk, Image};
 use crate::store::{Engine, HEADER};
+use crate::world::MAX_KEYS;
 
 /// The file by which the node knows that there is a store.
 pub const MANIFEST: &str = "STORE";
@@ -90,6 +91,15 @@ pub struct Model {
     events: VecDeque<Event>,
     failure: Option<String>,
     broken: Option<Broken>,
+    /// The frames that it has applied whole. Of the next one, it shows the first half.
+    applied: usize,
+    /// Whether applying frames takes a step of its own, after they have been synced.
+    pub applies_slowly: bool,
+    /// The last round of barriers that the node has taken.
+    round: u64,
+    /// The ID of each barrier, its round, and the frame that it waits for once that is known.
+    barriers: Vec<(u64, u64, Option<u64>)>,
+    refused_barriers: Vec<u64>,
 }
 
 impl Model {
@@ -134,6 +144,11 @@ impl Model {
             events: VecDeque::new(),
             failure: None,
             broken,
+            applied: synced,
+            applies_slowly: false,
+            round: 0,
+            barriers: Vec::new(),
+            refused_barriers: Vec::new(),
         })
     }
 
@@ -143,6 +158,12 @@ impl Model {
 
     fn len(&self) -> u64 {
         self.log.borrow().entries.len() as u64
+    }
+
+    /// The last frame that readers may be shown.
+    fn durable(&self) -> u64 {
+        let is_whole = self.term.is_some() || self.broken == Some(Broken::FramesAreNotAtomic);
+        if is_whole { self.commit } else { self.commit.min(self.applied as u64) }
     }
 
     fn seal(&mut self, term: u32, writes: &[Write]) {
@@ -191,12 +212,15 @@ impl Engine for Model {
         if self.failure.is_some() {
             return false;
         }
+        self.applied = self.synced;
         if self.synced < self.len() as usize {
             self.synced = self.len() as usize;
             let last = self.log.borrow().entries[self.synced - 1].at();
             self.events.push_back(Event::Written(last.number, last.incarnation));
         }
-        let Some((term, writes)) = self.term.zip(self.unsealed.take()) else { return false };
+        let Some((term, writes)) = self.term.zip(self.unsealed.take()) else {
+            return self.applies_slowly && self.term.is_none() && self.applied < self.synced;
+        };
         self.seal(term, &writes);
         true
     }
@@ -245,6 +269,55 @@ impl Engine for Model {
         let log = self.log.borrow();
         let find = |entry: &Entry| Some((entry.writes().rfind(is_wanted)?.id, entry.at().number));
         Some(log.entries.iter().rev().find_map(find).unwrap_or_default())
+    }
+
+    fn read_all(&self) -> Option<(Vec<u64>, bool)> {
+        let (log, mut ids, mut newest) = (self.log.borrow(), vec![0; MAX_KEYS as usize], 0);
+        let whole = if self.term.is_some() { log.entries.len() } else { self.applied };
+        for (index, entry) in log.entries.iter().enumerate().take(whole + 1) {
+            let count = entry.writes().count();
+            for write in entry.writes().take(if index < whole { count } else { count / 2 }) {
+                (ids[write.key as usize], newest) = (write.id, index as u64 + 1);
+            }
+        }
+        Some((ids, newest <= self.durable()))
+    }
+
+    fn scan(&self, _: u64) -> Option<(Vec<u64>, u64)> {
+        None
+    }
+
+    fn request_barrier(&mut self, id: u64) -> bool {
+        self.barriers.push((id, self.round + 1, None));
+        self.events.push_back(Event::BarrierWanted);
+        true
+    }
+
+    fn take_barrier(&mut self) -> Option<u64> {
+        self.round = self.barriers.last().map(|it| it.1).filter(|round| *round > self.round)?;
+        Some(self.round)
+    }
+
+    fn grant_barrier(&mut self, number: u64) {
+        let number = if self.broken == Some(Broken::BarrierIsPassedEarly) { 0 } else { number };
+        let round = self.barriers.iter_mut().filter(|it| it.1 == self.round);
+        round.for_each(|it| it.2 = Some(number));
+    }
+
+    fn refuse_barrier(&mut self, round: u64) {
+        let refused = self.barriers.extract_if(.., |it| it.1 <= round);
+        self.refused_barriers.extend(refused.map(|it| it.0));
+    }
+
+    fn take_ended_barriers(&mut self) -> Vec<(u64, bool)> {
+        let durable = self.durable();
+        let passed = self.barriers.extract_if(.., |it| it.2.is_some_and(|it| it <= durable));
+        let refused = self.refused_barriers.drain(..).map(|id| (id, false));
+        passed.map(|it| (it.0, true)).chain(refused).collect()
+    }
+
+    fn end_of(&self, frame: &FrameAt) -> u64 {
+        frame.number
     }
 
     fn written_position(&self) -> u64 {

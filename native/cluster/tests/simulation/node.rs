@@ -262,6 +262,9 @@ impl World {
             match event {
                 Event::Sealed(frame) if frame.number != store.last().number => {
                     store.frames.push(frame_of(&frame));
+                    let end = store.engine.end_of(&frame);
+                    let writes = store.unsealed.extract_if(.., |(position, _)| *position <= end);
+                    self.readers.note_frame(frame_of(&frame).id, writes.map(|it| it.1).collect());
                 }
                 Event::Written(number, term) => {
                     record.synced = FrameId { number, term: term.into() };
@@ -347,6 +350,7 @@ impl World {
         }
         match event {
             Some(event) => self.tell(at, event),
+            None if self.habits.has_readers => self.check_node(at).and_then(|()| self.run_node(at)),
             None => self.run_node(at),
         }
     }
@@ -366,6 +370,7 @@ impl World {
         }
         for number in store.checked + 1..=store.commit {
             let frame = store.frame(number).ok_or(format!("lost frame: {number} is committed"))?;
+            self.readers.committed.insert((number, frame.id.term));
             if let Some(bytes) = store.engine.read_frame(frame) {
                 history.commit(frame.id, crc32c::crc32c(&bytes[HEADER..]).into())?;
             }
@@ -383,8 +388,9 @@ impl World {
         if process.board.status.lock().standing != Standing::Seeking {
             history.check_applied(commit, record.members_of)?;
         }
+        drop(store);
+        self.finish_reads(at)?;
         if elected.is_some() {
-            drop(store);
             self.summary.elections += 1;
             if self.is_troubled && self.rng.f64() < self.habits.isolated_leaders {
                 self.network.isolate(at, &mut self.rng);

@@ -2,7 +2,7 @@
 //! does for both kinds of [`Engine`] what `follower.rs` does in production.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use crate::checks::{Outcome, Reply, Write};
 use crate::disk::{Fate, Image};
+use crate::readers::Read;
 
 /// Bytes at the start of a frame in which replicas may differ.
 pub const HEADER: usize = 64;
@@ -21,7 +22,7 @@ pub const HEADER: usize = 64;
 /// What the simulation needs of a storage engine. Positions are the engine's own.
 pub trait Engine {
     fn log_end(&self) -> LogEnd;
-    /// The next [`Event::Sealed`] or [`Event::Written`].
+    /// The next [`Event::Sealed`], [`Event::Written`] or [`Event::BarrierWanted`].
     fn next_event(&mut self) -> Option<Event>;
     fn receive(&mut self, frames: &[u8]) -> Outcome;
     fn lead(&mut self, term: u32) -> Outcome;
@@ -39,6 +40,19 @@ pub trait Engine {
     fn write(&mut self, write: Write) -> Option<u64>;
     /// The ID of the last write to a key, or 0, and the position that the reply waits for.
     fn read(&self, key: u64) -> Option<(u64, u64)>;
+    /// The ID of the last write to each key, and whether a follower may show them.
+    fn read_all(&self) -> Option<(Vec<u64>, bool)>;
+    /// A few keys from a cursor on, and the next cursor. Only real stores have cursors.
+    fn scan(&self, cursor: u64) -> Option<(Vec<u64>, u64)>;
+    /// Returns false if the barrier is refused at once.
+    fn request_barrier(&mut self, id: u64) -> bool;
+    fn take_barrier(&mut self) -> Option<u64>;
+    fn grant_barrier(&mut self, number: u64);
+    fn refuse_barrier(&mut self, round: u64);
+    /// The IDs of the barriers that have ended, each with whether it was passed.
+    fn take_ended_barriers(&mut self) -> Vec<(u64, bool)>;
+    /// The highest position of a write in this frame.
+    fn end_of(&self, frame: &FrameAt) -> u64;
     fn written_position(&self) -> u64;
     fn is_committed(&self, position: u64) -> bool;
     /// Does some of its background work: compaction, checkpoints or a scrub.
@@ -76,6 +90,10 @@ pub struct Store {
     pub replies: Vec<(u64, u64, Reply)>,
     /// The last ticket that was given out, that the node has taken, and that it has confirmed.
     pub tickets: [u64; 3],
+    /// Writes that are in no frame yet, with their positions.
+    pub unsealed: Vec<(u64, Write)>,
+    /// The reads that wait, by the IDs of their barriers, each with the history that it began in.
+    pub readers: BTreeMap<u64, (usize, Read)>,
 }
 
 impl Store {
@@ -95,6 +113,8 @@ impl Store {
             is_full: false,
             replies: Vec::new(),
             tickets: [0; 3],
+            unsealed: Vec::new(),
+            readers: BTreeMap::new(),
         }
     }
 
@@ -224,6 +244,18 @@ impl machine::Store for Handle {
 
     fn confirm(&mut self, ticket: u64) {
         self.change(|store| store.tickets[2] = ticket);
+    }
+
+    fn take_barrier(&mut self) -> Option<u64> {
+        self.0.borrow_mut().engine.take_barrier()
+    }
+
+    fn grant_barrier(&mut self, number: u64) {
+        self.change(|store| store.engine.grant_barrier(number));
+    }
+
+    fn refuse_barrier(&mut self, round: u64) {
+        self.change(|store| store.engine.refuse_barrier(round));
     }
 }
 

@@ -14,6 +14,7 @@ use crate::model::STRIDE;
 use crate::network::Network;
 use crate::node::{Input, Node, Record};
 use crate::operator::Operator;
+use crate::readers::Readers;
 use crate::seeds::{SEED_WRITES, write_seed};
 
 pub const MAX_NODES: usize = 5;
@@ -22,6 +23,9 @@ pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
 /// For how long faults happen, and how long the cluster and its operator have afterwards.
 pub const TROUBLE_MS: u64 = 15_000;
 const RECOVERY_MS: u64 = 45_000;
+/// From this seed on, runs have [`Habits::has_readers`]. Lower seeds that once showed a bug keep
+/// their runs.
+pub const READER_SEEDS: u64 = 1_000_000_000;
 
 thread_local! {
     /// The time, and the node that ran last, for the log.
@@ -42,6 +46,7 @@ pub enum Due {
     Host,
     Work,
     Transfer,
+    Reader,
     /// A pause or a hang ends.
     Resume,
     Arrival(Box<Parcel>),
@@ -66,10 +71,12 @@ pub struct Habits {
     pub mixes_timeouts: bool,
     /// How many stores or data directories may still be destroyed.
     pub losses: u32,
+    /// Clients read on followers too, and nodes notice when a connection ends.
+    pub has_readers: bool,
 }
 
 impl Habits {
-    fn new(rng: &mut Rng, nodes: usize, kind: Kind) -> Habits {
+    fn new(rng: &mut Rng, nodes: usize, kind: Kind, has_readers: bool) -> Habits {
         let kept = match kind {
             Kind::Model => [0, 4 * STRIDE, 30 * STRIDE, 1 << 30],
             Kind::Real => [0, 70_000, 300_000, 1 << 30],
@@ -86,6 +93,7 @@ impl Habits {
             kept: kept[rng.usize(..4)],
             mixes_timeouts: rng.bool(),
             losses: [0, 1, 2, 5][rng.usize(..4)],
+            has_readers,
         }
     }
 }
@@ -95,6 +103,8 @@ impl Habits {
 pub struct Summary {
     pub frames: u64,
     pub replies: u64,
+    pub follower_reads: u64,
+    pub scans: u64,
     pub elections: u64,
     pub starts: u64,
     pub snapshots: u64,
@@ -113,6 +123,7 @@ pub struct World {
     pub network: Network,
     pub operator: Operator,
     pub histories: Vec<History>,
+    pub readers: Readers,
     pub summary: Summary,
     /// By time, and then in the order of scheduling: the node, its life, and what happens to it.
     queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
@@ -137,7 +148,8 @@ impl World {
     pub fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=MAX_NODES);
-        let habits = Habits::new(&mut rng, count, kind);
+        let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
+        let habits = Habits::new(&mut rng, count, kind, has_readers);
         let (usual_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),
@@ -159,6 +171,7 @@ impl World {
             network: Network::new(&mut rng),
             operator: Operator::default(),
             histories: Vec::new(),
+            readers: Readers::default(),
             summary: std::mem::take(summary),
             queue: BTreeMap::new(),
             scheduled: 0,
@@ -287,6 +300,7 @@ impl World {
                 Due::Host => self.run_host(at)?,
                 Due::Work => self.work(at)?,
                 Due::Transfer => self.continue_transfer(at)?,
+                Due::Reader => self.run_reader(at)?,
                 Due::Arrival(parcel) => self.arrive(at, *parcel)?,
                 Due::Resume => {
                     // Clients come before the node learns what it has missed.
@@ -313,7 +327,24 @@ impl World {
         for _ in 0..if serving.len() > 1 { 10 } else { 2 } {
             serving.iter().try_for_each(|at| self.run_client(*at))?;
         }
+        if self.habits.has_readers {
+            // Some arrive while those writes are being replicated.
+            for delay in [self.rng.u64(1..30), self.rng.u64(1..30)] {
+                let at = self.rng.usize(..self.nodes.len());
+                self.plan(at, delay, Due::Reader);
+            }
+        }
         Ok(())
+    }
+
+    /// Whether a node that serves may read without a barrier.
+    fn may_read(&self, at: usize) -> bool {
+        let node = &self.nodes[at];
+        // The last two confirm their replies, or never vote early.
+        node.process.as_ref().is_some_and(|it| it.board.has_read_lease(|| node.now_ms(self.now)))
+            || self.breaks(Broken::ReadsIgnoreTheReadLease)
+            || self.habits.read_index
+            || !self.habits.has_readers
     }
 
     fn run_client(&mut self, at: usize) -> Outcome {
@@ -328,10 +359,15 @@ impl World {
             if !store.is_full
                 && let Some(position) = store.engine.write(write)
             {
+                store.unsealed.push((position, write));
                 store.replies.push((position, 0, Reply { write, at_least: 0 }));
                 self.plan_work(at);
             }
             return Ok(());
+        }
+        if !self.may_read(at) {
+            drop(store);
+            return self.run_reader(at);
         }
         let Some((id, position)) = store.engine.read(key) else { return Ok(()) };
         let reply =

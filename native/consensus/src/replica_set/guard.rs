@@ -63,7 +63,7 @@ impl ReplicaSet {
                 let handed_over = message.context == CAMPAIGN_TRANSFER;
                 let is_free =
                     self.promised_ticks == 0 && self.silence >= self.settings.election_ticks;
-                let silence = self.leads() || is_free;
+                let silence = self.leads() || is_free || self.has_lost_leader();
                 self.lacking.is_some() || !handed_over && !silence
             }
             _ => false,

@@ -42,6 +42,7 @@ impl ReplicaSet {
         self.waiting.clear();
         self.written = None;
         self.reads.reset();
+        self.read_index.reset();
         self.lease = Lease::default();
         self.role = Some((role, term));
         actions.role = Some(role);

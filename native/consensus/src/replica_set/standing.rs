@@ -4,8 +4,8 @@ use super::ReplicaSet;
 use crate::frame::Frame;
 
 impl ReplicaSet {
-    /// Until when this node may answer what it has read, without asking anybody; `None` if it may not. By the clock of
-    /// [`ReplicaSet::tick`].
+    /// Until when no other leader is elected, unless a majority loses its connection from this one;
+    /// `None` if that may happen now. By the clock of [`ReplicaSet::tick`].
     #[must_use]
     pub fn serves_until(&self) -> Option<u64> {
         let raft = &self.raft.raft;

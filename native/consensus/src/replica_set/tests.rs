@@ -1,6 +1,8 @@
 //! Single situations, among members whose disks take no time.
 
+mod failover;
 mod faults;
+mod read_index;
 
 use super::*;
 
@@ -17,6 +19,8 @@ struct Group {
     /// The disks of these do not finish.
     slow: Vec<u64>,
     now: u64,
+    /// The read indexes that have been found, each with its member.
+    read_indexes: Vec<(u64, u64)>,
 }
 
 fn settings(node: u64) -> Settings {
@@ -27,6 +31,7 @@ fn settings(node: u64) -> Settings {
         election_ticks: ELECTION,
         seed: node,
         promised_ms: 0,
+        trusts_lease: true,
     }
 }
 
@@ -43,6 +48,7 @@ impl Group {
             away: Vec::new(),
             slow: Vec::new(),
             now: 1,
+            read_indexes: Vec::new(),
         }
     }
 
@@ -66,6 +72,7 @@ impl Group {
             self.logs[at].extend(came.iter().filter(|frame| frame.id.number >= from));
         }
         self.under_way.extend(actions.send);
+        self.read_indexes.extend(actions.read_index.map(|index| (id, index)));
         if let Some(ballot) = actions.ballot {
             let actions = self.set(id).ballot_written(ballot);
             self.act(id, actions, &[]);

@@ -7,7 +7,7 @@ use super::{Access, Entry};
 use crate::chains::Chain;
 use crate::error::{Contended, ReadError, WriteError};
 use crate::index::{Slot, Window};
-use crate::meta::Meta;
+use crate::meta::{End, Meta};
 use crate::missing::Part;
 use crate::record::in_memory::RecordRef;
 use crate::shard::{Name, Shard, Space};
@@ -89,13 +89,13 @@ impl Access<'_> {
 
     /// The sum of a figure of a key space over all shards.
     fn sum(&mut self, space: u16, figure: impl Fn(&Space) -> u64) -> Result<u64, Contended> {
-        self.depend_on_tail();
         let mut sum = 0;
         for number in self.every_shard() {
             let shard = self.hold(number)?;
             sum += figure(&shard.spaces[usize::from(space)]);
             self.let_go(shard);
         }
+        self.depend_on_tail();
         Ok(sum)
     }
 
@@ -318,24 +318,30 @@ impl Access<'_> {
                 let header = record.header();
                 // SAFETY: the caller holds the shard's lock while the slices are used.
                 let (key, value) = unsafe { record.content(&header) };
-                if !header.end().is_over(self.now_ms) {
+                if self.is_live(header.end()) {
                     let meta = Meta::of(&header);
                     visit(key, Entry { meta, value, object: None, idle_seconds });
                 }
             }
             Visit::Chain(chain) => {
                 let (meta, object) = (chain.meta, chain.object.as_deref());
-                if !meta.end().is_over(self.now_ms) {
+                if self.is_live(meta.end()) {
                     let value = object.map_or(&[][..], |object| object.bytes());
                     visit(&chain.key, Entry { meta, value, object, idle_seconds });
                 }
             }
             Visit::Named(Name { key, meta }) | Visit::Lost(Name { key, meta }) => {
-                if !meta.end().is_over(self.now_ms) {
+                if self.is_live(meta.end()) {
                     visit(key, Entry { meta: *meta, value: &[], object: None, idle_seconds });
                 }
             }
         }
+    }
+
+    fn is_live(&self, end: End) -> bool {
+        let is_over = end.is_over(self.now_ms);
+        self.met_expired.set(self.met_expired.get() || is_over);
+        !is_over
     }
 
     /// A random live key; `seed` determines the choice.

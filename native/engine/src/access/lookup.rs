@@ -148,7 +148,9 @@ impl Locked<'_, '_> {
         self.access.depend_on(found.changed);
         let end = found.meta.end();
         if end.is_over(self.access.now_ms) {
-            if self.access.is_expiry_held() {
+            // On a follower, later frames may still change the key: the leader's clock decides.
+            if self.access.is_expiry_held() || self.access.core.log.follows() {
+                self.access.met_expired.set(true);
                 return Ok(None);
             }
             // A crash that loses this record could bring an older one back.

@@ -1,5 +1,6 @@
 //! Reading and writing: what a batch of commands uses while it runs.
 
+use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ mod changes;
 mod cursor;
 mod enter;
 mod find;
+mod follower;
 mod keyspace;
 mod loan;
 mod locks;
@@ -36,6 +38,7 @@ mod victims;
 mod write;
 
 pub use loan::Loan;
+pub use follower::FollowerRead;
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
 pub use pages::Keep;
@@ -84,9 +87,13 @@ impl From<Key<'_>> for Hint {
 pub struct Access<'e> {
     core: &'e Core,
     guard: Guard,
-    /// The time that expiry is judged by: `clock_ms`, or 0 while a log is replayed.
+    /// The time that expiry is judged by: `clock_ms + margin_ms`, or 0 while a log is replayed.
     now_ms: u64,
     clock_ms: u64,
+    /// 0, except during a [`FollowerRead`].
+    margin_ms: u64,
+    /// A key that has expired was left in place and counted as missing.
+    met_expired: Cell<bool>,
     /// The second with which accesses to keys are recorded.
     now_s: u32,
     patience: Option<Duration>,
@@ -130,6 +137,8 @@ impl<'e> Access<'e> {
             guard: crossbeam_epoch::pin(),
             now_ms,
             clock_ms: now_ms,
+            margin_ms: 0,
+            met_expired: Cell::new(false),
             now_s: core.time.steady_s(now_ms),
             patience: None,
             looked_for: Duration::ZERO,
@@ -179,14 +188,14 @@ impl<'e> Access<'e> {
 
     /// The time that expiry times are compared with: the batch's clock, or 0 during a replay.
     pub fn expiry_clock_ms(&self) -> u64 {
-        self.now_ms
+        self.now_ms.min(self.clock_ms)
     }
 
     /// Makes expired keys count as live. The caller needs an [`ExpiryHold`](crate::ExpiryHold),
     /// or they may be removed between two commands.
     #[inline]
     pub fn set_replaying(&mut self, replaying: bool) {
-        self.now_ms = if replaying { 0 } else { self.clock_ms };
+        self.now_ms = if replaying { 0 } else { self.clock_ms + self.margin_ms };
     }
 
     /// Whether expired data must stay, because somebody replays a log.

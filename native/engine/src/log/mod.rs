@@ -6,6 +6,7 @@
 //! and nobody waits for a timer.
 
 mod admission;
+mod barrier;
 mod buffer;
 mod committer;
 mod confirm;
@@ -35,6 +36,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::agreement::Agreement;
 use admission::Admission;
 pub(crate) use admission::{Grant, TIERS, Tier};
+use barrier::Barriers;
 pub(crate) use buffer::Buffer;
 pub(crate) use committer::{Committer, commit_here, run as run_committer};
 use confirm::Confirmations;
@@ -162,6 +164,9 @@ pub(crate) struct Log {
     agreement: Option<Arc<dyn Agreement>>,
     pending: Mutex<Pending>,
     confirmations: Option<Confirmations>,
+    barriers: Barriers,
+    /// The end of the frames that were not known to be committed when the store was opened.
+    recovered_end: AtomicU64,
     /// Another store takes the writes, and this one gets its frames.
     follows: AtomicBool,
     /// Called with the number of a segment whose last frame is durable.
@@ -222,6 +227,8 @@ impl Log {
             pending: Mutex::default(),
             confirmations: (options.agreement.as_ref())
                 .and_then(|agreement| agreement.confirms_reads().then(Confirmations::default)),
+            barriers: Barriers::default(),
+            recovered_end: AtomicU64::new(0),
             follows: AtomicBool::new(options.agreement.is_some()),
             sealed: OnceLock::new(),
             advanced: OnceLock::new(),
@@ -648,6 +655,7 @@ impl Log {
         self.hold().closed = true;
         self.handover.stop();
         // No further grant will release them.
+        self.barriers.waiters.fail(&Failure("the store is closed".into()));
         self.release_room_waiters();
         self.tell_called();
     }
@@ -658,6 +666,7 @@ impl Log {
         self.failed.store(true, Ordering::Release);
         self.durability_waiters.fail(failure);
         self.room_waiters.fail(failure);
+        self.barriers.waiters.fail(failure);
         self.confirmations.iter().for_each(|held| held.waiters.fail(failure));
         self.tell_called();
     }

@@ -63,8 +63,15 @@ impl Log {
             self.set_durable(first);
             let mut pending = self.pending.lock();
             pending.marks.extend(marks);
+            let end = pending.marks.back().map_or(0, |last| last.position);
+            self.recovered_end.store(end, Ordering::Relaxed);
             pending.full.extend(unagreed.full);
         }
+    }
+
+    /// Where those frames end; 0 without any.
+    pub(crate) fn recovered_end(&self) -> Lsn {
+        self.recovered_end.load(Ordering::Relaxed)
     }
 
     /// Whether other stores have the same log.
@@ -133,8 +140,11 @@ impl Log {
     }
 
     fn set_durable(&self, mark: Mark) {
-        *self.mark.lock() = mark;
+        // Whoever sees the mark must see the position too.
+        let mut published = self.mark.lock();
+        *published = mark;
         let before = self.durable.swap(mark.position, Ordering::AcqRel);
+        drop(published);
         if let Some((step, advanced)) = self.advanced.get()
             && before / step != mark.position / step
         {
@@ -152,6 +162,7 @@ impl Log {
         self.note_sync(now_ms);
         self.durability_waiters.release(position);
         self.release_confirmed();
+        self.release_barriers();
         self.release_room_waiters();
         self.tell_called();
     }

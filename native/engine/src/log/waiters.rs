@@ -46,6 +46,12 @@ impl Waiters {
         all.into_iter().for_each(|(_, waiter)| waiter(Err(failure.clone())));
     }
 
+    /// The same for those who wait for `last` or less.
+    pub(crate) fn fail_up_to(&self, last: Lsn, failure: &Failure) {
+        let due: Vec<_> = self.list.lock().extract_if(.., |(lsn, _)| *lsn <= last).collect();
+        due.into_iter().for_each(|(_, waiter)| waiter(Err(failure.clone())));
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.list.lock().is_empty()
     }

@@ -16,6 +16,7 @@ use std::ops::Range;
 
 use crossbeam_epoch as epoch;
 
+pub use crate::access::FollowerRead;
 pub use crate::agreement::{Agreement, FrameAt, LogEnd};
 pub use crate::record::manifest::Identity;
 pub use receive::ReceiveError;
@@ -23,7 +24,7 @@ pub use receive::ReceiveError;
 use crate::Lsn;
 use crate::engine::Engine;
 use crate::error::{CloseError, Failure};
-use crate::log::Write;
+use crate::log::{Waiter, Write};
 use crate::record::Kind;
 use crate::record::frame;
 use crate::scrub::{Corruption, VerifyError, is_loss};
@@ -56,6 +57,41 @@ impl Engine {
     /// A round that began after this ticket was taken has confirmed that this store leads.
     pub fn confirm(&self, ticket: Lsn) {
         self.core().log.confirm(ticket);
+    }
+
+    /// Whether another store takes the writes.
+    pub fn follows(&self) -> bool {
+        self.core().log.follows()
+    }
+
+    /// Has `waiter` called once every write that was acknowledged before this call is durable in
+    /// this store, or with an error if that cannot be established soon. Without a waiter, this only
+    /// lowers [`Engine::staleness_ms`]. Returns false, and drops the waiter, if the store is known
+    /// to lag or is closed.
+    pub fn read_barrier(&self, waiter: Option<Waiter>) -> bool {
+        self.core().log.request_barrier(self.core().time.steady_ms(), waiter)
+    }
+
+    /// This store has every write that was acknowledged at least so many milliseconds ago.
+    pub fn staleness_ms(&self) -> Option<u64> {
+        let fresh_at_ms = self.core().log.fresh_at_ms()?;
+        // Both times are rounded down.
+        Some(self.core().time.steady_ms().saturating_sub(fresh_at_ms) + 1)
+    }
+
+    /// Begins a round for all barriers that have been requested, if any, and returns its number.
+    pub fn take_barrier(&self) -> Option<u64> {
+        self.core().log.take_barrier()
+    }
+
+    /// `frame` was the commit index at some moment after the last round was taken.
+    pub fn grant_barrier(&self, frame: u64) {
+        self.core().log.grant_barrier(frame);
+    }
+
+    /// Fails the barriers up to this round that have not been passed.
+    pub fn refuse_barrier(&self, round: u64) {
+        self.core().log.refuse_barrier(round);
     }
 
     /// Merging leaves the log alone from `address` on: other stores may lack it.

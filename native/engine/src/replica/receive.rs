@@ -54,7 +54,6 @@ impl Engine {
         let core = self.core();
         for Received { at, records, mark, written_ms, holds_expiry } in received {
             core.log.expiry_holds.follow(*holds_expiry);
-            core.time.follow(*written_ms);
             let mut records = frame::records(frames, at.address, *records);
             let mut access = self.enter(*written_ms);
             access.set_commits(true);
@@ -80,6 +79,8 @@ impl Engine {
                 }
             }
             drop(access);
+            // Not earlier: the sweep would remove keys whose expiry this frame postpones.
+            core.time.follow(*written_ms);
             // Only now: a checkpoint that begins behind it must show its records.
             core.log.entered(*mark, core.time.now_ms());
             frames = &frames[at.len as usize..];

@@ -17,6 +17,8 @@ use crate::common::rng::Rng;
 use crate::common::watch::{checkpoint, merge, with_lists};
 use crate::common::{first_seed, get, put, quiet, rounds, wait};
 
+mod reads;
+
 const SHARDS: u16 = 2;
 
 /// What a store tells of its frames.

@@ -11,6 +11,7 @@ use crate::common::list::{KIND, List, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::{NOW, key, run};
+use crate::world::MAX_KEYS;
 
 /// The key space of the journals: the others are emptied now and then.
 const JOURNALS: u16 = 3;
@@ -64,6 +65,32 @@ pub fn journal(engine: &Engine, journal: u64) -> Result<(Vec<u64>, Lsn), ReadErr
             entry.map_or(Vec::new(), |entry| strings(&entry).iter().map(id).collect())
         })
     })
+}
+
+/// The last command in each journal, and whether a follower may show that.
+pub fn newest_of_all(engine: &Engine, journals: u64) -> Result<(Vec<u64>, bool), ReadError> {
+    let read = |access: &mut Access<'_>| {
+        let (read, mut ids) = (access.begin_follower_read(), Vec::new());
+        for name in (0..journals).map(name) {
+            let key = key(engine, access, JOURNALS, &name);
+            let last = access.read(&key, true, |entry| strings(&entry?).pop())?;
+            ids.push(last.map_or(0, |it| u64::from_le_bytes(it[..8].try_into().expect("eight"))));
+        }
+        Ok((ids, access.end_follower_read(read)))
+    };
+    run(engine, NOW, read).map(|(found, _)| found)
+}
+
+/// A few journals from a cursor on, and the next cursor.
+pub fn scan(engine: &Engine, cursor: u64) -> Result<(Vec<u64>, u64), ReadError> {
+    let scan = |access: &mut Access<'_>| {
+        let mut found = Vec::new();
+        let next = access.scan_names(JOURNALS, cursor, 2, &mut |key, _| {
+            found.extend((0..MAX_KEYS).find(|journal| name(*journal) == key));
+        })?;
+        Ok((found, next))
+    };
+    run(engine, NOW, scan).map(|(page, _)| page)
 }
 
 /// All commands in the journals, in order. An error if the store does not show their effects.

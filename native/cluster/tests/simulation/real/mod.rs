@@ -59,6 +59,10 @@ impl Agreement for Listener {
         self.push(Event::Written(number, term));
         self.is_writing.store(false, Ordering::Release);
     }
+
+    fn barrier_wanted(&self) {
+        self.push(Event::BarrierWanted);
+    }
 }
 
 pub struct Real {
@@ -69,13 +73,14 @@ pub struct Real {
     compaction: Option<Receiver<Outcome>>,
     backups: Rc<RefCell<Vec<(PathBuf, Image)>>>,
     broken: Option<Broken>,
+    ended_barriers: Arc<Mutex<Vec<(u64, bool)>>>,
 }
 
 impl Real {
     pub fn open(
         disk: &Disk,
         dir: &Path,
-        identity: Identity,
+        (identity, shards): (Identity, u16),
         last_frame: Option<u64>,
         broken: Option<Broken>,
     ) -> Outcome<Real> {
@@ -86,6 +91,7 @@ impl Real {
             agreement: Some(Arc::clone(&listener) as _),
             identity: Some(identity),
             last_frame,
+            shards,
             merge_rate: 0,
             ..with_lists(quiet(Arc::new(disk.io.clone())))
         };
@@ -97,6 +103,7 @@ impl Real {
             compaction: None,
             backups: Rc::clone(&disk.backups),
             broken,
+            ended_barriers: Arc::default(),
         })
     }
 
@@ -186,6 +193,39 @@ impl Engine for Real {
     fn read(&self, key: u64) -> Option<(u64, u64)> {
         let (ids, position) = clients::journal(&self.engine, key).ok()?;
         Some((ids.last().copied().unwrap_or(0), position))
+    }
+
+    fn read_all(&self) -> Option<(Vec<u64>, bool)> {
+        clients::newest_of_all(&self.engine, MAX_KEYS).ok()
+    }
+
+    fn scan(&self, cursor: u64) -> Option<(Vec<u64>, u64)> {
+        clients::scan(&self.engine, cursor).ok()
+    }
+
+    fn request_barrier(&mut self, id: u64) -> bool {
+        let ended = Arc::clone(&self.ended_barriers);
+        self.engine.read_barrier(Some(Box::new(move |it| ended.lock().push((id, it.is_ok())))))
+    }
+
+    fn take_barrier(&mut self) -> Option<u64> {
+        self.engine.take_barrier()
+    }
+
+    fn grant_barrier(&mut self, number: u64) {
+        self.engine.grant_barrier(number);
+    }
+
+    fn refuse_barrier(&mut self, round: u64) {
+        self.engine.refuse_barrier(round);
+    }
+
+    fn take_ended_barriers(&mut self) -> Vec<(u64, bool)> {
+        std::mem::take(&mut self.ended_barriers.lock())
+    }
+
+    fn end_of(&self, frame: &FrameAt) -> u64 {
+        frame.address + frame.len
     }
 
     fn written_position(&self) -> u64 {
