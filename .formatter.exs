@@ -4,7 +4,7 @@
     "{mix,cargo_compiler,.formatter}.exs",
     "{bench,config,lib,test}/**/*.{ex,exs}",
     "scripts/lib/adapters/**/*.exs",
-    "examples/embedding/{mix,.formatter}.exs",
-    "examples/embedding/{config,lib,test}/**/*.{ex,exs}"
+    "examples/*/{mix,.formatter}.exs",
+    "examples/*/{config,lib,test}/**/*.{ex,exs}"
   ]
 ]

@@ -9,6 +9,14 @@ defmodule FerricStore.Error do
 
   @type t :: %__MODULE__{message: String.t(), code: String.t()}
 
+  @unknown [
+    "ERR another node leads now; the command may or may not",
+    "ERR the log could not be synced",
+    "ERR the store has been stopped, what became",
+    "TIMEOUT the log was not synced in time",
+    "TIMEOUT the leader did not answer in time"
+  ]
+
   @impl Exception
   def exception(message) when is_binary(message) do
     [code | _rest] = String.split(message, " ", parts: 2)
@@ -27,6 +35,22 @@ defmodule FerricStore.Error do
   @spec unwrap({:error, String.t()} | result) :: result when result: term()
   def unwrap({:error, message}) when is_binary(message), do: raise(__MODULE__, message)
   def unwrap(result), do: result
+
+  @doc """
+  Whether an error, or its message, leaves open if a write has taken effect. That happens when the
+  leader of a cluster fails during the call, when the disk fails, and after some timeouts. Such a
+  call is safe to repeat if it has the `:once` option.
+
+      iex> FerricStore.Error.unknown_outcome?("TIMEOUT the log was not synced in time; a write may still take effect")
+      true
+      iex> FerricStore.Error.unknown_outcome?({:error, "CLUSTERDOWN This node cannot reach a leader"})
+      false
+  """
+  @spec unknown_outcome?(term()) :: boolean()
+  def unknown_outcome?(%__MODULE__{message: message}), do: unknown_outcome?(message)
+  def unknown_outcome?({:error, message}), do: unknown_outcome?(message)
+  def unknown_outcome?(message) when is_binary(message), do: String.starts_with?(message, @unknown)
+  def unknown_outcome?(_other), do: false
 
   # The result of a caller's function is tagged `:returned` on its way out, because it may look like
   # an error of the store. These two remove the tag.

@@ -6,6 +6,10 @@ defmodule FerricStore.HotCache do
   never reused for that key. A read looks up the current version in the engine's index and uses the
   entry only if it matches, so the cache is never stale.
 
+  On a cluster node that may lag behind the leader, a match counts only after the node has caught up
+  with every acknowledged write. That takes a round trip, which concurrent readers share, but spares
+  transferring and decoding the value.
+
   There are two tables, and new entries go to the young one. When it reaches half of the size limit,
   the old one is emptied and the two swap roles. A hit in the old table moves the entry to the young
   one. Entries in use therefore stay cached, and most reads write nothing.
@@ -15,7 +19,7 @@ defmodule FerricStore.HotCache do
   by the next reader.
   """
 
-  alias FerricStore.Embedded.{Argument, Deadline, Scope}
+  alias FerricStore.Embedded.{Argument, Deadline, Scope, Session}
   alias FerricStore.{Embedded, Native, Store}
 
   @enforce_keys [:tables, :lock, :state, :reads, :half, :prefixes]
@@ -92,10 +96,10 @@ defmodule FerricStore.HotCache do
         if cache != nil and wanted?(wanted?, cache, key) and Scope.current() == nil do
           id = {key, kind, database}
 
-          with :miss <- find(cache, handle, id) do
+          with :miss <- find(cache, store, handle, id) do
             :counters.add(cache.reads, @misses, 1)
             load = fn -> decode.(Scope.run(store, entry, database, [command(kind), key])) end
-            fill(cache, handle, id, load, stays?)
+            fill(cache, {store, handle}, id, load, stays?)
           end
         else
           decode.(Scope.run(store, entry, database, [command(kind), key]))
@@ -145,19 +149,18 @@ defmodule FerricStore.HotCache do
     }
   end
 
-  defp find(%{tables: tables} = cache, handle, {key, _kind, database} = id) do
+  defp find(%{tables: tables} = cache, store, handle, id) do
     young = :atomics.get(cache.state, @young)
 
     case :ets.lookup(elem(tables, young), id) do
       [{_id, version, value, _bytes}] ->
-        current(cache, Native.version_of(handle, database, key), version, value)
+        if current?(store, handle, id, version), do: hit(cache, value), else: :miss
 
       [] ->
         with [{_id, version, value, _bytes} = entry] <- :ets.lookup(elem(tables, 1 - young), id),
-             found when found != :miss <-
-               current(cache, Native.version_of(handle, database, key), version, value) do
+             true <- current?(store, handle, id, version) do
           insert(cache, young, entry)
-          found
+          hit(cache, value)
         else
           _none_or_of_before -> :miss
         end
@@ -167,20 +170,29 @@ defmodule FerricStore.HotCache do
     ArgumentError -> :miss
   end
 
-  defp current(cache, version, version, value) do
+  defp hit(cache, value) do
     :counters.add(cache.reads, @hits, 1)
     value
   end
 
-  defp current(_cache, _other, _version, _value), do: :miss
+  defp current?(store, handle, {key, _kind, database} = id, version) do
+    case Native.version_of(handle, database, key) do
+      ^version -> true
+      {:unconfirmed, ^version} -> Session.catch_up(store, handle) and local(handle, id) == version
+      _other -> false
+    end
+  end
+
+  defp local(handle, {key, _kind, database}),
+    do: with({:unconfirmed, version} <- Native.version_of(handle, database, key), do: version)
 
   # Of the version that the value had before and after it was read.
-  defp fill(cache, handle, {key, _kind, database} = id, load, stays?) do
-    version = Native.version_of(handle, database, key)
+  defp fill(cache, {store, handle}, {key, _kind, _database} = id, load, stays?) do
+    version = local(handle, id)
     value = load.()
 
     if version != nil and keeps?(value) and stays?.(value) and
-         Native.version_of(handle, database, key) == version do
+         current?(store, handle, id, version) do
       bytes = bytes(value) + byte_size(key) + @overhead
       young = :atomics.get(cache.state, @young)
       # A key that is part of a larger binary would keep all of that in memory.

@@ -329,8 +329,20 @@ defmodule FerricStore.Native do
   defnif messages(session)
 
   @doc "A number that a key has for its present value alone; `nil` if there is none, or none in memory."
-  @spec version_of(store(), database :: non_neg_integer(), binary()) :: non_neg_integer() | nil
+  @spec version_of(store(), database :: non_neg_integer(), binary()) ::
+          non_neg_integer() | {:unconfirmed, non_neg_integer()} | nil
   defnif version_of(store, database, key)
+
+  @doc """
+  Sends `{reference, :done}` when this cluster node has every write that was acknowledged before
+  the call, or `{reference, {:failed, reason}}`. An `:unconfirmed` version is current after that.
+  """
+  @spec await_barrier(store(), reference()) :: :waiting | {:failed, String.t()}
+  defnif await_barrier(store, reference)
+
+  @doc "Whether a session waits for the leader's reply to a command that may have had an effect."
+  @spec is_in_doubt(session()) :: boolean()
+  defnif is_in_doubt(session)
 
   @doc "Ends the wait of a client for a key, if it has not ended yet."
   @spec end_wait(session()) :: :ok

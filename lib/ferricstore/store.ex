@@ -19,6 +19,7 @@ defmodule FerricStore.Store do
   """
   @type parts :: %{
           cache: HotCache.t() | nil,
+          clustered: boolean(),
           sandbox: FerricStore.Embedded.Sandbox.t() | nil,
           telemetry: boolean()
         }
@@ -99,6 +100,7 @@ defmodule FerricStore.Store do
     * `:parameters` - initial `CONFIG SET` parameters as pairs of strings, such as
       `{"maxmemory", "1gb"}` and `{"maxmemory-policy", "allkeys-lru"}`. For listener parameters such
       as `tls-port`, this only sets what `CONFIG GET` reports
+    * `:cluster` - makes the store a node of a cluster. See `FerricStore.Cluster.Member`
     * `:clustered` - whether the store belongs to this server's `FerricStore.Cluster`
     * `:background` - whether to return before recovery finishes. The store is usable once `await/2`
       returns
@@ -123,6 +125,13 @@ defmodule FerricStore.Store do
   def start_link(options) when is_function(options, 0), do: start_link(options.())
 
   def start_link(options) do
+    case Keyword.pop(options, :cluster) do
+      {nil, options} -> start_store(options)
+      {cluster, options} -> Cluster.Member.start_link(cluster, options)
+    end
+  end
+
+  defp start_store(options) do
     own_defaults = [
       name: FerricStore,
       background: false,
@@ -428,6 +437,7 @@ defmodule FerricStore.Store do
     %{
       # Tests that share a store would share it, too.
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
+      clustered: state.clustered,
       sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new(state.name)),
       telemetry: !!state.telemetry
     }

@@ -22,7 +22,8 @@ cond do
           missed = FerricStore.PhoenixPubSub.replay(Shop.PubSub, "orders", last)
 
       Messages reach other nodes as they do with `Phoenix.PubSub.PG2`. Each node stores the messages
-      that were broadcast on it. The options are:
+      that were broadcast on it, so only nodes that share a clustered store can replay those of the
+      others. The options are:
 
         * `:history` - the minimum number of messages kept per topic. Defaults to 1,000
         * `:ttl` - seconds after its last message until a topic is deleted. Defaults to one day

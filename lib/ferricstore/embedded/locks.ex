@@ -8,7 +8,7 @@ defmodule FerricStore.Embedded.Locks do
   """
 
   alias FerricStore.Embedded.{Deadline, Optimistic, Scope, Session}
-  alias FerricStore.{Store, Telemetry}
+  alias FerricStore.{Error, Store, Telemetry}
 
   @type error :: {:error, String.t()}
 
@@ -23,9 +23,10 @@ defmodule FerricStore.Embedded.Locks do
 
   @doc """
   Takes a lock for `ttl` milliseconds, waiting for at most `wait`. The value of a `:fenced` lock is
-  its fencing token.
+  its fencing token. A `:renewed` lock lasts as long as its holder, and expires only when that
+  one's node is lost.
   """
-  @spec acquire(Scope.site(), binary(), :fenced | :plain, integer(), timeout()) ::
+  @spec acquire(Scope.site(), binary(), :fenced | :plain | :renewed, integer(), timeout()) ::
           {:ok, t()} | error()
   def acquire(site, key, kind, ttl, wait) do
     until = if wait != :infinity, do: now() + wait
@@ -70,20 +71,25 @@ defmodule FerricStore.Embedded.Locks do
     claim = fn place ->
       with 0 <- Session.reply(place, ["EXISTS", key]),
            {:ok, value} <- value(place, kind),
-           do: take(site, place, key, value, ttl)
+           do: take(site, place, key, value, {kind, ttl})
     end
 
     # The first look spares waiters a session for each attempt.
     outcome =
       with 0 <- Scope.run(site, ["EXISTS", key]), do: Optimistic.watching(site, key, claim)
 
-    with 1 <- outcome, do: nil
+    # A failover ends the watch, or hides what became of the write, although the lock may be free.
+    interrupted? = site.parts.clustered and (outcome == nil or Error.unknown_outcome?(outcome))
+
+    if interrupted? and not Deadline.passed?(),
+      do: try_once(site, key, kind, ttl),
+      else: with(1 <- outcome, do: nil)
   end
 
   # The guard starts first: the holder may be killed while it waits for the disk.
-  defp take(site, place, key, value, ttl) do
+  defp take(site, place, key, value, {_kind, ttl} = lease) do
     holder = self()
-    lock = %{guard: spawn(fn -> guard(holder, site, key, value, ttl) end), value: value}
+    lock = %{guard: spawn(fn -> guard(holder, site, key, value, lease) end), value: value}
     set = ["SET", key, value, "PX", Integer.to_string(ttl)]
 
     # Even in a pipeline, the holder may act only once the lock is durable.
@@ -106,13 +112,14 @@ defmodule FerricStore.Embedded.Locks do
 
   # The deadline may end this wait, because the guard undoes the write.
   defp durably(place, command) do
-    {reply, position} = Session.call(place, command)
+    {reply, position} = Session.undoable(fn -> Session.call(place, command) end)
 
     with :ok <- if(position == 0, do: :ok, else: Session.await_durable(place, position)),
          do: reply
   end
 
-  defp value(_place, :plain), do: {:ok, Base.encode64(:crypto.strong_rand_bytes(18))}
+  defp value(_place, kind) when kind in [:plain, :renewed],
+    do: {:ok, Base.encode64(:crypto.strong_rand_bytes(18))}
 
   # The counter never falls behind the store's clock in microseconds, so tokens keep growing even if
   # it is flushed, evicted, or lost in a crash with `durability: :async`.
@@ -130,26 +137,34 @@ defmodule FerricStore.Embedded.Locks do
     end
   end
 
-  defp guard(holder, site, key, value, ttl) do
-    monitor = Process.monitor(holder)
-    delete = fn -> delete(site, key, value) end
-
-    done? =
-      receive do
-        :cancel -> true
-        {:release, reference} -> tap(delete.(), fn _ -> send(reference, {reference, :done}) end)
-        {:DOWN, ^monitor, :process, _pid, _reason} -> delete.()
-      end
+  defp guard(holder, site, key, value, {kind, ttl}) do
+    delete = fn -> change(site, key, value, ["DEL", key]) end
+    renew = fn -> change(site, key, value, ["PEXPIRE", key, Integer.to_string(ttl)]) end
+    interval = if kind == :renewed, do: div(ttl, 5), else: :infinity
 
     # The store may be restarting. After one more TTL, the lock is left to expire.
-    unless done?, do: poll(fn -> delete.() || nil end, now() + ttl, @longest_pause)
+    unless hold(Process.monitor(holder), delete, renew, interval),
+      do: poll(fn -> delete.() || nil end, now() + ttl, @longest_pause)
   end
 
-  defp delete(site, key, value) do
+  # Returns whether the lock is known to be gone.
+  defp hold(monitor, delete, renew, interval) do
+    receive do
+      :cancel -> true
+      {:release, reference} -> tap(delete.(), fn _ -> send(reference, {reference, :done}) end)
+      {:DOWN, ^monitor, :process, _pid, _reason} -> delete.()
+    after
+      interval ->
+        renew.()
+        hold(monitor, delete, renew, interval)
+    end
+  end
+
+  defp change(site, key, value, command) do
     case Store.entry_or_nil(site.store) do
       {handle, _owner, parts} ->
         site = %{site | handle: handle, parts: parts}
-        is_boolean(if_held(site, key, value, ["DEL", key]))
+        is_boolean(if_held(site, key, value, command))
 
       nil ->
         false

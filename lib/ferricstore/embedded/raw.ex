@@ -92,6 +92,9 @@ defmodule FerricStore.Embedded.Raw do
       upper when upper in @of_transactions ->
         {:stateful, upper}
 
+      upper when upper in ~w(READONLY READWRITE) ->
+        {:stateful, upper}
+
       "CLIENT" when rest != [] ->
         classify_client(upcase(hd(rest)))
 

@@ -30,10 +30,18 @@ defmodule FerricStore.Embedded.Session do
             "ERR the log could not be synced, so the outcome of this write is unknown: " <>
               "this node is no longer the leader"}
   @ended "ERR the store has been stopped"
+  @stopped_in_doubt {:error, @ended <> ", what became of this write is unknown"}
   @unsynced {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
+
+  @unanswered {:error, "TIMEOUT the leader did not answer in time; a write may still take effect"}
+
+  # Writes whose reply tells the caller nothing that it could not find out again.
+  @acknowledged ~w(SET SETEX PSETEX MSET HMSET)
 
   # The process runs commands for the client at its socket, while there is such an entry.
   @socket :ferric_socket
+  # The process is within `undoable/1`.
+  @undoable :ferric_undoable
 
   @doc """
   Runs a command in the store of this name, which has this handle; returns its reply when what it has written is as durable as the
@@ -98,6 +106,34 @@ defmodule FerricStore.Embedded.Session do
   def later({:both, first, last}, second), do: {:both, first, later(last, second)}
   def later(first, second), do: {:both, first, second}
 
+  @doc """
+  Runs `fun` for a caller that undoes a write whose reply it does not get, so the deadline may end
+  any wait for another node.
+  """
+  @spec undoable((() -> result)) :: result when result: term()
+  def undoable(fun) do
+    Process.put(@undoable, true)
+    fun.()
+  after
+    Process.delete(@undoable)
+  end
+
+  @doc "Whether this node has been confirmed to have every write acknowledged before this call."
+  @spec catch_up(Store.name(), Native.store()) :: boolean()
+  def catch_up(store, handle) do
+    timeout = Deadline.limit(:infinity)
+    reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
+
+    case Native.await_barrier(handle, reference) do
+      :waiting ->
+        await(reference, timeout) == :done
+
+      {:failed, _reason} ->
+        Process.demonitor(reference, [:flush])
+        false
+    end
+  end
+
   @doc "Waits until the log is durable up to a position."
   @spec await_durable(place(), waits()) :: :ok | {:error, String.t()}
   def await_durable({store, _database, handle, _session}, position),
@@ -128,7 +164,7 @@ defmodule FerricStore.Embedded.Session do
         :ok
 
       :ended ->
-        {:error, @ended <> ", what became of this write is unknown"}
+        @stopped_in_doubt
 
       :timeout ->
         @unsynced
@@ -264,7 +300,8 @@ defmodule FerricStore.Embedded.Session do
   # `wait` is `:work` if the store has something to do first, or else how long the command blocks.
   defp call_again({store, _database, handle, session} = place, arguments, wait) do
     timeout = Deadline.limit(if wait == :work, do: :infinity, else: wait)
-    late? = Deadline.passed?()
+    # A command that blocks on the leader has to be cancelled there before it can be abandoned.
+    late? = Deadline.passed?() and not (wait == :work and Native.is_in_doubt(session))
     watches? = Process.get(@socket, false)
     reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
 
@@ -272,7 +309,7 @@ defmodule FerricStore.Embedded.Session do
       case Native.await_news(session, reference) do
         # Apart from the others, which are quick only as long as they wait for nothing but the reference.
         :waiting when watches? -> await_or_hang_up(session, reference, timeout)
-        :waiting when wait == :work -> await(reference, timeout)
+        :waiting when wait == :work -> await_work(session, arguments, reference, timeout)
         :waiting -> await_unblocked(session, reference, timeout)
         outcome -> outcome
       end
@@ -282,7 +319,7 @@ defmodule FerricStore.Embedded.Session do
     case outcome do
       :done -> resume(place, arguments, late?)
       :timeout -> abandon(place)
-      _ended -> {stopped(), 0}
+      _ended -> {if(Native.is_in_doubt(session), do: @stopped_in_doubt, else: stopped()), 0}
     end
   end
 
@@ -296,10 +333,32 @@ defmodule FerricStore.Embedded.Session do
   end
 
   # The session remembers its unfinished command, so it cannot be used for another one.
-  defp abandon(place) do
+  defp abandon({_store, _database, _handle, session} = place) do
+    error = if Native.is_in_doubt(session), do: @unanswered, else: timed_out()
     close(place)
-    {timed_out(), 0}
+    {error, 0}
   end
+
+  # As in `await_reply/4`, the reply to a write that the leader may have run can be the only copy.
+  # Forwarding ends that wait itself when the leader is lost.
+  defp await_work(session, arguments, reference, timeout) do
+    receive do
+      {^reference, outcome} -> outcome
+      {:DOWN, ^reference, _process, _pid, _reason} -> :ended
+    after
+      timeout ->
+        must_wait? = Native.is_in_doubt(session) and not dispensable?(arguments)
+        await(reference, if(must_wait?, do: :infinity, else: 0))
+    end
+  end
+
+  defp dispensable?([name | rest]) do
+    name = String.upcase(name, :ascii)
+    gets? = Enum.any?(Enum.drop(rest, 2), &(byte_size(&1) == 3 and String.upcase(&1) == "GET"))
+    name == "ONCE" or (name in @acknowledged and not gets?) or Process.get(@undoable, false)
+  end
+
+  defp dispensable?(_json), do: false
 
   defp timed_out, do: {:error, "TIMEOUT the command did not finish in time"}
 

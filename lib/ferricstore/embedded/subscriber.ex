@@ -98,7 +98,7 @@ defmodule FerricStore.Embedded.Subscriber do
   end
 
   # Gives up a session that no longer works. The signal about an overflow can come late or twice, so
-  # it is the session that is asked.
+  # it is the session that is asked, with a command that a cluster node does not forward.
   defp check(%{place: nil} = state), do: state
 
   defp check(%{place: {store, _database, handle, session}} = state) do
@@ -108,7 +108,7 @@ defmodule FerricStore.Embedded.Subscriber do
       not (is_pid(owner) and Process.alive?(owner)) ->
         disconnect(state)
 
-      match?({_reply, _position, :close}, Native.call(session, ["PING"])) ->
+      match?({_reply, _position, :close}, Native.call(session, ["CLIENT", "ID"])) ->
         send(state.subscriber, :ferric_overflow)
         disconnect(state)
 

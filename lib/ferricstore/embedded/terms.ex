@@ -8,13 +8,22 @@ defmodule FerricStore.Embedded.Terms do
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
   alias FerricStore.{Embedded, Error, HotCache, Telemetry}
-  alias FerricStore.Embedded.{Argument, Deadline, Flights, Optimistic, Scope, Session, Strings}
+  alias FerricStore.Embedded.{Argument, Deadline, Flights, Locks, Optimistic, Scope, Session}
+  alias FerricStore.Embedded.Strings
 
   @type key :: Argument.t()
   @type error :: Embedded.error()
 
   @typedoc "A TTL in seconds, `:infinity` or `nil` for none, or options for `FerricStore.set/3`."
   @type ttl :: pos_integer() | :infinity | nil | keyword()
+
+  # In a cluster, whoever computes a key holds a lock with this prefix. If its node is lost, the
+  # others wait for so many milliseconds, which is longer than a failover.
+  @computing "ferricstore:computing:"
+  @computing_ttl 5_000
+  # Milliseconds between two looks at a key that another node computes, at most.
+  @longest_pause 50
+  @still_computing {:error, "TIMEOUT another process is still computing this key"}
 
   @marked 131
   @undecodable "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM"
@@ -58,7 +67,7 @@ defmodule FerricStore.Embedded.Terms do
   seconds and returns it.
 
   If several processes miss at the same time, one runs `fun` and the others wait for its result. If
-  it raises, nothing is stored and another process tries.
+  it raises, nothing is stored and another process tries. In a cluster, that holds across all nodes.
 
       iex> FerricStore.fetch("answer", 60, fn -> 6 * 7 end)
       42
@@ -207,7 +216,7 @@ defmodule FerricStore.Embedded.Terms do
     case Flights.enter({site.store, site.database, key}) do
       {:ok, flight} -> {:ok, site, flight}
       {:result, result} -> {:returned, result}
-      :timeout -> {:error, "TIMEOUT another process is still computing this key"}
+      :timeout -> @still_computing
       :again -> board_again(Scope.site(site.store, site.db), key)
     end
   end
@@ -224,9 +233,45 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   defp fly(site, flight, request) do
-    compute(site, flight, request)
+    if site.parts.clustered,
+      do: compute_for_cluster(site, flight, request),
+      else: compute(site, flight, request)
   after
     Flights.leave(flight)
+  end
+
+  # One process of each node gets this far.
+  defp compute_for_cluster(site, flight, request) do
+    timeout = request.target[:timeout] || :infinity
+
+    with {:ok, lock} <- Deadline.within(timeout, fn -> claim(site, request.key, 1) end) do
+      try do
+        compute(site, flight, request)
+      after
+        if lock, do: Deadline.within(timeout, fn -> Locks.release(lock) end)
+      end
+    end
+  end
+
+  # Waits until the key has a value, or no other node computes one.
+  defp claim(site, key, pause) do
+    case Locks.acquire(site, @computing <> key, :renewed, @computing_ttl, 0) do
+      {:error, "LOCKED" <> _} ->
+        Process.sleep(Deadline.limit(pause))
+
+        with :error <- stored(Scope.run(site, ["GET", key])) do
+          if Deadline.passed?(),
+            do: @still_computing,
+            else: claim(site, key, min(2 * pause, @longest_pause))
+        end
+
+      # The lock only saves work, and a result that is not kept needs no space.
+      {:error, message} = error ->
+        if String.starts_with?(message, ["OOM", "MISCONF"]), do: {:ok, nil}, else: error
+
+      {:ok, lock} ->
+        {:ok, lock}
+    end
   end
 
   # The key is watched from before the last look at it, so no write in between is overwritten.
@@ -266,7 +311,9 @@ defmodule FerricStore.Embedded.Terms do
     # A restart of the store ends the watch, so there may be a newer write.
     with {:ok, _place} <- Scope.place(site, :shared),
          {:error, _message} = error <- Telemetry.command(site, set, commit) do
-      error
+      # The result is right whether or not a leader that has failed had stored it.
+      lost? = site.parts.clustered and Error.unknown_outcome?(error) and not Deadline.passed?()
+      if lost?, do: {:returned, result}, else: error
     else
       _stored_or_overtaken -> {:returned, result}
     end

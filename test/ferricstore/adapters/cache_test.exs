@@ -152,7 +152,7 @@ defmodule FerricStore.Adapters.CacheTest do
   end
 
   test "a nested transaction keeps the outer locks, and an exception releases them" do
-    id = make_ref()
+    id = {[store: FerricStore, db: 0], inspect(make_ref())}
 
     free? =
       &(Task.await(Task.async(CacheLocks, :run, [id, fn -> 1 end, [keys: [&1], retries: 0]])) ==

@@ -2,9 +2,20 @@ defmodule FerricStore.Adapters.CacheLocks do
   @moduledoc false
   # The locks of Nebulex 3's transactions, which provide mutual exclusion but no rollback. They are
   # `:global` locks, as in Nebulex 2, so they end with their holder and write nothing to the store.
+  # The nodes of a cluster share their entries but need no Erlang distribution, so there they are
+  # locks in the store, unless the caller names `:nodes`.
+
+  alias FerricStore.{Embedded, Error, Store}
+  alias FerricStore.Adapters.Commands
+  alias FerricStore.Embedded.{Locks, TermKey}
+
+  # Milliseconds until the locks of a lost node are free, and that one retry stands for.
+  @ttl 5_000
+  @retry 250
 
   @doc "Runs `fun` with the `:keys` of the cache `id` locked. Without keys, takes one shared lock."
-  @spec run(term(), (() -> result), keyword()) :: {:ok, result} | :aborted when result: term()
+  @spec run({Embedded.target(), binary()}, (() -> result), keyword()) :: {:ok, result} | :aborted
+        when result: term()
   def run(id, fun, options) do
     outer = Process.get({__MODULE__, id})
     held = outer || []
@@ -16,17 +27,52 @@ defmodule FerricStore.Adapters.CacheLocks do
         keys -> keys |> Enum.uniq() |> Enum.sort() |> Enum.map(&{:key, &1})
       end
 
-    nodes = Keyword.get(options, :nodes, [node()])
-    retries = Keyword.get(options, :retries, :infinity)
-    missing = wanted -- held
-    taken = Enum.take_while(missing, &:global.set_lock(lock(id, &1), nodes, retries))
-
     try do
-      Process.put({__MODULE__, id}, taken ++ held)
-      if taken == missing, do: {:ok, fun.()}, else: :aborted
+      take(id, wanted -- held, held, fun, options)
     after
       if outer, do: Process.put({__MODULE__, id}, outer), else: Process.delete({__MODULE__, id})
-      Enum.each(taken, &:global.del_lock(lock(id, &1), nodes))
+    end
+  end
+
+  defp take(id, [], held, fun, _options) do
+    Process.put({__MODULE__, id}, held)
+    {:ok, fun.()}
+  end
+
+  defp take(id, [resource | rest], held, fun, options) do
+    with {:ok, release} <- acquire(id, resource, options) do
+      try do
+        take(id, rest, [resource | held], fun, options)
+      after
+        release.()
+      end
+    end
+  end
+
+  defp acquire({target, _prefix} = id, resource, options) do
+    retries = Keyword.get(options, :retries, :infinity)
+
+    case {Store.entry_or_nil(target[:store]), options[:nodes]} do
+      {{_handle, _owner, %{clustered: true}}, nil} -> acquire_in_store(id, resource, retries)
+      {_entry, nodes} -> acquire_globally(lock(id, resource), nodes || [node()], retries)
+    end
+  end
+
+  defp acquire_globally(lock, nodes, retries) do
+    if :global.set_lock(lock, nodes, retries),
+      do: {:ok, fn -> :global.del_lock(lock, nodes) end},
+      else: :aborted
+  end
+
+  defp acquire_in_store({target, prefix}, resource, retries) do
+    Commands.outside_transaction!("a cache transaction")
+    key = "ferricstore:cache-lock:" <> prefix <> TermKey.encode(resource)
+    wait = if retries == :infinity, do: :infinity, else: retries * @retry
+
+    case Embedded.at(target, &Locks.acquire(&1, key, :renewed, @ttl, wait)) do
+      {:ok, lock} -> {:ok, fn -> Locks.release(lock) end}
+      {:error, "LOCKED" <> _} -> :aborted
+      {:error, message} -> raise Error, message
     end
   end
 

@@ -1,0 +1,110 @@
+defmodule FerricStore.Cluster.Member do
+  @moduledoc """
+  Runs an embedded store as a node of a cluster, given the store option `:cluster`:
+
+      {FerricStore,
+       data_dir: "/var/lib/shop",
+       cluster: [
+         name: "shop@10.0.0.1",
+         nodes: ["shop@10.0.0.1:6381", "shop@10.0.0.2:6381", "shop@10.0.0.3:6381"],
+         secret: System.fetch_env!("STORE_SECRET")
+       ]}
+
+  Every `FerricStore` function then works on every node. The options are:
+
+    * `:name` (required) - this node's name, `"name@host"`
+    * `:nodes` (required) - all nodes, each as `"name@host:port"`, where they reach each other
+    * `:secret` (required) - a random string that all nodes share. It authenticates their TLS
+      connections, and gives full access to the data
+    * `:listen` - the address to listen on, `"host:port"`. Defaults to this node's in `:nodes`
+    * `:clients` - where Redis clients reach this node, if it runs `FerricStore.Server`
+    * `:election_ms` - the election timeout. Defaults to 1,000
+    * `:read_index` - whether the leader has a majority confirm each read. Defaults to `false`
+
+  The nodes need no Erlang distribution. A new cluster starts once all of its nodes are running, and
+  `start_link` waits for that unless the store has `background: true`. A VM can run one node, and
+  its store has the default name. When it is stopped, it transfers its leadership first.
+  """
+
+  use Supervisor
+  alias FerricStore.{Cluster, Resident, Store}
+
+  @defaults [:name, :nodes, :secret, :listen, clients: "", election_ms: 1_000, read_index: false]
+
+  defmodule HandOver do
+    @moduledoc false
+    # Starts after the store, so that it stops before it.
+    use GenServer, shutdown: 15_000
+
+    @spec start_link(term()) :: GenServer.on_start()
+    def start_link(_options), do: GenServer.start_link(__MODULE__, nil)
+
+    @impl GenServer
+    def init(nil) do
+      Process.flag(:trap_exit, true)
+      {:ok, nil}
+    end
+
+    @impl GenServer
+    def terminate(_reason, nil), do: if(Store.open?(FerricStore), do: Cluster.hand_over())
+  end
+
+  @doc "Starts the node and its store. Raises `ArgumentError` if an option is invalid."
+  @spec start_link(keyword(), keyword()) :: Supervisor.on_start()
+  def start_link(cluster, store) do
+    check!(Keyword.get(store, :name, FerricStore) == FerricStore, "needs the default store name")
+    check!(store[:data_dir] not in [nil, :memory], "needs a :data_dir on disk")
+    node = [data_dir: to_string(store[:data_dir])] ++ node_options(cluster)
+    store = Keyword.put(store, :clustered, true)
+    # Supervisors report their arguments, which include secrets.
+    Supervisor.start_link(__MODULE__, {Resident.conceal(node), Resident.conceal(store)})
+  end
+
+  @impl Supervisor
+  def init({node, store}) do
+    children = [
+      %{id: Cluster, start: {__MODULE__, :start_node, [node]}},
+      {Cluster.Supervisor, []},
+      {Store, store.()},
+      HandOver
+    ]
+
+    Supervisor.init(children, strategy: :rest_for_one)
+  end
+
+  @doc false
+  @spec start_node((() -> keyword())) :: GenServer.on_start()
+  def start_node(options), do: Cluster.start_link(options.())
+
+  defp node_options(options) do
+    check!(Keyword.keyword?(options), "must be a keyword list")
+
+    # Keyword.validate!/2 would print the secret.
+    options =
+      case Keyword.validate(options, @defaults) do
+        {:ok, options} -> options
+        {:error, unknown} -> check!(false, "has unknown options: #{inspect(unknown)}")
+      end
+
+    for name <- [:name, :secret],
+        do: check!(is_binary(options[name]) and options[name] != "", "needs #{name}: as a string")
+
+    check!(is_list(options[:nodes]), "needs nodes: as a list")
+    check!(options[:election_ms] in 100..60_000, "needs election_ms: from 100 to 60,000")
+    check!(is_boolean(options[:read_index]), "needs read_index: as a boolean")
+    nodes = Enum.map(options[:nodes], &parse_node/1)
+    own = List.keyfind(nodes, options[:name], 0)
+    check!(own != nil, "needs its name #{options[:name]} among the nodes")
+    Keyword.merge(options, nodes: nodes, listen: options[:listen] || elem(own, 1))
+  end
+
+  defp parse_node(node) do
+    case is_binary(node) && Regex.run(~r/^([^@]+@(.+)):(\d+)$/, node) do
+      [_all, name, host, port] -> {name, "#{host}:#{port}"}
+      _other -> check!(false, "needs each node as \"name@host:port\", got: #{inspect(node)}")
+    end
+  end
+
+  defp check!(true, _problem), do: :ok
+  defp check!(false, problem), do: raise(ArgumentError, "cluster: #{problem}")
+end

@@ -1,0 +1,154 @@
+defmodule FerricStore.Embedded.ClusterTest do
+  # The API on the nodes of a cluster. examples/cluster runs an application through many failovers.
+  use ExUnit.Case, async: false
+  import FerricStore.Test.ClusterNodes
+  alias FerricStore.Error
+
+  @moduletag timeout: 300_000
+
+  setup_all do
+    %{nodes: start(directory())}
+  end
+
+  defp directory do
+    name = "ferricstore-nodes-#{System.pid()}-#{System.unique_integer([:positive])}"
+    directory = Path.join(System.tmp_dir!(), name)
+    on_exit(fn -> File.rm_rf(directory) end)
+    directory
+  end
+
+  defp async(node, code), do: Task.async(fn -> run(node, code) end)
+  defp api(node, function, arguments), do: call(node, FerricStore, function, arguments)
+
+  defp info(node, section, field) do
+    [_, number] = Regex.run(~r/^#{field}:(\d+)/m, api(node, :command, [["INFO", section]]))
+    String.to_integer(number)
+  end
+
+  test "every function does on a follower what it does on the leader", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    expected = call(leader, FerricStore.Test.ClusterNodes, :call_every_function, [])
+    seen = call(follower, FerricStore.Test.ClusterNodes, :call_every_function, [])
+    assert map_size(seen) > 100
+    assert for({row, {{:error, message}, _keys}} <- seen, do: {row, message}) == []
+    assert for({row, it} <- seen, it != expected[row], do: {row, it, expected[row]}) == []
+  end
+
+  test "a follower's cache has hits, and never an old value", %{nodes: nodes} do
+    [leader, follower, other] = roles(nodes)
+    hits = fn -> call(follower, FerricStore.HotCache, :figures, [FerricStore]).hits end
+
+    for number <- 1..10 do
+      :ok = api(Enum.at([leader, other], rem(number, 2)), :put, ["cached", {number}])
+      before = hits.()
+
+      await(fn ->
+        assert api(follower, :fetch, ["cached", [cache: true]]) == {:ok, {number}}
+        hits.() > before
+      end)
+    end
+  end
+
+  test "after READONLY a follower answers reads itself, with the latest write", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    before = info(follower, "stats", "follower_reads")
+
+    for number <- 1..30 do
+      :ok = api(leader, :mset, [[{"x", number}, {"y", number}]])
+      replies = api(follower, :pipeline, [[["READONLY"], ["MGET", "x", "y"]]])
+      assert replies == [:ok, ["#{number}", "#{number}"]]
+    end
+
+    assert info(follower, "stats", "follower_reads") > before
+  end
+
+  test "fetch/3 computes once for all nodes, and leaves no other key", %{nodes: nodes} do
+    fetch = """
+    FerricStore.fetch("slow", 60, fn ->
+      FerricStore.incr("runs")
+      FerricStore.blpop("go", 0)
+      :computed
+    end)
+    """
+
+    [leader | _] = roles(nodes)
+    tasks = for node <- nodes ++ nodes, do: async(node, fetch)
+    await(fn -> api(leader, :get, ["runs"]) end)
+
+    for node <- nodes do
+      impatient = ~s[FerricStore.fetch("slow", 60, fn -> :again end, timeout: 100)]
+      assert {:error, "TIMEOUT" <> _} = run(node, impatient)
+    end
+
+    api(leader, :rpush, ["go", "now"])
+    assert Enum.uniq(Task.await_many(tasks, :infinity)) == [:computed]
+    assert api(leader, :get, ["runs"]) == "1"
+    await(fn -> api(leader, :keys, ["ferricstore:computing:*"]) == [] end)
+  end
+
+  test "the adapters share their state and their locks between nodes", %{nodes: nodes} do
+    count = """
+    alias FerricStore.Adapters.{Cache, CacheLocks, Limiter}
+    cache = Cache.new(Counted, [])
+
+    for _ <- 1..5 do
+      {:ok, true} =
+        CacheLocks.run({cache.target, cache.prefix}, fn ->
+          {:ok, count} = with :error <- Cache.fetch(cache, :count), do: {:ok, 0}
+          Cache.put(cache, :count, count + 1, :put, :infinity, false)
+        end, keys: [:count])
+
+      limiter = %{name: Counted, target: cache.target}
+      Limiter.sliding_hit(limiter, System.os_time(:microsecond), "key", 3_600_000, 7)
+    end
+    """
+
+    hits = nodes |> Enum.map(&async(&1, count)) |> Task.await_many(:infinity) |> Enum.concat()
+    assert Enum.count(hits, &match?({:allow, _}, &1)) == 7
+    fetch = "alias FerricStore.Adapters.Cache; Cache.fetch(Cache.new(Counted, []), :count)"
+    assert run(hd(nodes), fetch) == {:ok, 15}
+  end
+
+  test "a timeout does not drop an element that the leader pops", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    api(leader, :rpush, ["jobs", Enum.to_list(1..20)])
+    popped = for _ <- 1..20, do: api(follower, :lpop, ["jobs", [timeout: 0]])
+    left = api(leader, :lrange, ["jobs", 0, -1])
+    assert Enum.filter(popped, &is_binary/1) ++ left == Enum.map(1..20, &"#{&1}")
+  end
+
+  test "when the leader is killed, a write in flight says so, and everything else goes on" do
+    [leader, follower, other] = roles(start(directory()))
+    api(leader, :hset, ["hash", Map.new(1..2000, &{"field#{&1}", &1})])
+    [cursor, first] = api(leader, :command, [~w(HSCAN hash 0 COUNT 1000)])
+    compute = ~s[FerricStore.fetch("value", 60, fn -> Process.sleep(:infinity) end)]
+    call(leader, Kernel, :spawn, [Code, :eval_string, [compute]])
+    await(fn -> api(leader, :exists, ["ferricstore:computing:value"]) == 1 end)
+    pop = async(follower, ~s[FerricStore.blpop("empty", 0)])
+    await(fn -> info(follower, "clients", "blocked_clients") == 1 end)
+
+    Process.unlink(leader)
+    signal(call(leader, System, :pid, []), "KILL")
+    assert Error.unknown_outcome?(Task.await(pop, :infinity))
+
+    assert ["0", rest] = api(other, :command, [~w(HSCAN hash #{cursor} COUNT 5000)])
+    assert length(first ++ rest) == 2 * 2000
+    assert run(follower, ~s[FerricStore.fetch("value", 60, fn -> :taken_over end)]) == :taken_over
+  end
+
+  test "options of a node are checked without showing its secret" do
+    valid = [name: "a@host", nodes: ["a@host:1"], secret: "hidden"]
+
+    for {changed, problem} <- [
+          {[name: "b@host"], "among the nodes"},
+          {[nodes: ["a@host"]], "name@host:port"},
+          {[secret: nil], "secret"},
+          {[election_ms: 5], "election_ms"},
+          {[port: 1], "unknown options: [:port]"}
+        ] do
+      options = [data_dir: "unused", cluster: Keyword.merge(valid, changed)]
+      error = assert_raise ArgumentError, fn -> FerricStore.start_link(options) end
+      assert error.message =~ problem and not (error.message =~ "hidden")
+    end
+  end
+end

@@ -1,0 +1,97 @@
+defmodule FerricStore.Test.ClusterNodes do
+  @moduledoc """
+  Three VMs that embed one clustered store. Test modules exist only in the VM that runs them, so
+  what the nodes are to execute is a function of this module, or code that `run/3` evaluates.
+  """
+
+  alias FerricStore.Test.FunctionTable
+
+  @timeout 120_000
+
+  @doc "Starts the nodes, which are linked to the caller, and waits until one leads."
+  @spec start(Path.t()) :: [pid()]
+  def start(directory) do
+    free? = &with({:ok, it} <- :gen_tcp.listen(&1, ip: {127, 0, 0, 1}), do: :gen_tcp.close(it))
+    ports = 22_000..22_999 |> Enum.shuffle() |> Stream.filter(&(free?.(&1) == :ok))
+    names = for name <- ~w(a b c), do: "#{name}@127.0.0.1"
+    all = Enum.zip_with(names, ports, &"#{&1}:#{&2}")
+
+    nodes =
+      for name <- names do
+        args = [~c"-pa" | :code.get_path()]
+        {:ok, node, _} = :peer.start_link(%{connection: :standard_io, args: args, wait_boot: @timeout})
+        cluster = [name: name, nodes: all, secret: "a secret for these tests only"]
+        options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
+        call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
+        node
+      end
+
+    for node <- nodes, do: call(node, FerricStore.Store, :await, [FerricStore])
+    roles(nodes)
+    nodes
+  end
+
+  @doc false
+  @spec open(keyword()) :: true
+  def open(options) do
+    {:ok, _} = Application.ensure_all_started(:ferricstore)
+    Logger.configure(level: :error)
+    flags = [strategy: :one_for_one, max_restarts: 0, name: __MODULE__]
+    {:ok, supervisor} = Supervisor.start_link([{FerricStore, options}], flags)
+    Process.unlink(supervisor)
+  end
+
+  @doc "Waits until one of these nodes leads and the others follow. The leader comes first."
+  @spec roles([pid()]) :: [pid()]
+  def roles(nodes) do
+    await(fn ->
+      by_role = Enum.group_by(nodes, &call(&1, FerricStore.Cluster, :standing, []))
+      if Map.keys(by_role) == [:follower, :leader], do: by_role.leader ++ by_role.follower
+    end)
+  end
+
+  @doc "Evaluates code on a node."
+  @spec run(pid(), String.t(), keyword()) :: term()
+  def run(node, code, binding \\ []),
+    do: node |> call(Code, :eval_string, [code, binding]) |> elem(0)
+
+  @doc "Calls a function on a node, in a new process."
+  @spec call(pid(), module(), atom(), [term()]) :: term()
+  def call(node, module, function, arguments),
+    do: :peer.call(node, module, function, arguments, @timeout)
+
+  @doc "Sends a signal to the VM with this process ID."
+  @spec signal(String.t(), String.t()) :: :ok
+  def signal(os_pid, name) do
+    [] = :os.cmd(~c"kill -#{name} #{os_pid}")
+    :ok
+  end
+
+  @doc "Returns the first result of `condition` that is truthy. ExUnit ends a wait for ever."
+  @spec await((() -> result)) :: result when result: term()
+  def await(condition), do: condition.() || (Process.sleep(5) && await(condition))
+
+  @doc """
+  Calls each function of the table, and returns its result and the keys that exist afterwards.
+  """
+  @spec call_every_function() :: %{term() => {term(), [binary()]}}
+  def call_every_function do
+    for {row, {kind, arguments}} <- FunctionTable.rows(),
+        name = with({name, _arity} <- row, do: name),
+        name not in [:start_link, :child_spec],
+        into: %{} do
+      scripts = if kind in [:script, :script_read], do: FunctionTable.scripts(), else: []
+      setup = [["FLUSHALL"] | FunctionTable.fixture(arguments)]
+      true = is_list(FerricStore.pipeline(setup, atomic: true))
+      FerricStore.pipeline(scripts)
+      result = apply(FerricStore, name, arguments)
+      FerricStore.unsubscribe()
+      {row, {comparable(kind, result), Enum.sort(FerricStore.keys("*"))}}
+    end
+  end
+
+  defp comparable(_kind, {:error, message}), do: {:error, message}
+  defp comparable(:varies, _result), do: :varies
+  defp comparable(_kind, stream) when is_function(stream, 2), do: Enum.sort(stream)
+  defp comparable(_kind, result), do: result
+end
