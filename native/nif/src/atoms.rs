@@ -35,6 +35,7 @@ rustler::atoms! {
     dirty,
     busy,
     cold,
+    unconfirmed,
     waiting,
     sleep,
     block,

@@ -123,6 +123,10 @@ impl Gate for Leads {
         self.0.serves()
     }
 
+    fn has_read_lease(&self) -> bool {
+        self.0.has_read_lease()
+    }
+
     fn leader(&self) -> Option<String> {
         self.0.leader()
     }

@@ -94,8 +94,30 @@ fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term
 
 /// See [`ferric_server::Server::version_of`].
 #[rustler::nif]
-fn version_of(store: ResourceArc<Store>, database: u16, key: Binary<'_>) -> Option<u64> {
-    store.server().version_of(database, &key)
+fn version_of<'a>(
+    env: Env<'a>,
+    store: ResourceArc<Store>,
+    database: u16,
+    key: Binary<'_>,
+) -> Term<'a> {
+    let server = store.server();
+    if let Some(version) = server.version_of(database, &key) {
+        return version.encode(env);
+    }
+    server.unconfirmed_version_of(database, &key).map(|it| (atoms::unconfirmed(), it)).encode(env)
+}
+
+/// Has the caller told when this node has every write that was acknowledged before the call.
+#[rustler::nif]
+fn await_barrier<'a>(env: Env<'a>, store: ResourceArc<Store>, reference: Term<'a>) -> Term<'a> {
+    let caller = Caller::new(store.messenger, reference);
+    waiting::call_after_barrier(env, store.server().engine(), caller)
+}
+
+/// See [`Session::is_in_doubt`].
+#[rustler::nif]
+fn is_in_doubt(client: ResourceArc<Client>) -> bool {
+    working(&client).is_ok_and(|working| working.session.is_in_doubt())
 }
 
 /// The time is over for which a client was to wait for a key: its process is told like by anybody else.

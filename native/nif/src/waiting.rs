@@ -299,6 +299,21 @@ pub(crate) fn for_key(env: Env<'_>, session: &Session) {
     }
 }
 
+fn waiter_for(caller: Caller) -> Box<dyn FnOnce(Result<Lsn, Failure>) + Send> {
+    Box::new(move |outcome| {
+        let outcome = outcome.map_or_else(|failure| Outcome::Failed(failure.0), |_| Outcome::Done);
+        note(|news| news.callers.push((caller, outcome)));
+    })
+}
+
+/// Has a caller told when a read barrier is passed. A refusal may be returned at once.
+pub(crate) fn call_after_barrier<'a>(env: Env<'a>, engine: &Engine, caller: Caller) -> Term<'a> {
+    if engine.read_barrier(Some(waiter_for(caller))) {
+        return atoms::waiting().encode(env);
+    }
+    Outcome::Failed("this node is behind".into()).encode(env)
+}
+
 /// Has a caller told when `lsn` is durable. What it can be told at once is returned.
 pub(crate) fn call_when_durable<'a>(
     env: Env<'a>,
@@ -306,14 +321,7 @@ pub(crate) fn call_when_durable<'a>(
     lsn: Lsn,
     caller: Caller,
 ) -> Term<'a> {
-    let tell = move |outcome: Result<Lsn, Failure>| {
-        let outcome = match outcome {
-            Ok(_) => Outcome::Done,
-            Err(failure) => Outcome::Failed(failure.0),
-        };
-        note(|news| news.callers.push((caller, outcome)));
-    };
-    if engine.wait_durable(lsn, Box::new(tell)).is_none() {
+    if engine.wait_durable(lsn, waiter_for(caller)).is_none() {
         return atoms::waiting().encode(env);
     }
     if engine.is_durable(lsn) {

@@ -46,6 +46,9 @@ mod notice;
 #[cfg(test)]
 mod paged_tests;
 mod postpone;
+#[cfg(test)]
+mod read_tests;
+pub(crate) mod reads;
 mod resume;
 mod route;
 mod serve;
@@ -202,6 +205,7 @@ impl Server {
         let (start, permit) = (out.len(), self.permit_call(session));
         let mut kept = None;
         if permit.routes {
+            session.freshness.note_input(bytes.len());
             let (resumed, limits) =
                 (self.resume_forwarded(session, permit.leads, out, true), self.limits(session));
             match resumed {
@@ -367,6 +371,9 @@ impl Server {
         let now_ms = steady_ms();
         let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
         session.touch(now_ms);
+        if !stopped {
+            session.freshness.end_call();
+        }
         if needs_lease && !self.serves() && !(permit.routes && stopped) {
             if !(permit.routes && has_only_read) {
                 return (unknown_outcome(out, start), false);
@@ -443,6 +450,12 @@ struct Batch<'c> {
     needs_lease: bool,
     /// If commands are routed: how many things it has done other than read here.
     unrepeatable: usize,
+    /// A lease, or the bound on staleness, lets this call read without a barrier.
+    is_current: bool,
+    /// Bytes of input after the running command.
+    unread: usize,
+    reading: reads::Reading,
+    follower_reads: u64,
 }
 
 impl<'c> Batch<'c> {
@@ -493,6 +506,10 @@ impl<'c> Batch<'c> {
             leads,
             needs_lease: !routes,
             unrepeatable: 0,
+            is_current: false,
+            unread: 0,
+            reading: reads::Reading::No,
+            follower_reads: 0,
         };
         if batch.access.has_changed() || !batch.events.is_empty() {
             // Fields have expired, which is no client's doing.
@@ -526,6 +543,7 @@ impl<'c> Batch<'c> {
                     return Next::Control(Control::Close);
                 }
             }
+            self.unread = feed.remaining();
             match slices.with(feed.args(), |args| self.dispatch(args)) {
                 Ran::Done if self.reply.is_overflown() => return Next::Control(Control::Close),
                 Ran::Done => {}
@@ -744,6 +762,8 @@ impl<'c> Batch<'c> {
         }
         let mark = self.reply.len();
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
+        let read =
+            (self.reading == reads::Reading::Here).then(|| self.access.begin_follower_read());
         // Also where a command may take long, most do not: only those that ask for it are given
         // snapshots of what they read.
         if !entry.command.long {
@@ -756,6 +776,9 @@ impl<'c> Batch<'c> {
             self.events.truncate(0);
             self.reply.truncate(mark);
             (outcome, control) = self.invoke(entry, args, true);
+        }
+        if let Some(read) = read {
+            outcome = self.validate(read, outcome);
         }
         let ran = match outcome {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
@@ -967,6 +990,9 @@ impl<'c> Batch<'c> {
         let wait = if self.waits() { self.access.depends_on() } else { 0 };
         *out = self.reply.into_inner();
         self.server.stats().batch(now_ms, commands, bytes_in, bytes_out);
+        if self.follower_reads > 0 {
+            self.server.stats().read_on_follower(self.follower_reads);
+        }
         let wait = match wait.max(self.served) {
             // Only what was served while this node led depends on its log.
             _ if !self.leads => self.served,

@@ -16,8 +16,13 @@ pub(crate) const UNKNOWN: &str =
 
 /// Who leads.
 pub trait Gate: Send + Sync {
-    /// Whether this node does, and no other one can: what has been read until now may be answered.
+    /// Whether this node does, and has heard from a majority recently.
     fn serves(&self) -> bool;
+
+    /// Whether no other node can lead, so that a read that begins now is current.
+    fn has_read_lease(&self) -> bool {
+        self.serves()
+    }
 
     /// Where clients reach the node that does, `host:port`.
     fn leader(&self) -> Option<String>;
@@ -96,6 +101,14 @@ impl Server {
     pub fn serves(&self) -> bool {
         // The lease may be that of a later opening of the store.
         self.gates().0.get().is_none_or(|gate| gate.serves() && !self.is_replaced())
+    }
+
+    /// Whether a leader may read without a barrier: see [`Gate::has_read_lease`]. Replies that wait
+    /// for a confirmation anyway need none.
+    #[inline]
+    pub(crate) fn has_read_lease(&self) -> bool {
+        self.gates().0.get().is_none_or(|gate| gate.has_read_lease())
+            || self.engine().confirms_reads()
     }
 
     /// Whether Raft knows that another node leads.

@@ -17,6 +17,7 @@ use crate::clients::pause::{Pause, Turn};
 use crate::clients::{Client, Clients, Identity, Peer, Transport};
 use crate::clock::steady_ms;
 use crate::control::Control;
+use crate::executor::reads::Freshness;
 use crate::forward::round::{Answer, Forward, RemoteWatch};
 use crate::job::{Job, Waker};
 use crate::migrate::migration::Migration;
@@ -59,6 +60,7 @@ pub struct Session {
     account: Arc<Account>,
     authenticated: bool,
     no_touch: bool,
+    is_readonly: bool,
     closing: bool,
     /// See [`Session::set_own_thread`].
     own_thread: bool,
@@ -91,6 +93,7 @@ pub struct Session {
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
     pub(crate) forward: Forward,
+    pub(crate) freshness: Freshness,
 }
 
 /// What belongs to the command that runs, with all its runs.
@@ -158,6 +161,8 @@ impl Session {
             protocol,
             authenticated: false,
             no_touch: false,
+            is_readonly: false,
+            freshness: Freshness::default(),
             closing: false,
             own_thread: false,
             max_exec_reply: usize::MAX,
@@ -569,6 +574,21 @@ impl Session {
         self.client.no_touch.store(on, Relaxed);
     }
 
+    /// Whether a follower may answer its reads (READONLY).
+    pub fn is_readonly(&self) -> bool {
+        self.is_readonly
+    }
+
+    pub(crate) fn set_readonly(&mut self, on: bool) {
+        self.is_readonly = on;
+        self.client.is_readonly.store(on, Relaxed);
+    }
+
+    /// Whether it waits for the leader's reply to a command that may have had an effect.
+    pub fn is_in_doubt(&self) -> bool {
+        self.forward.is_in_doubt()
+    }
+
     /// Sets CLIENT NO-EVICT. Clients are not evicted, so it only shows in CLIENT LIST.
     pub fn set_no_evict(&mut self, on: bool) {
         self.client.no_evict.store(on, Relaxed);
@@ -591,6 +611,7 @@ impl Session {
         self.set_protocol(initial_protocol(self.client.peer.transport));
         self.log_out(acl);
         self.set_no_touch(false);
+        self.set_readonly(false);
         self.debugs_scripts = false;
         if self.reply_mode != ReplyMode::Skip {
             self.reply_mode = ReplyMode::On;
@@ -782,7 +803,7 @@ impl Session {
         if let Some(slot) = self.forward.awaited() {
             return slot.wait(waker);
         }
-        match &self.running.job {
+        match self.freshness.awaited().or(self.running.job.as_ref()) {
             Some(job) => job.wait(waker),
             None => Some(waker),
         }

@@ -13,17 +13,40 @@ const PATIENCE: Duration = Duration::from_micros(20);
 impl Server {
     /// A number that a key of this database has for this value alone, see [`ferric_engine::Access::version`].
     pub fn version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
+        self.has_current_versions().then(|| self.local_version_of(database, name))?
+    }
+
+    /// The same on a node that may be behind. It is current if the key still has it after a
+    /// [read barrier](ferric_engine::Engine::read_barrier).
+    pub fn unconfirmed_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
+        if !self.forwards() || self.has_current_versions() {
+            return None;
+        }
+        // A read index lacks the writes that were acknowledged before they were committed.
+        let can_confirm = self.serves() || self.engine().follows() && !self.config().is_async();
+        can_confirm.then(|| self.local_version_of(database, name))?
+    }
+
+    fn has_current_versions(&self) -> bool {
+        // With read-index, a cached value would be returned without the confirmation.
+        self.serves() && self.has_read_lease() && !self.engine().confirms_reads()
+    }
+
+    fn local_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
         let engine = self.engine();
-        // A cached value would be returned without the confirmation.
-        if database >= engine.reserved_space() || !self.serves() || engine.confirms_reads() {
+        if database >= engine.reserved_space() {
             return None;
         }
         let mut access = engine.enter(wall_clock_us() / 1000);
         access.set_patience(PATIENCE);
         // A shard's number has 16 bits.
         let key = access.key(database, shard_of(name, engine.shards() as u16), name);
+        // A follower has no version for a key that the leader may have shown as expired.
+        let read = engine.follows().then(|| access.begin_follower_read());
+        let version = access.version(&key);
         // A reopened log may have another value at the same address.
-        access.version(&key).map(|version| version ^ self.generation())
+        let is_valid = read.is_none_or(|read| access.end_follower_read(read));
+        version.filter(|_| is_valid).map(|version| version ^ self.generation())
     }
 }
 

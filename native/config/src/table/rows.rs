@@ -269,6 +269,12 @@ const CLUSTER: &[Setting] = &[
         "How the leader ensures that a read is current. `lease` relies on its clock. `read-index` \
          asks a majority before each reply, and is safe on hosts that may be paused.",
     ),
+    setting("cluster-read-staleness-ms", integer(0, 3_600_000), "0")
+        .doc(
+            "By how many milliseconds a follower's replies to a `READONLY` client may be out of \
+             date. With 0 they are linearizable, which takes a round trip to the leader.",
+        )
+        .config("cluster-read-staleness-ms", Mutable),
     setting("cluster-auto-replace", Bool, "false").doc(
         "Whether the leader replaces a member that returns with an empty data directory, as \
          `cluster replace` does, while a majority is healthy.",

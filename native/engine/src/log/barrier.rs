@@ -95,6 +95,18 @@ impl Log {
         self.tell_called();
     }
 
+    /// Fails the barriers of the rounds that were requested before this time.
+    pub(crate) fn refuse_barriers_before(&self, before_ms: u64) {
+        let state = self.barriers.state.lock();
+        let rounds = state.wanted.into_iter().chain([state.taken]);
+        let last = rounds.filter(|it| it.requested_ms < before_ms).map(|it| it.number).max();
+        drop(state);
+        if let Some(last) = last.filter(|_| !self.barriers.waiters.is_empty()) {
+            self.barriers.waiters.fail_up_to(last, &Failure("no current read index".into()));
+            self.tell_called();
+        }
+    }
+
     /// Passes the barriers whose frames are durable.
     pub(super) fn release_barriers(&self) {
         if !self.is_shared() {

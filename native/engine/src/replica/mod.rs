@@ -94,6 +94,12 @@ impl Engine {
         self.core().log.refuse_barrier(round);
     }
 
+    /// Fails the barriers that have waited for longer than this.
+    pub fn refuse_barriers_older_than(&self, age_ms: u64) {
+        let before_ms = self.core().time.steady_ms().saturating_sub(age_ms);
+        self.core().log.refuse_barriers_before(before_ms);
+    }
+
     /// Merging leaves the log alone from `address` on: other stores may lack it.
     pub fn keep_from(&self, address: Lsn) {
         self.core().lasting.keep_from(address);

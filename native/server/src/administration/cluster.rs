@@ -33,8 +33,8 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("cluster|shards", refuse),
     ("cluster|slaves", refuse),
     ("cluster|slots", refuse),
-    ("readonly", refuse),
-    ("readwrite", refuse),
+    ("readonly", |ctx, _| set_readonly(ctx, true)),
+    ("readwrite", |ctx, _| set_readonly(ctx, false)),
 ];
 
 /// How a client finds out that it need not look for other nodes.
@@ -42,4 +42,13 @@ const NO_CLUSTER: Fault = Fault::error("ERR This instance has cluster support di
 
 fn refuse(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Err(NO_CLUSTER)
+}
+
+fn set_readonly(ctx: &mut Context<'_, '_>, on: bool) -> Outcome {
+    if !ctx.caller.server.is_clustered() {
+        return Err(NO_CLUSTER);
+    }
+    ctx.caller.session.set_readonly(on);
+    ctx.reply.ok();
+    Ok(())
 }

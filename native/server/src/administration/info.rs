@@ -253,6 +253,9 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("tracking_total_prefixes", tracked.prefixes);
     text.field("total_error_replies", totals.errors);
     text.field("total_reads_processed", totals.reads);
+    if ctx.caller.server.is_clustered() {
+        text.field("follower_reads", ctx.caller.server.stats().follower_reads());
+    }
 }
 
 fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {

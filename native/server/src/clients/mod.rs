@@ -76,6 +76,7 @@ pub struct Client {
     pub(crate) no_evict: AtomicBool,
     pub(crate) no_timeout: AtomicBool,
     pub(crate) no_touch: AtomicBool,
+    pub(crate) is_readonly: AtomicBool,
     /// Its command waits for the end of a pause.
     pub(crate) postponed: AtomicBool,
     /// It is shown all commands (MONITOR).
@@ -134,6 +135,7 @@ impl Client {
             no_evict: AtomicBool::new(false),
             no_timeout: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
+            is_readonly: AtomicBool::new(false),
             postponed: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
             replays: AtomicBool::new(false),
@@ -320,6 +322,9 @@ impl Client {
         }
         if self.peer.transport == Transport::Unix {
             flags.push('U');
+        }
+        if self.is_readonly.load(Relaxed) {
+            flags.push('r');
         }
         if self.no_evict.load(Relaxed) {
             flags.push('e');

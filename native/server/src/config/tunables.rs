@@ -17,6 +17,8 @@ pub struct Tunables {
     pub timeout_s: Limit,
     /// What all clients may take together, in bytes; 0 = no limit; negative: that percentage of the memory budget.
     pub clients_memory: Limit,
+    /// By how many milliseconds a follower's reads may be behind; 0 = they are linearizable.
+    pub read_staleness_ms: Limit,
     /// Most ids that ONCE remembers at a time.
     pub once_max_ids: Limit,
 }

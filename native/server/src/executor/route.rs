@@ -84,7 +84,9 @@ impl Batch<'_> {
             Runs::Node => self.execute(entry, args),
             Runs::Announced => self.announce(entry, args),
             Runs::Login => self.log_in(entry, args),
-            Runs::Leader | Runs::ByParameter => self.forward(entry, args),
+            Runs::Leader | Runs::ByParameter => {
+                self.read_here(entry, args).unwrap_or_else(|| self.forward(entry, args))
+            }
         }
     }
 
@@ -118,6 +120,11 @@ impl Batch<'_> {
     }
 
     fn lead(&mut self, entry: &'static CommandEntry, args: Args<'_>, runs: Runs) -> Ran {
+        if !matches!(runs, Runs::Node | Runs::Announced)
+            && let Some(stopped) = self.await_leadership()
+        {
+            return stopped;
+        }
         if runs == Runs::Login {
             self.session.forward.unverified = None;
         }
@@ -215,6 +222,7 @@ impl Batch<'_> {
             return Ran::Control(Control::Close);
         }
         self.session.bind(link);
+        self.session.freshness.note_forwarded();
         if entry.is(Trait::RunsTransaction) {
             return self.forward_transaction(entry, args);
         }

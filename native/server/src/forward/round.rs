@@ -175,6 +175,11 @@ impl Forward {
         self.round.phase == Phase::Open && self.round.is_silent == (mode != ReplyMode::On)
     }
 
+    /// Whether a command that has been sent may have had an effect.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.round.phase == Phase::Sent && self.round.is_in_doubt()
+    }
+
     /// What says when the session can go on, if it waits for another node.
     pub(crate) fn awaited(&self) -> Option<&Arc<Slot>> {
         let stream = self.stream.as_ref().filter(|_| self.round.phase == Phase::Sent);

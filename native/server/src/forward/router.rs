@@ -237,6 +237,8 @@ impl Server {
             return;
         }
         let router = self.router();
+        // The node's thread ends them much sooner, unless its disk blocks it.
+        self.engine().refuse_barriers_older_than(router.timeout_ms());
         let mut state = router.state.lock();
         if self.is_replaced() {
             return;

@@ -219,6 +219,7 @@ pub struct Stats {
     bytes_out: AtomicU64,
     reads: AtomicU64,
     errors: AtomicU64,
+    follower_reads: AtomicU64,
     hits: Striped,
     misses: Striped,
     sampled_ms: AtomicU64,
@@ -247,6 +248,7 @@ impl Stats {
             bytes_out: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             errors: AtomicU64::new(0),
+            follower_reads: AtomicU64::new(0),
             hits: Striped::new(),
             misses: Striped::new(),
             sampled_ms: AtomicU64::new(0),
@@ -288,10 +290,20 @@ impl Stats {
             &self.bytes_out,
             &self.reads,
             &self.errors,
+            &self.follower_reads,
             &self.sampled_ms,
         ] {
             counter.store(0, Relaxed);
         }
+    }
+
+    /// Counts commands that this node has answered as a follower.
+    pub(crate) fn read_on_follower(&self, commands: u64) {
+        self.follower_reads.fetch_add(commands, Relaxed);
+    }
+
+    pub(crate) fn follower_reads(&self) -> u64 {
+        self.follower_reads.load(Relaxed)
     }
 
     /// Counts `calls` executions of command `index` that took `elapsed` together.

@@ -1,0 +1,260 @@
+//! Reads on a follower, and on a leader without its read lease. The test is the cluster: it carries
+//! the frames and answers the barriers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+
+use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::{Clock, ManualClock};
+use parking_lot::Mutex;
+
+use super::Next;
+use crate::clock::wall_clock_us;
+use crate::gate::Gate;
+use crate::options::ServerOptions;
+use crate::testing::Fixture;
+
+#[derive(Default)]
+struct Node {
+    leads: bool,
+    has_lapsed: AtomicBool,
+    sealed: Mutex<Vec<FrameAt>>,
+    written: AtomicU64,
+}
+
+impl Agreement for Node {
+    fn sealed(&self, frame: FrameAt) {
+        self.sealed.lock().push(frame);
+    }
+
+    fn written(&self, number: u64, _: u32) {
+        self.written.store(number, SeqCst);
+    }
+}
+
+impl Gate for Node {
+    fn serves(&self) -> bool {
+        self.leads
+    }
+
+    fn has_read_lease(&self) -> bool {
+        self.leads && !self.has_lapsed.load(SeqCst)
+    }
+
+    fn leader(&self) -> Option<String> {
+        None
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+}
+
+struct Pair {
+    leader: Fixture,
+    node: Arc<Node>,
+    follower: Fixture,
+    clock: Arc<ManualClock>,
+}
+
+/// The follower has no link to the leader, so a command that it forwards is held.
+const FORWARDED: &str = "(forwarded)";
+const WAITING: &str = "(waiting)";
+
+/// The replies to inline commands, and why there are no more.
+fn feed(fixture: &mut Fixture, input: &str) -> String {
+    let (out, progress) = fixture.feed(input.as_bytes());
+    let mut replies: Vec<_> = String::from_utf8_lossy(&out).lines().map(String::from).collect();
+    replies.retain(|line| !line.starts_with(['$', '*']) || line == "$-1");
+    match progress.next {
+        Next::Waiting if fixture.session.forward.held.is_some() => replies.push(FORWARDED.into()),
+        Next::Waiting => replies.push(WAITING.into()),
+        Next::Cold => {
+            fixture.fetch(progress.missing);
+            replies.push(feed(fixture, ""));
+        }
+        _ => {}
+    }
+    replies.join(" ")
+}
+
+impl Pair {
+    fn new() -> Pair {
+        let clock = Arc::new(ManualClock::new(wall_clock_us() / 1000));
+        let open = |node: &Arc<Node>| {
+            let fixture = Fixture::with(ServerOptions::default(), |engine| {
+                engine.agreement = Some(Arc::clone(node) as _);
+                engine.identity = Some(Identity::new(1, 2, 20));
+                engine.clock = Arc::clone(&clock) as _;
+            });
+            fixture.server.set_gate(Arc::clone(node) as _);
+            fixture.server.enable_forwarding(5000);
+            fixture
+        };
+        let node = Arc::new(Node { leads: true, ..Node::default() });
+        let (leader, follower) = (open(&node), open(&Arc::default()));
+        leader.server.engine().lead(1).expect("an empty log");
+        let mut pair = Pair { leader, node, follower, clock };
+        pair.write("MSET a 1 b 1");
+        pair.commit();
+        assert_eq!(pair.read("READONLY\n"), "+OK");
+        pair
+    }
+
+    /// The follower gets the write, but does not learn that it is committed.
+    fn write(&mut self, command: &str) {
+        feed(&mut self.leader, &format!("{command}\n"));
+        let engine = self.leader.server.engine();
+        while !engine.is_durable(engine.written()) {
+            engine.commit();
+            engine.agree(self.node.written.load(SeqCst));
+            std::thread::yield_now();
+        }
+        for frame in std::mem::take(&mut *self.node.sealed.lock()) {
+            let bytes = engine.read_frame(&frame).expect("in memory");
+            self.follower.server.engine().receive(&bytes).expect("the next frame");
+        }
+    }
+
+    fn pass(&self, ms: u64) {
+        self.clock.set(self.clock.now_ms() + ms);
+    }
+
+    fn commit(&self) {
+        self.follower.server.engine().agree(self.node.written.load(SeqCst));
+    }
+
+    /// Answers the follower's request for a read index.
+    fn grant(&self) {
+        self.follower.server.engine().take_barrier().expect("a request");
+        self.follower.server.engine().grant_barrier(self.node.written.load(SeqCst));
+    }
+
+    fn read(&mut self, input: &str) -> String {
+        feed(&mut self.follower, input)
+    }
+
+    /// What a new client in READONLY mode gets, with a read index if it asks for one.
+    fn read_alone(&mut self, input: &str) -> String {
+        self.follower.session =
+            self.follower.server.connect(crate::testing::local_peer(1)).unwrap();
+        // Without a link, the node cannot know that its users are current.
+        self.follower.session.forward.unverified = None;
+        self.read("READONLY\n");
+        match self.read(input) {
+            replies if replies == WAITING => self.grant(),
+            replies => return replies,
+        }
+        self.read("")
+    }
+}
+
+#[test]
+fn a_pipeline_waits_for_one_read_index_and_until_that_is_applied() {
+    let mut pair = Pair::new();
+    pair.write("MSET a 2 b 2");
+    assert_eq!(pair.read("GET a\nMGET a b\n"), WAITING);
+    pair.grant();
+    assert_eq!(pair.read(""), WAITING);
+    pair.commit();
+    assert_eq!(pair.read(""), "2 2 2");
+    assert_eq!(pair.follower.server.stats().follower_reads(), 2);
+    assert_eq!(pair.read("GET a\n"), WAITING);
+}
+
+#[test]
+fn a_barrier_does_not_cover_input_that_arrives_after_its_request() {
+    let mut pair = Pair::new();
+    assert_eq!(pair.read("GET a\nGET b\nGET"), WAITING);
+    pair.grant();
+    assert_eq!(pair.read(" a\nGET b\n"), format!("1 1 {WAITING}"));
+    pair.grant();
+    assert_eq!(pair.read(""), "1 1");
+}
+
+#[test]
+fn each_embedded_call_has_its_own_barrier() {
+    let mut pair = Pair::new();
+    let call =
+        |it: &mut Fixture| it.server.call(&mut it.session, &[b"GET", b"a"], &mut vec![], true);
+    for _ in 0..2 {
+        assert_eq!(call(&mut pair.follower).next, Next::Waiting);
+        pair.grant();
+        assert_eq!(call(&mut pair.follower).next, Next::Read);
+    }
+}
+
+#[test]
+fn a_read_that_meets_an_uncommitted_frame_goes_to_the_leader() {
+    let mut pair = Pair::new();
+    assert_eq!(pair.read("GET b\nGET a\n"), WAITING);
+    pair.grant();
+    pair.write("SET a 2");
+    assert_eq!(pair.read(""), format!("1 {FORWARDED}"));
+}
+
+#[test]
+fn only_plain_reads_after_readonly_stay_on_a_follower() {
+    let mut pair = Pair::new();
+    pair.write("SET expiring 1 PX 1");
+    pair.write(&format!("SADD large {}", (0..999).map(|n| format!("m{n} ")).collect::<String>()));
+    pair.commit();
+    for (input, expected) in [
+        ("SISMEMBER large m7", ":1"),
+        ("GET missing", "$-1"),
+        ("SET a 2", FORWARDED),
+        ("GET expiring", FORWARDED),
+        ("LLEN a", FORWARDED),
+        ("TOUCH a", FORWARDED),
+        ("PFCOUNT missing", FORWARDED),
+        ("XREAD STREAMS missing 0", FORWARDED),
+        ("EVAL_RO 'return 1' 0", FORWARDED),
+        ("MULTI\nGET a\nEXEC", "+OK +QUEUED (forwarded)"),
+        ("READWRITE\nGET a", "+OK (forwarded)"),
+        ("RESET\nGET a", "+RESET (forwarded)"),
+    ] {
+        assert_eq!(pair.read_alone(&format!("{input}\n")), expected, "{input}");
+    }
+}
+
+#[test]
+fn a_refused_or_overdue_barrier_sends_the_read_to_the_leader() {
+    let mut pair = Pair::new();
+    let engine = Arc::clone(pair.follower.server.engine());
+    assert_eq!(pair.read("GET a\n"), WAITING);
+    engine.refuse_barrier(engine.take_barrier().expect("a request"));
+    assert_eq!(pair.read(""), FORWARDED);
+
+    assert_eq!(pair.read(""), WAITING);
+    pair.pass(5001);
+    pair.follower.server.review_leader(0);
+    assert_eq!(pair.read(""), FORWARDED);
+}
+
+#[test]
+fn bounded_staleness_skips_the_barrier_until_the_bound() {
+    let mut pair = Pair::new();
+    pair.follower.server.config().tunables().read_staleness_ms.set(1000);
+    assert_eq!(pair.read_alone("GET a\n"), "1");
+    pair.pass(900);
+    assert_eq!(pair.read("GET a\n"), "1");
+    // That read has asked for a new index in the background.
+    pair.grant();
+    pair.pass(900);
+    assert_eq!(pair.read("GET a\n"), "1");
+    pair.pass(200);
+    assert_eq!(pair.read("GET a\n"), WAITING);
+}
+
+#[test]
+fn a_leader_without_its_read_lease_waits_for_a_confirmation() {
+    let mut pair = Pair::new();
+    let engine = Arc::clone(pair.leader.server.engine());
+    assert!(pair.leader.server.version_of(0, b"a").is_some());
+    pair.node.has_lapsed.store(true, SeqCst);
+    assert_eq!(pair.leader.server.version_of(0, b"a"), None);
+    assert_eq!(feed(&mut pair.leader, "SETNX a 2\nGET a\n"), WAITING);
+    engine.take_barrier().expect("a request");
+    engine.grant_barrier(0);
+    assert_eq!(feed(&mut pair.leader, ""), ":0 1");
+}

@@ -1,0 +1,197 @@
+//! Makes sure that what a command reads on a cluster node is current.
+//!
+//! A leader knows that from its read lease. A follower, and a leader whose lease has lapsed, wait
+//! for a [read barrier](ferric_engine::Engine::read_barrier), which covers all input that the
+//! client had sent by then. Whatever a follower cannot answer at once after that goes to the leader.
+
+use ferric_commands::Args;
+use ferric_commands::notifications::Class;
+use ferric_commands::table::{CommandEntry, Flag, Trait};
+use ferric_engine::replica::FollowerRead;
+
+use super::{Batch, Next, Ran};
+use crate::context::{Fault, Outcome, Rerun};
+use crate::forward::has_effects;
+use crate::job::Job;
+
+/// With bounded staleness, a follower asks for a read index at least this often while it is read.
+/// That also keeps the leader telling it of each commit at once.
+const MAX_REFRESH_MS: u64 = 100;
+
+/// What a session knows about the freshness of its node.
+#[derive(Default)]
+pub(crate) struct Freshness {
+    barrier: Option<Barrier>,
+    /// The leader has answered the client since its last barrier. Even with bounded staleness, the
+    /// client must not see an older state than that.
+    is_ahead: bool,
+}
+
+struct Barrier {
+    job: Job,
+    /// The opening of the store that it was requested of.
+    generation: u64,
+    /// Bytes of input that have arrived since.
+    later_bytes: usize,
+}
+
+impl Freshness {
+    /// The barrier that the session waits for.
+    pub(crate) fn awaited(&self) -> Option<&Job> {
+        self.barrier.as_ref().map(|it| &it.job).filter(|job| job.outcome().is_none())
+    }
+
+    #[inline]
+    pub(super) fn note_input(&mut self, bytes: usize) {
+        if let Some(barrier) = &mut self.barrier {
+            barrier.later_bytes = barrier.later_bytes.saturating_add(bytes);
+        }
+    }
+
+    /// The next command is a new call, which an earlier barrier does not cover.
+    #[inline]
+    pub(super) fn end_call(&mut self) {
+        self.barrier = None;
+    }
+
+    pub(super) fn note_forwarded(&mut self) {
+        (self.barrier, self.is_ahead) = (None, true);
+    }
+}
+
+/// Whether the running command reads on a follower.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Reading {
+    #[default]
+    No,
+    Here,
+    /// It did, and its result must not be used.
+    Rejected,
+}
+
+/// What has become of a barrier.
+enum Passage {
+    Passed,
+    Waiting,
+    Refused,
+}
+
+impl Batch<'_> {
+    /// On a leader: how the command stops, if another node could have been elected by now.
+    #[inline]
+    pub(super) fn await_leadership(&mut self) -> Option<Ran> {
+        self.is_current = self.is_current || self.server.has_read_lease();
+        if self.is_current {
+            return None;
+        }
+        match self.pass_barrier() {
+            Passage::Passed => None,
+            Passage::Waiting => Some(Ran::Stopped(Next::Waiting)),
+            Passage::Refused => Some(Ran::Stopped(Next::Again)),
+        }
+    }
+
+    /// On a follower: runs a read after READONLY, or stops it. `None` if it is for the leader.
+    pub(super) fn read_here(
+        &mut self,
+        entry: &'static CommandEntry,
+        args: Args<'_>,
+    ) -> Option<Ran> {
+        if !self.session.is_readonly() || !self.may_read_here(entry) {
+            return None;
+        }
+        if !self.is_fresh_enough() {
+            match self.pass_barrier() {
+                Passage::Passed => self.session.freshness.is_ahead = false,
+                Passage::Waiting => return Some(Ran::Stopped(Next::Waiting)),
+                Passage::Refused => return None,
+            }
+        }
+        self.session.forward.generation = self.server.generation();
+        self.reading = Reading::Here;
+        let ran = self.execute(entry, args);
+        if std::mem::take(&mut self.reading) == Reading::Rejected {
+            return None;
+        }
+        self.follower_reads += u64::from(matches!(ran, Ran::Done));
+        Some(ran)
+    }
+
+    fn may_read_here(&self, entry: &CommandEntry) -> bool {
+        let (session, config) = (&*self.session, self.server.config());
+        // Only the leader knows how keys are used, and it evicts by that.
+        let is_about_use = entry.full_name == "touch" || entry.full_name.starts_with("object|");
+        // A script could hold locks that replication waits for.
+        let is_plain = !entry.has(Flag::Blocking) && !entry.is(Trait::RunsScript) && !is_about_use;
+        entry.has(Flag::Readonly)
+            && !has_effects(entry)
+            && is_plain
+            && self.server.engine().follows()
+            // The leader sends invalidations and events, and has the current users.
+            && !session.client().tracking().is_on()
+            && !config.events().has(Class::Missed)
+            && session.forward.unverified.is_none()
+            && !session.is_replaying()
+            // A read index lacks the writes that were acknowledged before they were committed.
+            && (!config.is_async() || config.tunables().read_staleness_ms.get() > 0)
+    }
+
+    /// Whether bounded staleness allows a read without a barrier.
+    fn is_fresh_enough(&mut self) -> bool {
+        let limit = self.server.config().tunables().read_staleness_ms.get() as u64;
+        if limit == 0 || self.session.freshness.is_ahead {
+            return false;
+        }
+        if !self.is_current {
+            let engine = self.server.engine();
+            let Some(staleness) = engine.staleness_ms().filter(|ms| *ms <= limit) else {
+                return false;
+            };
+            if staleness > MAX_REFRESH_MS.min(limit / 2) {
+                engine.read_barrier(None);
+            }
+            self.is_current = true;
+        }
+        true
+    }
+
+    fn pass_barrier(&mut self) -> Passage {
+        let (generation, slot) = (self.server.generation(), &mut self.session.freshness.barrier);
+        // The command is among the later bytes if fewer than those follow it.
+        slot.take_if(|it| it.generation != generation || it.later_bytes > self.unread);
+        let barrier = slot.get_or_insert_with(|| {
+            let (job, done) = Job::new();
+            // A job whose callback is dropped has failed.
+            let end =
+                move |outcome: Result<_, _>| done(outcome.map(drop).map_err(|_| String::new()));
+            self.server.engine().read_barrier(Some(Box::new(end)));
+            Barrier { job, generation, later_bytes: 0 }
+        });
+        match barrier.job.outcome() {
+            Some(Ok(())) => Passage::Passed,
+            Some(Err(_)) => {
+                *slot = None;
+                Passage::Refused
+            }
+            None => {
+                self.session.end_turn();
+                self.access.keep_locked(false);
+                Passage::Waiting
+            }
+        }
+    }
+
+    /// Stops a follower's read whose result is not certain. That includes errors, because the
+    /// leader may have an intact copy of what is damaged here.
+    pub(super) fn validate(&mut self, read: FollowerRead, outcome: Outcome) -> Outcome {
+        let is_valid = self.access.end_follower_read(read);
+        match outcome {
+            Ok(()) if is_valid => outcome,
+            Err(Fault::Rerun(Rerun::Cold | Rerun::Long | Rerun::Contended)) => outcome,
+            _ => {
+                self.reading = Reading::Rejected;
+                Err(Fault::Rerun(Rerun::Waiting))
+            }
+        }
+    }
+}
