@@ -49,7 +49,10 @@ defmodule FerricStore.Error do
   @spec unknown_outcome?(term()) :: boolean()
   def unknown_outcome?(%__MODULE__{message: message}), do: unknown_outcome?(message)
   def unknown_outcome?({:error, message}), do: unknown_outcome?(message)
-  def unknown_outcome?(message) when is_binary(message), do: String.starts_with?(message, @unknown)
+
+  def unknown_outcome?(message) when is_binary(message),
+    do: String.starts_with?(message, @unknown)
+
   def unknown_outcome?(_other), do: false
 
   # The result of a caller's function is tagged `:returned` on its way out, because it may look like

@@ -19,7 +19,10 @@ defmodule FerricStore.Test.ClusterNodes do
     nodes =
       for name <- names do
         args = [~c"-pa" | :code.get_path()]
-        {:ok, node, _} = :peer.start_link(%{connection: :standard_io, args: args, wait_boot: @timeout})
+
+        {:ok, node, _} =
+          :peer.start_link(%{connection: :standard_io, args: args, wait_boot: @timeout})
+
         cluster = [name: name, nodes: all, secret: "a secret for these tests only"]
         options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
         call(node, __MODULE__, :open, [[cluster: cluster] ++ options])

@@ -9,7 +9,7 @@ defmodule Tickets do
   def sell(event, order) do
     sale = fn ->
       seat = FerricStore.hlen!("seats:#{event}") + 1
-      FerricStore.hset("seats:#{event}", seat, order)
+      FerricStore.hset("seats:#{event}", %{seat => order})
       FerricStore.publish("sales", order)
       seat
     end

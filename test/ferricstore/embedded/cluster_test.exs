@@ -66,7 +66,7 @@ defmodule FerricStore.Embedded.ClusterTest do
     fetch = """
     FerricStore.fetch("slow", 60, fn ->
       FerricStore.incr("runs")
-      FerricStore.blpop("go", 0)
+      FerricStore.blpop("go", :infinity)
       :computed
     end)
     """
@@ -124,7 +124,7 @@ defmodule FerricStore.Embedded.ClusterTest do
     compute = ~s[FerricStore.fetch("value", 60, fn -> Process.sleep(:infinity) end)]
     call(leader, Kernel, :spawn, [Code, :eval_string, [compute]])
     await(fn -> api(leader, :exists, ["ferricstore:computing:value"]) == 1 end)
-    pop = async(follower, ~s[FerricStore.blpop("empty", 0)])
+    pop = async(follower, ~s[FerricStore.blpop("empty", :infinity)])
     await(fn -> info(follower, "clients", "blocked_clients") == 1 end)
 
     Process.unlink(leader)
