@@ -43,6 +43,15 @@ groups:
             Compaction works harder and slows writes as the disk fills. Delete keys or enlarge the
             volume before writes are refused.
 
+      - alert: FerricStoreValueOverBudget
+        expr: max_over_time(ferricstore_objects_over_budget[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A single value takes more memory than the whole budget.
+          description: >-
+            The log names its key. The server exceeds its budget while the value is in use. Split
+            it into several keys, or raise FERRICSTORE_MAX_MEMORY.
+
       - alert: FerricStoreDamagedKeys
         expr: ferricstore_damaged_keys > 0
         labels: { severity: critical }

@@ -17,6 +17,17 @@ tests:
           - { labels: '{alertname="FerricStoreUnreachable", instance="gone"}', value: 1 }
           - { labels: '{alertname="FerricStoreNotServing", instance="failed"}', value: 1 }
 
+  - name: a value over the budget alerts although it is in memory only now and then
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_objects_over_budget{instance="large"}', values: 0x14 1 0x4 }
+      - { series: 'ferricstore_objects_over_budget{instance="split"}', values: 1 1 0x18 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreValueOverBudget", instance="large"}', value: 1 }
+
   - name: corruption alerts unless it is repaired soon
     interval: 1m
     input_series:

@@ -61,10 +61,12 @@ mod tier;
 pub mod tools;
 mod trash;
 mod usage;
+mod zeroed;
 
 pub use access::{
     About, Access, Entry, Hint, Keep, Key, Loan, Locked, Locking, Op, Order, Source, Victim,
 };
+pub use access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use damage::DamagedKey;
@@ -76,7 +78,7 @@ pub use format::Format;
 pub use meta::Meta;
 pub use missing::{Missing, Part};
 pub use notices::Notice;
-pub use object::{Codec, Image, Malformed, Object, Upcoming};
+pub use object::{Codec, Decoder, Image, LiveImage, Malformed, Object, Upcoming};
 pub use observer::{Change, Changed, Observer};
 pub use options::{Durability, Options};
 pub use paged::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
@@ -87,6 +89,7 @@ pub use record::compressed::Compression;
 pub use scrub::{Corruption, ScrubStatus, Verifier, VerifyError};
 pub use stats::Stats;
 pub use usage::{Usage, Use};
+pub use zeroed::ZeroedBuffer;
 
 /// A position in the log, in bytes from its beginning. What lies below the durable position
 /// survives any crash.

@@ -60,6 +60,63 @@ pub trait Object: Send + Sync + Any {
     /// Requests the memory that these commands are likely to read, so that their cache misses
     /// overlap. There are at most [`Upcoming::WINDOW`].
     fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
+
+    /// Begins to record changes so that [`Object::end_trial`] can take them back. A transaction
+    /// then changes the object itself. False, and nothing happens, if changing a snapshot is cheap.
+    fn begin_trial(&mut self) -> bool {
+        false
+    }
+
+    /// Takes back all changes since [`Object::begin_trial`].
+    ///
+    /// # Errors
+    /// That was not possible, and the object must not be used any more.
+    fn end_trial(&mut self) -> Result<(), Malformed> {
+        Err(Malformed)
+    }
+
+    /// The flags of a record that holds the image, for a key that has `flags`. An object with
+    /// several encodings says here which one it writes.
+    fn image_flags(&self, flags: u8) -> u8 {
+        flags
+    }
+
+    /// An image that shares nothing with the object, if [`Object::freeze`] would make the next
+    /// change copy it all.
+    fn live_image(&self) -> Option<Box<dyn LiveImage>> {
+        None
+    }
+}
+
+/// An image that is read from its object part by part, while that changes. Applying all deltas
+/// since its beginning must give the right value, whichever of them the parts already show.
+pub trait LiveImage: Send {
+    /// As [`Image::write`]. The object's shard is locked.
+    ///
+    /// # Errors
+    /// The object is of another kind.
+    fn write(
+        &mut self,
+        object: &dyn Object,
+        out: &mut Vec<u8>,
+        budget: usize,
+    ) -> Result<bool, Malformed>;
+}
+
+/// Makes an object of an image that arrives in parts.
+pub trait Decoder: Send {
+    /// Takes whole elements from the front of `bytes`, and returns how many bytes they have. The
+    /// rest is offered again together with the next part.
+    ///
+    /// # Errors
+    /// The bytes are no image of this kind.
+    fn take(&mut self, bytes: &[u8]) -> Result<usize, Malformed>;
+
+    /// The object, after all bytes have been taken.
+    ///
+    /// # Errors
+    /// The image is incomplete or inconsistent.
+    fn finish(self: Box<Self>) -> Result<Box<dyn Object>, Malformed>;
 }
 
 /// The arguments of a pipelined command that usually name an element. They may be anything.
@@ -101,7 +158,18 @@ pub trait Codec: Send + Sync {
     /// Whether a value with an image of `len` bytes is kept as an object once it is used.
     fn is_object(&self, meta: Meta, len: usize) -> bool;
 
-    /// Makes an object of its image.
+    /// Whether [`Codec::decode`] takes any value of this kind, so that it can be changed by deltas
+    /// even if it is not kept as an object.
+    fn takes_deltas(&self, _meta: Meta) -> bool {
+        false
+    }
+
+    /// A decoder for an image of about `len` bytes; `None` if [`Codec::decode`] needs it whole.
+    fn decoder(&self, _meta: Meta, _len: usize) -> Option<Box<dyn Decoder>> {
+        None
+    }
+
+    /// Makes an object of its image. `meta` has the flags of the record that holds the image.
     ///
     /// # Errors
     /// The image is not one of this kind.

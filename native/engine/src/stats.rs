@@ -61,6 +61,8 @@ pub struct Stats {
     pub objects_loaded: u64,
     /// Objects that had to leave memory.
     pub objects_evicted: u64,
+    /// Objects in memory that each take more than the whole memory budget.
+    pub objects_over_budget: u64,
     /// Large objects of deleted or changed keys that wait to be freed in the background.
     pub objects_unfreed: u64,
     /// Those that have been.

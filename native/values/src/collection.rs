@@ -7,7 +7,7 @@
 
 use std::any::Any;
 
-use ferric_engine::{Entry, Key, Locked, Malformed, Meta, Object, Op};
+use ferric_engine::{Entry, Key, Locked, MAX_REWRITTEN_FOR_META, Malformed, Meta, Object, Op};
 use smallvec::SmallVec;
 
 use super::Kind;
@@ -197,9 +197,9 @@ impl ValueChange {
 
     /// The key's value stays, with another type, flags or expiry.
     pub fn meta(entry: &Entry<'_>, meta: Meta) -> ValueChange {
-        match entry.object {
-            Some(_) => ValueChange::Patch { meta, delta: SmallVec::new() },
-            None => ValueChange::put_image(meta, entry.value.to_vec()),
+        match entry.object.is_some() || entry.value.len() > MAX_REWRITTEN_FOR_META {
+            true => ValueChange::Patch { meta, delta: SmallVec::new() },
+            false => ValueChange::put_image(meta, entry.value.to_vec()),
         }
     }
 

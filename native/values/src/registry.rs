@@ -3,20 +3,20 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ferric_engine::{Codec, Entry, Malformed, Meta, Object, PageSource};
+use ferric_engine::{Codec, Decoder, Entry, Malformed, Meta, Object, PageSource};
 
 use super::bloom::Bloom;
 use super::collection::MAX_PACKED;
 use super::count_min::CountMin;
 use super::cuckoo::Cuckoo;
-use super::hash::Hash;
+use super::hash::{Hash, HashDecoder};
 use super::json::Document;
 use super::list::{End, List};
 use super::page::{PAGED, PageFault};
-use super::set::Set;
-use super::sorted::SortedSet;
+use super::set::{Set, SetDecoder};
+use super::sorted::{SortedSet, SortedSetDecoder};
 use super::stream::Stream;
-use super::string::{self, LongString};
+use super::string::{self, StringDecoder};
 use super::t_digest::TDigest;
 use super::thresholds::Limit;
 use super::top_k::TopK;
@@ -73,7 +73,24 @@ impl Codec for ValueCodec {
                 || is_paged(meta)
                 || self.fixed_page_len().is_some_and(|page| len > page);
         }
-        len > MAX_PACKED && (meta.kind != Kind::String as u8 || string::is_object(meta.flags, len))
+        match meta.kind == Kind::String as u8 {
+            true => string::is_object(meta.flags, len),
+            false => len > MAX_PACKED,
+        }
+    }
+
+    fn takes_deltas(&self, meta: Meta) -> bool {
+        Kind::of(meta.kind).is_some()
+    }
+
+    fn decoder(&self, meta: Meta, len: usize) -> Option<Box<dyn Decoder>> {
+        Some(match Kind::of(meta.kind)? {
+            Kind::String => Box::new(StringDecoder::new(meta.flags, len)),
+            Kind::Hash => Box::<HashDecoder>::default(),
+            Kind::Set => Box::<SetDecoder>::default(),
+            Kind::SortedSet => Box::new(SortedSetDecoder::new(len)),
+            _ => return None,
+        })
     }
 
     fn decode(&self, meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
@@ -96,7 +113,10 @@ impl Codec for ValueCodec {
 /// The bytes are no image of this kind, or there is no such kind.
 pub fn decode(meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
     match Kind::of(meta.kind) {
-        Some(Kind::String) => Ok(Box::new(LongString::new(image))),
+        Some(Kind::String) => {
+            let mut decoder = Box::new(StringDecoder::new(meta.flags, image.len()));
+            if decoder.take(image)? == image.len() { decoder.finish() } else { Err(Malformed) }
+        }
         Some(Kind::List) => object::<List>(image),
         Some(Kind::Hash) => object::<Hash>(image),
         Some(Kind::Set) => object::<Set>(image),
@@ -185,5 +205,51 @@ pub fn text<'e>(
             Ok(live.get(name).map(|field| field.value))
         }
         _ => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hash::Field;
+
+    fn in_parts(meta: Meta, image: &[u8], part_len: usize) -> Result<Box<dyn Object>, Malformed> {
+        let (mut decoder, mut rest) =
+            (ValueCodec::default().decoder(meta, image.len()).unwrap(), Vec::new());
+        for part in image.chunks(part_len) {
+            rest.extend_from_slice(part);
+            rest.drain(..decoder.take(&rest)?);
+        }
+        if rest.is_empty() { decoder.finish() } else { Err(Malformed) }
+    }
+
+    #[test]
+    fn an_image_is_decoded_in_parts_wherever_they_end() {
+        let names: Vec<Vec<u8>> = (0..300).map(|n| format!("name{n:03}").into_bytes()).collect();
+        let (mut hash, mut set, mut integers) = (Hash::default(), Set::default(), Set::default());
+        for (name, n) in names.iter().zip(0..) {
+            hash.set(name, Field { value: name, expiry_ms: n % 3 * 1_000 });
+            set.insert(name);
+            integers.insert(n.to_string().as_bytes());
+        }
+        let entries: Vec<_> = names.iter().map(|name| (1.5, &name[..])).collect();
+        let sorted = SortedSet::from_entries(&entries).unwrap();
+        for (kind, image) in [
+            (Kind::Hash, hash.encode()),
+            (Kind::Set, set.encode()),
+            (Kind::Set, integers.encode()),
+            (Kind::SortedSet, sorted.encode()),
+        ] {
+            let meta = Meta { kind: kind as u8, ..Meta::default() };
+            let image_of =
+                |object: Box<dyn Object>| Entry::of_object(meta, &*object, 0).image().into_owned();
+            let expected = decode(meta, &image).map(image_of);
+            assert!(expected.is_ok());
+            for part_len in [1, 7, 1_000] {
+                assert!(in_parts(meta, &image, part_len).map(image_of) == expected, "{kind:?}");
+                assert!(in_parts(meta, &image[..image.len() - 1], part_len).is_err(), "{kind:?}");
+                assert!(in_parts(meta, &image.repeat(2), part_len).is_err(), "{kind:?}");
+            }
+        }
     }
 }

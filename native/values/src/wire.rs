@@ -47,6 +47,24 @@ pub fn bytes_len(bytes: &[u8]) -> usize {
     number_len(bytes.len() as u64) + bytes.len()
 }
 
+/// Hands each element at the front of `bytes` to `take`, until `read` finds no whole one. Returns
+/// how many bytes they have.
+///
+/// # Errors
+/// What `take` returns.
+pub fn take_elements<'b, T>(
+    bytes: &'b [u8],
+    read: impl Fn(&mut Reader<'b>) -> Result<T, Malformed>,
+    mut take: impl FnMut(T) -> Result<(), Malformed>,
+) -> Result<usize, Malformed> {
+    let mut reader = Reader::new(bytes);
+    loop {
+        let taken = bytes.len() - reader.rest().len();
+        let Ok(element) = read(&mut reader) else { return Ok(taken) };
+        take(element)?;
+    }
+}
+
 /// Reads from the front of some bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'b> {

@@ -1,6 +1,6 @@
 //! Looking keys up on behalf of a command.
 
-use ferric_engine::{About, Access, Entry, Key, Locked, Meta, ReadError};
+use ferric_engine::{About, Access, Entry, Format, Key, Locked, Meta, ReadError};
 use ferric_values::{Collection, StoredValue, string};
 
 use super::{Snapshot, Values, snapshot};
@@ -23,20 +23,20 @@ pub struct Lookup<'c> {
     events: &'c Events<'c>,
     touch: bool,
     long: bool,
-    in_transaction: bool,
+    format: Format,
 }
 
 impl<'c> Lookup<'c> {
     /// The rules for the running command.
     pub fn new<C: ?Sized>(ctx: &Context<'c, '_, C>) -> Lookup<'c> {
         let touch = ctx.touches;
-        let in_transaction = ctx.access.is_in_transaction();
-        Lookup { tally: ctx.tally, events: ctx.events, touch, long: ctx.long, in_transaction }
+        let format = ctx.access.format();
+        Lookup { tally: ctx.tally, events: ctx.events, touch, long: ctx.long, format }
     }
 
-    /// Whether what the command changes is a copy until its transaction ends.
-    pub fn is_in_transaction(&self) -> bool {
-        self.in_transaction
+    /// The newest disk format that the command may write.
+    pub fn format(&self) -> Format {
+        self.format
     }
 
     /// Whether the command may take long, and wait for the disk.

@@ -11,4 +11,4 @@ pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;
 pub use snapshot::{Snapshot, Values};
-pub use string::{overwritten, replaced};
+pub use string::{overwritten, overwritten_at, replaced};

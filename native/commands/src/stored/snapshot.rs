@@ -11,6 +11,11 @@ use ferric_engine::{Entry, Key, Locked, Meta, Object, ReadError};
 /// reading it takes less than making a snapshot and freeing it might.
 const SHORT: usize = 64 << 10;
 
+/// How much there is to read of a value: a string can be much longer than its image.
+fn read_len(entry: &Entry<'_>) -> usize {
+    entry.image_len().max(entry.value.len())
+}
+
 /// A value that is independent of its key.
 pub struct Snapshot {
     meta: Meta,
@@ -26,7 +31,7 @@ enum Contents {
 impl Snapshot {
     /// The value if reading all of it takes long.
     pub fn of_large(entry: &Entry<'_>) -> Option<Snapshot> {
-        let object = entry.object.filter(|object| object.image_len() > SHORT)?;
+        let object = entry.object.filter(|_| read_len(entry) > SHORT)?;
         Some(Snapshot::new(entry, Contents::Object(object.snapshot()?)))
     }
 
@@ -87,7 +92,7 @@ pub(super) fn keep_all(
 ) -> Result<Option<Vec<Option<Snapshot>>>, ReadError> {
     let mut bytes = 0;
     for key in keys {
-        bytes += locked.peek(key)?.map_or(0, |entry| entry.image_len());
+        bytes += locked.peek(key)?.map_or(0, |entry| read_len(&entry));
     }
     if bytes <= SHORT {
         return Ok(None);

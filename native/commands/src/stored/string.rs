@@ -2,9 +2,9 @@
 
 use std::any::Any;
 
-use ferric_engine::{Entry, Object};
+use ferric_engine::{Entry, Format, MAX_REWRITTEN, Object};
 use ferric_values::ValueChange;
-use ferric_values::string::{LongString, RAW, meta_with, put_overwrite};
+use ferric_values::string::{LongString, PAGE, RAW, SPARSE, meta_with, put_overwrite};
 
 use super::{Lookup, MAX_COPY};
 use crate::fault::Fault;
@@ -23,33 +23,62 @@ pub fn overwritten(
     offset: usize,
     bytes: &[u8],
 ) -> Result<ValueChange, Fault> {
+    overwritten_at(lookup, old, &[(offset, bytes)])
+}
+
+/// [`overwritten`] at several offsets, in ascending order and without overlap.
+///
+/// # Errors
+/// As there.
+pub fn overwritten_at(
+    lookup: &Lookup<'_>,
+    old: Option<Entry<'_>>,
+    pieces: &[(usize, impl AsRef<[u8]>)],
+) -> Result<ValueChange, Fault> {
+    let pieces = || pieces.iter().map(|(offset, bytes)| (*offset, bytes.as_ref()));
     let value = old.map_or(&b""[..], |old| old.value);
-    let meta = meta_with(RAW, old.map_or(0, |old| old.meta.expiry_ms));
-    let gap = offset.saturating_sub(value.len());
-    if let Some(object) = old.and_then(|old| old.object) {
-        let copied = if is_copied(lookup, object) { value.len() } else { 0 };
-        lookup.bound(copied + gap + bytes.len(), MAX_COPY)?;
-        let mut delta = Vec::new();
-        if gap == 0 {
-            put_difference(&mut delta, offset, &value[offset..], bytes);
-        } else {
-            put_overwrite(&mut delta, value.len(), gap, bytes);
+    let expiry_ms = old.map_or(0, |old| old.meta.expiry_ms);
+    let len = pieces().map(|(offset, bytes)| offset + bytes.len()).fold(value.len(), usize::max);
+    let written: usize = pieces().map(|(_, bytes)| bytes.len()).sum();
+    let zeros = (len - value.len()).saturating_sub(written);
+    let skips_zeros = lookup.format() >= Format::V5;
+    let object = old.and_then(|old| old.object);
+    if object.is_some() || value.len() > MAX_REWRITTEN {
+        // A long string becomes an object with its first delta.
+        let copied = object.map_or(value.len(), shared_bytes);
+        lookup.bound(copied + written + if skips_zeros { 0 } else { zeros }, MAX_COPY)?;
+        let (mut delta, mut end) = (Vec::new(), value.len());
+        for (offset, bytes) in pieces() {
+            match value.get(offset..) {
+                Some(old) => put_difference(&mut delta, offset, old, bytes),
+                None if skips_zeros => put_overwrite(&mut delta, offset, 0, bytes),
+                None => put_overwrite(&mut delta, end, offset - end, bytes),
+            }
+            end = end.max(offset + bytes.len());
         }
-        return Ok(ValueChange::Patch { meta, delta: delta.into() });
+        return Ok(ValueChange::Patch { meta: meta_with(RAW, expiry_ms), delta: delta.into() });
     }
-    let len = value.len().max(offset + bytes.len());
+    if skips_zeros && zeros >= PAGE {
+        lookup.bound(written, MAX_COPY)?;
+        let mut image = Vec::new();
+        for (offset, bytes) in [(len, &[][..]), (0, value)].into_iter().chain(pieces()) {
+            put_overwrite(&mut image, offset, 0, bytes);
+        }
+        return Ok(ValueChange::put_image(meta_with(RAW | SPARSE, expiry_ms), image));
+    }
     lookup.bound(len, MAX_COPY)?;
     // Pages of it that stay zero take no memory, and so no time.
     let mut image = vec![0; len];
-    image[..value.len()].copy_from_slice(value);
-    image[offset..offset + bytes.len()].copy_from_slice(bytes);
-    Ok(ValueChange::put_image(meta, image))
+    for (offset, bytes) in std::iter::once((0, value)).chain(pieces()) {
+        image[offset..offset + bytes.len()].copy_from_slice(bytes);
+    }
+    Ok(ValueChange::put_image(meta_with(RAW, expiry_ms), image))
 }
 
-/// Whether changing a string copies all of it: somebody else has it as it is, or the change may be undone.
-fn is_copied(lookup: &Lookup<'_>, object: &dyn Object) -> bool {
+/// How many bytes changing a string copies because somebody else has it as it is.
+fn shared_bytes(object: &dyn Object) -> usize {
     let object: &dyn Any = object;
-    lookup.is_in_transaction() || object.downcast_ref().is_none_or(LongString::is_shared)
+    object.downcast_ref().map_or(0, LongString::shared_bytes)
 }
 
 /// The change that makes `new` of a string, or of none.

@@ -97,6 +97,8 @@ pub enum Trait {
     Wipes,
     /// Needs no more of its keys than their names, types and expiry times.
     ReadsNoValue,
+    /// Changes only its key's expiry, for which a short value is written again and a long one is not read.
+    ChangesExpiry,
     /// Runs the command that its arguments end with; see [`super::wrapped`].
     Wraps,
 }

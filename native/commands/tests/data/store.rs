@@ -20,19 +20,42 @@ pub struct Store {
     session: Session,
     /// How often a command asked for a dirty scheduler.
     pub long_calls: usize,
+    /// How often one had to wait for something that was not in memory.
+    pub cold_calls: usize,
+    configure: Configure,
 }
+
+/// Changes the options each time that the store is opened.
+type Configure = Arc<dyn Fn(&mut Options)>;
 
 impl Store {
     /// An empty store.
     pub fn new() -> Store {
-        Store::open(SimIo::new())
+        Store::with(|_| {})
     }
 
-    fn open(disk: SimIo) -> Store {
+    /// An empty store with other options.
+    pub fn with(configure: impl Fn(&mut Options) + 'static) -> Store {
+        Store::open(SimIo::new(), Arc::new(configure))
+    }
+
+    #[allow(dead_code, reason = "used by the tests of large values")]
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Another store with what the disk would hold if the process were killed now.
+    #[allow(dead_code, reason = "used by the tests of large values")]
+    pub fn crashed(&self) -> Store {
+        Store::open(self.disk.snapshot(), Arc::clone(&self.configure))
+    }
+
+    fn open(disk: SimIo, configure: Configure) -> Store {
         let mut options = Options::new(PathBuf::from("store"), Arc::new(disk.clone()));
         options.shards = SHARDS;
         options.durability = Durability::Async { interval: Duration::from_millis(5) };
         options.segment_size = 4 << 20;
+        configure(&mut options);
         let server = Server::open(options, ServerOptions::default()).expect("a store");
         let engine = Arc::clone(server.engine());
         let peer = Peer {
@@ -42,16 +65,16 @@ impl Store {
             loopback: true,
         };
         let session = server.connect(peer).expect("room for a client");
-        Store { disk, engine, server, session, long_calls: 0 }
+        Store { disk, engine, server, session, long_calls: 0, cold_calls: 0, configure }
     }
 
     /// Closes the store and opens it again from its disk.
     pub fn reopened(self) -> Store {
-        let Store { disk, engine, server, session, .. } = self;
+        let Store { disk, engine, server, session, configure, .. } = self;
         drop((session, server));
         engine.close().expect("closed cleanly");
         drop(engine);
-        Store::open(disk)
+        Store::open(disk, configure)
     }
 
     /// Runs a command whose words are separated by spaces; returns its reply with line ends shown
@@ -93,7 +116,10 @@ impl Store {
                 }
                 Next::Again => {}
                 Next::Busy => std::thread::sleep(Duration::from_millis(1)),
-                Next::Cold => self.fetch(progress.missing),
+                Next::Cold => {
+                    self.cold_calls += 1;
+                    self.fetch(progress.missing);
+                }
                 Next::Waiting => panic!("a command on data waits for a job"),
                 Next::Control(control) => panic!("{control:?}"),
             }

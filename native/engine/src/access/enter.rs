@@ -13,9 +13,8 @@ use crate::chains::{Chain, Records};
 use crate::error::ReadError;
 use crate::lasting;
 use crate::meta::Meta;
-use crate::missing::Part;
 use crate::objects::follow_one;
-use crate::record::delta::{Base, DeltaHead, Member, changes};
+use crate::record::delta::{Base, DeltaHead, LEAD, Member, changes};
 use crate::record::{Header, Kind, View};
 use crate::shard::{Shard, Space};
 use crate::spaces::{PAGES, SpaceTable};
@@ -33,11 +32,6 @@ enum Entered {
     Done,
     /// What this store knows of the value is not what the record goes on with.
     Unknown,
-}
-
-/// What has to be known of a key's old value to enter a record: a delta makes it a chain's base.
-fn needed_by(record: &View<'_>) -> Part {
-    if record.header.kind == Kind::Delta { Part::Value } else { Part::Name }
 }
 
 impl Access<'_> {
@@ -97,8 +91,7 @@ impl Access<'_> {
             let mut locked = self.lock(&any);
             if let Some(space) = locked.space_with(record.header.space) {
                 // Whatever else is wrong with it is met in its turn.
-                let _ =
-                    locked.locate_part(&locked.key(space, shard, record.key), needed_by(&record));
+                let _ = locked.locate(&locked.key(space, shard, record.key));
             }
         }
     }
@@ -165,7 +158,7 @@ impl Locked<'_, '_> {
     ) -> Result<Entered, ReadError> {
         let header = &record.header;
         let (meta, len) = (Meta::of(header), header.total_len());
-        let found = self.locate_part(key, needed_by(record))?;
+        let found = self.locate(key)?;
         let member = Member::new(address, len);
         match header.kind {
             Kind::Delete => {
@@ -228,22 +221,13 @@ impl Locked<'_, '_> {
         member: Member,
         record: &View<'_>,
     ) -> Entered {
-        let Some(Found { place, slot, meta, value, .. }) = found else { return Entered::Unknown };
+        let Some(found @ Found { place, value, .. }) = found else { return Entered::Unknown };
         let Some((head, rest)) = DeltaHead::decode(record.value) else { return Entered::Unknown };
         let handle = match value {
             Location::Chain(handle) => Some(handle),
             // It becomes an object when somebody reads it.
-            Location::Record(known) => {
-                let image_len = u64::from(known.header().value_len);
-                let origin = self.access.core.origin(slot, &self.access.guard);
-                let records = Records::put(Member::bounded(origin, slot.size_bound()), image_len);
-                let named = (key.bytes, key.hash);
-                let chain = Chain::new(named, meta, records, None, self.access.now_s);
-                let (position, core) = (self.position(key), self.access.core);
-                let (shard, number) = (&mut *self.shards[position].1, usize::from(key.space));
-                core.enter_chain(shard, number, place, chain, &self.access.guard)
-            }
-            Location::Disk | Location::Lost(_) => None,
+            Location::Record(_) | Location::Disk => self.chain_without_object(key, &found),
+            Location::Lost(_) => None,
         };
         let position = self.position(key);
         let Shard { spaces, live, .. } = &mut *self.shards[position].1;
@@ -251,16 +235,26 @@ impl Locked<'_, '_> {
         let Some((handle, chain)) = handle.and_then(|it| Some((it, chains.get_mut(it)?))) else {
             return Entered::Unknown;
         };
-        if chain.records.newest().address() != head.previous.address() || chain.damaged {
+        let follows = chain.records.newest().address() == head.previous.address();
+        let replaces = chain.records.head_in_place_of_last().is_some_and(|own| {
+            own.previous.address() == head.previous.address() && own.deltas == head.deltas
+        });
+        if !follows && !replaces || chain.damaged {
             return Entered::Unknown;
         }
-        chain.records.count_lone(live, false);
-        chain.records.extend([member], head.deltas);
-        if chain.object.is_none() {
+        if follows {
+            chain.records.count_lone(live, false);
+            chain.records.extend([member], head.deltas);
+            live.add_member(member);
+        } else {
+            chain.records.replace_last(member, live);
+        }
+        chain.ends_in_meta = record.value.len() == LEAD;
+        // A load that is under way needs no delta that changes only metadata.
+        if chain.object.is_none() && !chain.ends_in_meta {
             // One that is being made of the records before would lack this.
             chains.renew_stamp(handle);
         }
-        live.add_member(member);
         let meta = Meta::of(&record.header);
         // Whoever has written it has seen that it makes sense.
         let deltas = changes(rest).flatten();

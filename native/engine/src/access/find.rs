@@ -19,6 +19,7 @@ use crate::shard::{Damage, Shard};
 const SHORT_VALUE: u64 = 16 << 10;
 
 /// An entry found in the index.
+#[derive(Clone, Copy)]
 pub(super) struct Found {
     pub place: Place,
     pub slot: Slot,
@@ -41,6 +42,14 @@ pub(super) enum Location {
 }
 
 impl Found {
+    /// The handle of its chain, if it has one.
+    pub(super) fn handle(&self) -> Option<u32> {
+        match self.value {
+            Location::Chain(handle) => Some(handle),
+            _ => None,
+        }
+    }
+
     #[inline]
     fn record(place: Place, slot: Slot, record: RecordRef) -> Found {
         let (meta, value) = (Meta::of(&record.header()), Location::Record(record));

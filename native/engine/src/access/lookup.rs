@@ -90,7 +90,7 @@ impl Locked<'_, '_> {
         }
         Ok(found.map(|found| About {
             meta: found.meta,
-            is_object: matches!(found.value, Location::Chain(_)),
+            is_object: self.prefers_meta_delta(&found),
             idle_seconds: found.slot.idle_s(self.access.now_s),
         }))
     }

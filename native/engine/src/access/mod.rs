@@ -27,12 +27,14 @@ mod lookup;
 mod object;
 mod pages;
 mod pending;
+mod plain;
 mod prefetch;
 mod read;
 mod recent;
 mod share;
 mod time_to_live;
 mod transaction;
+mod trial;
 mod value;
 mod victims;
 mod write;
@@ -42,6 +44,7 @@ pub use follower::FollowerRead;
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
 pub use pages::Keep;
+pub use plain::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 use recent::Recent;
 pub use share::Source;
 use transaction::Transaction;
@@ -248,6 +251,9 @@ impl<'e> Locked<'_, 'e> {
 
 impl Drop for Access<'_> {
     fn drop(&mut self) {
+        if self.transaction.is_some() {
+            self.roll_back();
+        }
         self.release_kept();
         if self.wrote && !self.commits {
             self.core.log.kick();

@@ -7,6 +7,7 @@ use super::{Access, Key, Locked};
 use crate::address::{ChainPlace, lasting_record};
 use crate::chains::{Chain, ColdValue};
 use crate::error::{ReadError, WriteError};
+use crate::format::Format;
 use crate::index::{Place, Slot};
 use crate::log::Extension;
 use crate::meta::Meta;
@@ -19,10 +20,10 @@ use crate::shard::{Damage, Shard, Space};
 
 /// An image up to this length is decoded by the command that needs it, under the lock, which takes about a hundred
 /// microseconds. A longer one is left to the engine's threads.
-const DECODED_AT_ONCE: usize = 64 << 10;
+pub(super) const DECODED_AT_ONCE: usize = 64 << 10;
 
 /// Deltas that a value may collect while its object is not in memory. The next one loads the object, so that its image
-/// can be written anew when that is due.
+/// can be written anew when that is due. Since format 5 such deltas replace each other instead.
 const MOST_WITHOUT_OBJECT: u32 = 64;
 
 /// What has to be done to a value before it is used.
@@ -103,7 +104,7 @@ impl Locked<'_, '_> {
     }
 
     /// Decodes an entry's image.
-    fn decode(&mut self, key: &Key<'_>, found: Found) -> Result<Found, ReadError> {
+    pub(super) fn decode(&mut self, key: &Key<'_>, found: Found) -> Result<Found, ReadError> {
         let Location::Record(record) = found.value else { return Ok(found) };
         let header = record.header();
         let (position, core) = (self.position(key), self.access.core);
@@ -154,28 +155,37 @@ impl Locked<'_, '_> {
         chain.map_or_else(alone, |(_, chain)| chain.records.newest().address())
     }
 
-    /// The chain that a delta of `len` bytes belongs to, and what stands before it.
+    /// The chain that a delta of `len` bytes belongs to, what stands before it, and whether it takes
+    /// the place of the chain's newest record.
     pub(super) fn delta_head(
         &mut self,
         key: &Key<'_>,
         found: Option<&Found>,
         len: usize,
-    ) -> Result<(u32, DeltaHead), WriteError> {
+    ) -> Result<(u32, DeltaHead, bool), WriteError> {
         let found = found.ok_or(WriteError::NoObject)?;
         let handle = match found.value {
             Location::Chain(handle) => handle,
-            Location::Record(_) | Location::Disk => return Err(WriteError::NoObject),
+            Location::Record(_) | Location::Disk => self.begin_chain(key, found, len)?,
             Location::Lost(_) => return Err(WriteError::Damaged),
         };
         let deltas = self.space(key).chains.get(handle).map_or(0, |it| it.records.deltas.count);
-        if len > 0 || deltas >= MOST_WITHOUT_OBJECT {
+        let format = self.format();
+        if found.handle().is_some()
+            && (len > 0 || deltas >= MOST_WITHOUT_OBJECT && format == Format::V4)
+        {
             let position = self.position(key);
             self.access.check_object(&self.shards[position].1, key, found)?;
         }
         self.renew_base(key, handle)?;
         let chain = self.space(key).chains.get(handle).ok_or(WriteError::NoObject)?;
+        if len == 0
+            && let Some(head) = chain.replacing_head(format)
+        {
+            return Ok((handle, head, true));
+        }
         let (previous, deltas) = (chain.records.newest(), chain.records.deltas);
-        Ok((handle, DeltaHead { previous, deltas: deltas.and(change_len(len)) }))
+        Ok((handle, DeltaHead { previous, deltas: deltas.and(change_len(len)) }, false))
     }
 
     /// Has the value's image written anew if it is where no other record may name it: at once if it is small.
@@ -221,7 +231,7 @@ impl Locked<'_, '_> {
             return Ok(false);
         };
         let Some(chain) = self.space(key).chains.get(handle) else { return Ok(false) };
-        if !chain.open || chain.object.is_none() {
+        if !chain.open || chain.object.is_none() || chain.ends_in_meta && delta.is_empty() {
             return Ok(false);
         }
         let (newest, deltas) = (chain.records.newest(), chain.records.deltas);
@@ -243,6 +253,7 @@ impl Locked<'_, '_> {
         let Shard { spaces, live, .. } = &mut *self.shards[position].1;
         let chains = &mut spaces[usize::from(key.space)].chains;
         if let Some(chain) = chains.get_mut(handle) {
+            chain.ends_in_meta = false;
             let old = chain.records.extend_last(member, more);
             if old != Some(member) {
                 // Added first, so that the record counts as live throughout.
@@ -265,6 +276,7 @@ impl Locked<'_, '_> {
         &mut self,
         key: &Key<'_>,
         (handle, address): (u32, u64),
+        replaces_last: bool,
         meta: Meta,
         delta: &[u8],
     ) {
@@ -275,8 +287,11 @@ impl Locked<'_, '_> {
         let place = index.find(key.hash, |slot| slot.address() == of_chain);
         if let Some(chain) = chains.get_mut(handle) {
             let member = Member::new(address, total_len(key.bytes.len(), LEAD + delta.len()));
-            chain.records.push(member, change_len(delta.len()), live);
-            chain.open = true;
+            match replaces_last {
+                true => chain.records.replace_last(member, live),
+                false => chain.records.push(member, change_len(delta.len()), live),
+            }
+            (chain.open, chain.ends_in_meta) = (true, delta.is_empty());
         }
         if let Some(place) = place {
             self.make(key, place, (handle, address), meta, [delta]);

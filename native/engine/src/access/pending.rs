@@ -3,6 +3,7 @@
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
+use super::trial::Trial;
 use super::{Entry, Key, Op};
 use crate::error::WriteError;
 use crate::meta::Meta;
@@ -23,6 +24,8 @@ pub(super) struct Pending {
     places: HashTable<usize>,
     /// How many times a key was given a value or deleted.
     made: u64,
+    /// Borrowed objects of keys that have since been overwritten, deleted or flushed.
+    replaced: Vec<Trial>,
 }
 
 /// A pending write or deletion.
@@ -52,6 +55,8 @@ pub(super) enum Value {
     Delta(Text),
     /// The same, with the copy to which they have been applied.
     Patched(Text, Box<dyn Object>),
+    /// The same, with the stored object itself, to which they have been applied on trial.
+    Borrowed(Text, Box<Trial>),
 }
 
 impl Value {
@@ -81,14 +86,28 @@ impl Change {
         self.exists() && !self.meta.end().is_over(now_ms)
     }
 
-    pub(super) fn is_object(&self) -> bool {
-        !matches!(self.value, Value::Gone | Value::Image(_))
+    /// Whether the stored value stays as it is, with other metadata.
+    pub(super) fn changes_only_meta(&self) -> bool {
+        matches!(&self.value, Value::Delta(deltas) if deltas.is_empty())
+    }
+
+    /// Gives up a borrowed object. The deltas stay.
+    fn take_trial(&mut self) -> Option<Trial> {
+        if !matches!(self.value, Value::Borrowed(..)) {
+            return None;
+        }
+        let Value::Borrowed(deltas, trial) = std::mem::replace(&mut self.value, Value::Gone) else {
+            return None;
+        };
+        self.value = Value::Delta(deltas);
+        Some(*trial)
     }
 
     pub(super) fn entry(&self) -> Entry<'_> {
         let (value, object) = match &self.value {
             Value::Image(image) => (image.as_slice(), None),
             Value::Object(object) | Value::Patched(_, object) => (object.bytes(), Some(&**object)),
+            Value::Borrowed(_, trial) => (trial.object().bytes(), Some(trial.object())),
             Value::Gone | Value::Delta(_) => (&[][..], None),
         };
         Entry { meta: self.meta, value, object, idle_seconds: 0 }
@@ -115,14 +134,36 @@ impl Change {
         Ok(())
     }
 
+    /// Applies the deltas to the stored object itself.
+    pub(super) fn patch_on_trial(&mut self, trial: Trial) -> Result<(), Malformed> {
+        let Value::Delta(deltas) = &mut self.value else { return Err(Malformed) };
+        let mut trial = Box::new(trial);
+        let applied = trial.apply(deltas);
+        self.value = Value::Borrowed(std::mem::take(deltas), trial);
+        applied
+    }
+
     /// Changes the object that is the value.
     pub(super) fn patch(
         &mut self,
+        codec: &dyn Codec,
         meta: Meta,
         delta: &[u8],
         update: Becomes,
     ) -> Result<(), WriteError> {
+        if let Value::Image(image) = &self.value
+            && !delta.is_empty()
+            && codec.takes_deltas(self.meta)
+        {
+            let object = codec.decode(self.meta, image).map_err(|Malformed| WriteError::Damaged)?;
+            self.value = Value::Object(object);
+        }
         let applied = match &mut self.value {
+            Value::Image(_) if delta.is_empty() => Ok(()),
+            Value::Borrowed(deltas, trial) => {
+                deltas.extend_from_slice(delta);
+                trial.apply(delta)
+            }
             Value::Object(object) => object.apply(delta),
             Value::Delta(deltas) => {
                 deltas.extend_from_slice(delta);
@@ -147,7 +188,9 @@ impl Change {
             Value::Gone => Op::Delete { key },
             Value::Image(value) => Op::Put { key, meta, value },
             Value::Object(object) => Op::Put { key, meta, value: object.bytes() },
-            Value::Delta(delta) | Value::Patched(delta, _) => Op::Patch { key, meta, delta },
+            Value::Delta(delta) | Value::Patched(delta, _) | Value::Borrowed(delta, _) => {
+                Op::Patch { key, meta, delta }
+            }
         })
     }
 }
@@ -200,6 +243,7 @@ impl Pending {
             if !before.exists() {
                 before.came = self.made;
             }
+            self.replaced.extend(before.take_trial());
             before.update = more(before.update, update);
             (before.meta, before.value) = (meta, value);
             return;
@@ -225,8 +269,15 @@ impl Pending {
         }
     }
 
+    /// All borrowed objects. A later read borrows its object again.
+    pub(super) fn take_trials(&mut self) -> impl Iterator<Item = Trial> {
+        self.replaced.drain(..).chain(self.changes.iter_mut().filter_map(Change::take_trial))
+    }
+
     /// Forgets all writes to a key space.
     pub(super) fn forget(&mut self, space: u16) {
+        let of_space = self.changes.iter_mut().filter(|change| change.space == space);
+        self.replaced.extend(of_space.filter_map(Change::take_trial));
         self.changes.retain(|change| change.space != space);
         self.places.clear();
         self.note_places();
@@ -240,11 +291,12 @@ impl Pending {
         for change in &mut self.changes {
             match &mut change.value {
                 Value::Object(_) => {
-                    change.value = Value::Image(change.entry().image().into_owned().into());
+                    let (meta, image) = change.entry().record();
+                    (change.meta, change.value) = (meta, Value::Image(image.into_owned().into()));
                 }
                 // The copy shares what is large with the stored object, which could not be changed in place.
                 Value::Patched(deltas, _) => change.value = Value::Delta(std::mem::take(deltas)),
-                Value::Gone | Value::Image(_) | Value::Delta(_) => {}
+                Value::Gone | Value::Image(_) | Value::Delta(_) | Value::Borrowed(..) => {}
             }
         }
         let mut ops: SmallVec<[Op<'_>; 8]> = SmallVec::with_capacity(self.changes.len());

@@ -15,13 +15,14 @@ use smallvec::SmallVec;
 use super::arrange::Arrangement;
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
+use super::trial::Trial;
 use super::write::check_sizes;
 use super::{About, Access, Entry, Key, Locked, Op};
 use crate::core::Core;
 use crate::error::{Contended, ReadError, WriteError};
 use crate::meta::Meta;
 use crate::missing::Part;
-use crate::object::{Malformed, Object};
+use crate::object::Malformed;
 use crate::observer::Change as Becomes;
 use crate::shard::{Reserved, Shard};
 
@@ -89,7 +90,13 @@ impl<'e> Transaction<'e> {
 
     /// See [`Access::wait_for_missing`].
     pub(super) fn wait(&mut self, access: &mut Access<'e>, attempts: u32) {
+        self.end_trials(access.now_s);
         access.wait_reserved(&mut self.shards, &mut self.reserved, attempts);
+    }
+
+    /// Returns the objects that it has changed in place, as they were.
+    fn end_trials(&mut self, now_s: u32) {
+        self.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
     }
 
     /// The key as the store has it, and its shard; `None` if the transaction has written the key or
@@ -231,7 +238,9 @@ impl<'e> Access<'e> {
     /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had not locked: it has
     /// to be run again with all shards locked.
     pub fn roll_back(&mut self) -> bool {
-        self.transaction.take().is_some_and(|transaction| transaction.widen)
+        let Some(mut transaction) = self.transaction.take() else { return false };
+        transaction.end_trials(self.now_s);
+        transaction.widen
     }
 
     /// Ends the transaction by writing all that is pending, or nothing.
@@ -239,7 +248,8 @@ impl<'e> Access<'e> {
     /// # Errors
     /// See [`WriteError`]; nothing has happened then.
     pub fn commit(&mut self) -> Result<(), WriteError> {
-        let Some(transaction) = self.transaction.take() else { return Ok(()) };
+        let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
+        transaction.end_trials(self.now_s);
         let Transaction { shards, waits, mut reserved, arrangement, pending, claimed, .. } =
             *transaction;
         let plan = arrangement.as_ref().filter(|it| !it.is_nothing());
@@ -334,11 +344,14 @@ impl<'e> Locked<'_, 'e> {
         if !change.is_live(now_ms) {
             return Ok(None);
         }
+        if change.changes_only_meta() {
+            let (meta, key) = (change.meta, self.transaction().stored_key(key));
+            let stored = self.get_stored(&key, false)?.ok_or(ReadError::Damaged)?;
+            return Ok(Some(Entry { meta, idle_seconds: 0, ..stored }));
+        }
         if change.decode(&*core.codec).map_err(|Malformed| ReadError::Damaged)? {
             let key = self.transaction().stored_key(key);
-            let copy = self.copy_stored(&key)?;
-            let patched = self.transaction().pending.at(place).patch_copy(copy);
-            patched.map_err(|Malformed| ReadError::Damaged)?;
+            self.apply_pending(&key, place)?;
         }
         Ok(Some(self.transaction().pending.at(place).entry()))
     }
@@ -347,19 +360,34 @@ impl<'e> Locked<'_, 'e> {
     pub(super) fn about_pending(&mut self, place: usize) -> Option<About> {
         let now_ms = self.access.now_ms;
         let change = self.transaction().pending.at(place);
-        let (meta, is_object) = (change.meta, change.is_object());
-        change.is_live(now_ms).then_some(About { meta, is_object, idle_seconds: 0 })
+        change.is_live(now_ms).then_some(About {
+            meta: change.meta,
+            is_object: true,
+            idle_seconds: 0,
+        })
     }
 
-    /// A copy of the stored object.
-    fn copy_stored(&mut self, key: &Key<'_>) -> Result<Box<dyn Object>, ReadError> {
+    /// Applies a key's pending deltas to the stored object if it can take them back, else to a copy.
+    fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
         let codec = &*self.access.core.codec;
-        let stored = self.get_stored(key, false)?.ok_or(ReadError::Damaged)?;
-        let copy = match stored.object.and_then(Object::snapshot) {
-            Some(copy) => Ok(copy),
-            None => codec.decode(stored.meta, &stored.image()),
+        let found = self.read(key, Part::Value)?.ok_or(ReadError::Damaged)?;
+        let found = self.with_object(key, found)?;
+        // A long value may get its first delta.
+        let found = self.decode(key, found)?;
+        let handle = found.handle().ok_or(ReadError::Damaged)?;
+        let applied = match self.space_mut(key).chains.lend(handle) {
+            Some((stamp, object)) => {
+                let trial = Trial::new((key.shard, key.space), (handle, stamp), object);
+                self.transaction().pending.at(place).patch_on_trial(trial)
+            }
+            None => {
+                let stored = self.entry(key, &found);
+                let copy = stored.object.and_then(|object| object.snapshot());
+                let copy = copy.map_or_else(|| codec.decode(stored.meta, &stored.image()), Ok);
+                copy.and_then(|copy| self.transaction().pending.at(place).patch_copy(copy))
+            }
         };
-        copy.map_err(|Malformed| ReadError::Damaged)
+        applied.map_err(|Malformed| ReadError::Damaged)
     }
 
     /// [`Locked::write`] in a transaction.
@@ -413,7 +441,7 @@ impl<'e> Locked<'_, 'e> {
         op: &Op<'_>,
         Before { place, stored }: Before,
     ) -> Result<(), WriteError> {
-        let update = self.access.update();
+        let (update, codec) = (self.access.update(), &*self.access.core.codec);
         let transaction = self.transaction();
         let key = transaction.stored_key(op.key());
         let pending = &mut transaction.pending;
@@ -426,7 +454,7 @@ impl<'e> Locked<'_, 'e> {
                 pending.write(&key, place, nothing, stored, Becomes::Updated);
             }
             Op::Patch { meta, delta, .. } => match place {
-                Some(place) => pending.at(place).patch(meta, delta, update)?,
+                Some(place) => pending.at(place).patch(codec, meta, delta, update)?,
                 None if stored => {
                     pending.write(&key, None, (meta, Value::delta(delta)), stored, update);
                 }

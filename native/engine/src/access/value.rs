@@ -24,14 +24,17 @@ impl<'a> Entry<'a> {
         Entry { meta, value: object.bytes(), object: Some(object), idle_seconds }
     }
 
-    /// The value's image: its bytes, or those that are written of its object.
+    /// The value's bytes, or else its object's image. To store it, use [`Entry::record`].
     pub fn image(&self) -> Cow<'a, [u8]> {
-        let Some(object) = self.object.filter(|_| self.value.is_empty()) else {
-            return Cow::Borrowed(self.value);
-        };
+        if self.value.is_empty() { self.record().1 } else { Cow::Borrowed(self.value) }
+    }
+
+    /// What a [`crate::Op::Put`] needs to give a key this value.
+    pub fn record(&self) -> (Meta, Cow<'a, [u8]>) {
+        let Some(object) = self.object else { return (self.meta, Cow::Borrowed(self.value)) };
         let (mut image, mut out) = (object.freeze(), Vec::with_capacity(object.image_len()));
         while image.write(&mut out, usize::MAX) {}
-        Cow::Owned(out)
+        (Meta { flags: object.image_flags(self.meta.flags), ..self.meta }, Cow::Owned(out))
     }
 
     /// Length of the image in bytes; of an object's, about.
@@ -45,7 +48,7 @@ impl<'a> Entry<'a> {
 pub struct About {
     /// Type, flags and expiry.
     pub meta: Meta,
-    /// Whether [`crate::Op::Patch`] can change `meta`. Else the value has to be put
+    /// Whether [`crate::Op::Patch`] is the way to change `meta`. Else the value has to be put
     /// again, unless it becomes an object when it is read.
     pub is_object: bool,
     /// Seconds since the last access; saturates below 8192.

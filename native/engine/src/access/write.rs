@@ -32,7 +32,8 @@ pub enum Op<'a> {
         key: Key<'a>,
     },
     /// The key's object changes. It must have been read under the same lock, and no earlier
-    /// operation of the batch may be about the key.
+    /// operation of the batch may be about the key. A value longer than [`crate::MAX_REWRITTEN`]
+    /// becomes an object for it, if [`crate::Codec::takes_deltas`].
     Patch {
         /// Whose object.
         key: Key<'a>,
@@ -79,8 +80,9 @@ enum Lead {
     Nothing,
     /// For a deletion: the address of the record that it ends.
     Ended([u8; 8]),
-    /// For a patch: the handle of its chain, and the head of its record.
-    Delta(u32, [u8; LEAD]),
+    /// For a patch: the handle of its chain, the head of its record, and whether that replaces the
+    /// chain's newest one.
+    Delta(u32, [u8; LEAD], bool),
 }
 
 impl Locked<'_, '_> {
@@ -182,7 +184,7 @@ impl Locked<'_, '_> {
                 (Op::Put { key, meta, value }, _) => {
                     self.record(key, Kind::Put, *meta, &[], value, arranging)
                 }
-                (Op::Patch { key, meta, delta }, Lead::Delta(_, head)) => {
+                (Op::Patch { key, meta, delta }, Lead::Delta(_, head, _)) => {
                     self.record(key, Kind::Delta, *meta, head, delta, arranging)
                 }
                 // A key that an earlier operation of the batch puts counts as there.
@@ -246,8 +248,8 @@ impl Locked<'_, '_> {
         let of_ops = &addresses[addresses.len() - effective.len()..];
         for ((op, old), address) in effective.iter().zip(of_ops) {
             match (op, &old.lead) {
-                (Op::Patch { key, meta, delta }, Lead::Delta(handle, _)) => {
-                    self.patch(key, (*handle, *address), *meta, delta);
+                (Op::Patch { key, meta, delta }, Lead::Delta(handle, _, replaces)) => {
+                    self.patch(key, (*handle, *address), *replaces, *meta, delta);
                 }
                 _ => self.apply(op, old.address, addresses[0], *address),
             }
@@ -307,9 +309,9 @@ impl Locked<'_, '_> {
                 Lead::Ended(ended.to_le_bytes())
             }
             Op::Patch { delta, .. } => {
-                let (handle, head) = self.delta_head(key, found.as_ref(), delta.len())?;
+                let (handle, head, replaces) = self.delta_head(key, found.as_ref(), delta.len())?;
                 // `check_sizes` has seen that the length fits.
-                Lead::Delta(handle, head.lead(delta.len() as u32))
+                Lead::Delta(handle, head.lead(delta.len() as u32), replaces)
             }
         };
         let end = found.as_ref().map(|found| found.meta.end());

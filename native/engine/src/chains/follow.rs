@@ -6,7 +6,7 @@
 
 use super::Records;
 use crate::log::Place;
-use crate::record::delta::{Base, DeltaHead, Deltas, Member};
+use crate::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
 use crate::record::{HEADER, Header, Kind, View, u32_at};
 
 /// Bytes of a record that are read first: all of a usual delta, and what there is to know of an image.
@@ -30,6 +30,8 @@ pub(crate) struct Followed {
     /// Of the newest record.
     pub header: Header,
     pub records: Records,
+    /// The newest record is a delta with one empty change.
+    pub ends_in_meta: bool,
 }
 
 /// Why a chain cannot be followed.
@@ -330,6 +332,7 @@ impl Walk {
         if let Some(head) = self.since {
             records.extend(std::mem::take(&mut self.deltas).into_iter().rev(), head.deltas);
         }
-        self.outcome = Some(Ok(Followed { key, header, records }));
+        let ends_in_meta = header.kind == Kind::Delta && header.value_len as usize == LEAD;
+        self.outcome = Some(Ok(Followed { key, header, records, ends_in_meta }));
     }
 }

@@ -1,15 +1,21 @@
 //! What an object is made of: the values of its chain's records, as they come in.
 
 use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::assembly::{Assembly, ImagePart};
 use super::{Chain, ColdValue, Records};
 use crate::meta::Meta;
 use crate::object::{Codec, Malformed, Object};
 use crate::record::compressed::decompress;
-use crate::record::delta::{DeltaHead, Member, changes};
+use crate::record::delta::Member;
 use crate::record::{Header, Kind, MAX_VALUE, View};
+
+/// Bytes of records that are read before they are decoded, unless a single one is longer.
+const WINDOW: u64 = 4 << 20;
 
 /// An object that is being made.
 pub(crate) struct Load {
@@ -33,13 +39,25 @@ struct Unreadable {
 pub(crate) enum Source {
     /// An ordinary record that had this image. It is kept, to see whether the record still has it.
     Record(Vec<u8>),
-    /// The records of a chain, and their values by address.
-    Chain { records: Records, values: Mutex<HashMap<u64, Vec<u8>>> },
+    /// The records of a chain, and how far they have been decoded.
+    Chain { records: Records, progress: Box<Progress> },
+}
+
+/// How far the records of a chain have become an object.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// Which of [`Records::sources`] are being read.
+    window: Mutex<Range<usize>>,
+    /// Their flags and values by address.
+    values: Mutex<HashMap<u64, (u8, Vec<u8>)>>,
+    assembly: Mutex<Assembly>,
+    /// The length of the image's parts so far.
+    image_len: AtomicU64,
 }
 
 impl Load {
     pub(crate) fn of_chain(value: ColdValue, chain: &Chain) -> Load {
-        let source = Source::Chain { records: chain.records.clone(), values: Mutex::default() };
+        let source = Source::Chain { records: chain.records_of_object(), progress: Box::default() };
         Load {
             value,
             key: chain.key.clone(),
@@ -90,7 +108,7 @@ impl Load {
     }
 
     pub(crate) fn take(&self, address: u64, (header, key, value): (Header, &[u8], &[u8])) {
-        let Source::Chain { records, values } = &self.source else { return };
+        let Source::Chain { records, progress } = &self.source else { return };
         // What is in records of other keys may be in any: their addresses are in their checksums.
         let shared = || !records.of_others().is_empty() && records.contain(address);
         let is_ours = header.space == self.value.space && *key == *self.key;
@@ -100,7 +118,9 @@ impl Load {
             _ => Ok(value.to_vec()),
         };
         match value {
-            Ok(value) => drop(values.lock().insert(address, value)),
+            Ok(value) => {
+                progress.values.lock().insert(address, (Meta::of(&header).flags, value));
+            }
             Err(what) => self.note(address, what, true),
         }
     }
@@ -112,41 +132,55 @@ impl Load {
         unreadable.as_ref().map(|it| (it.record, it.what.clone(), it.is_lasting))
     }
 
-    /// Makes the object, once all values are there.
+    /// The records that are to be read next.
+    pub(crate) fn next_window(&self) -> &[Member] {
+        let Source::Chain { records, progress } = &self.source else { return &[] };
+        let mut window = progress.window.lock();
+        let (rest, mut bytes) = (&records.sources()[window.end..], 0);
+        let fits = |member: &&Member| {
+            let before = bytes;
+            bytes += member.weight();
+            before < WINDOW
+        };
+        let count = rest.iter().take_while(fits).count();
+        *window = window.end..window.end + count;
+        &rest[..count]
+    }
+
+    /// The length of the image that has been decoded from a chain's records.
+    pub(crate) fn image_len(&self) -> u64 {
+        match &self.source {
+            Source::Record(image) => image.len() as u64,
+            Source::Chain { progress, .. } => progress.image_len.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Decodes the records of the window. Returns the object if they were the last.
     ///
     /// # Errors
     /// They make no sense, or some could not be read.
-    pub(crate) fn make(&self, codec: &dyn Codec) -> Result<Box<dyn Object>, Malformed> {
-        let (records, values) = match &self.source {
-            Source::Record(image) => return codec.decode(self.meta, image),
-            Source::Chain { records, values } => (records, values),
+    pub(crate) fn decode(&self, codec: &dyn Codec) -> Result<Option<Box<dyn Object>>, Malformed> {
+        let (records, progress) = match &self.source {
+            Source::Record(image) => return codec.decode(self.meta, image).map(Some),
+            Source::Chain { records, progress } => (records, progress),
         };
-        let mut values = std::mem::take(&mut *values.lock());
-        let mut value = |member: &Member| values.remove(&member.address()).ok_or(Malformed);
-        let image = match records.parts() {
-            [only] => value(only)?,
-            parts => {
-                let mut image = Vec::new();
-                // The length in the base record may be wrong, so it must not make the allocation panic.
-                image.try_reserve_exact(records.image_len as usize).map_err(|_| Malformed)?;
-                for part in parts {
-                    image.extend_from_slice(&value(part)?);
-                }
-                image
+        let mut values = std::mem::take(&mut *progress.values.lock());
+        let (window, mut assembly) = (progress.window.lock().clone(), progress.assembly.lock());
+        let (sources, parts) = (records.sources(), records.parts().len());
+        for at in window.clone() {
+            let (flags, value) = values.remove(&sources[at].address()).ok_or(Malformed)?;
+            if at >= parts {
+                assembly.add_delta(&value)?;
+                continue;
             }
-        };
-        let mut object = codec.decode(self.meta, &image)?;
-        drop(image);
-        for delta in records.deltas() {
-            let value = value(delta)?;
-            let (_, all) = DeltaHead::decode(&value).ok_or(Malformed)?;
-            for change in changes(all) {
-                match change.ok_or(Malformed)? {
-                    [] => {}
-                    change => object.apply(change)?,
-                }
-            }
+            let (meta, image_len) = (Meta { flags, ..self.meta }, records.image_len as usize);
+            let part = ImagePart { meta, is_first: at == 0, is_last: at + 1 == parts, image_len };
+            assembly.add_part(codec, part, &value)?;
+            progress.image_len.fetch_add(value.len() as u64, Ordering::Relaxed);
         }
-        Ok(object)
+        if window.end < sources.len() {
+            return Ok(None);
+        }
+        std::mem::take(&mut *assembly).finish().map(Some)
     }
 }

@@ -8,9 +8,11 @@
 //! All records of a chain count as live, and merging never moves one: it has a new base written
 //! instead.
 
+mod assembly;
 pub(crate) mod follow;
 mod large;
 mod load;
+mod meta_delta;
 mod queue;
 mod table;
 
@@ -51,6 +53,20 @@ pub(crate) struct Chain {
     /// The newest record is a delta that may get further changes: nothing but this table, under the
     /// shard's lock, knows how long it is, or whether a base contains it.
     pub open: bool,
+    /// The newest record is a delta with one empty change: see [`meta_delta`].
+    pub ends_in_meta: bool,
+    /// The parts of a base are being written of its object, which is not evicted meanwhile.
+    pub is_being_written: bool,
+    /// Its object is large and in use, and is not evicted.
+    pub is_kept: bool,
+    /// Its object has been evicted before.
+    pub was_evicted: bool,
+    /// For how long after a use its object counts as in use, if it had to be loaded again; else 0.
+    pub in_use_s: u16,
+    /// The operator has been told that its object exceeds the memory budget.
+    pub is_reported: bool,
+    /// Its table lists it among those with a large object.
+    is_large: bool,
     /// After a failed attempt to write a base, the number of deltas at which the next one is made.
     pub fold_at: u32,
     /// The object could not be made of the records.
@@ -91,6 +107,13 @@ impl Chain {
             changed: if is_in_log(newest) { newest } else { 0 },
             folding: false,
             open: false,
+            ends_in_meta: false,
+            is_being_written: false,
+            is_kept: false,
+            was_evicted: false,
+            in_use_s: 0,
+            is_reported: false,
+            is_large: false,
             fold_at: 0,
             damaged: false,
             size_class: 0,
@@ -107,6 +130,11 @@ impl Chain {
     /// Tells the chain from all others that its table ever had.
     pub(crate) fn stamp(&self) -> u64 {
         self.stamp
+    }
+
+    /// Whether its object is large for the memory budget.
+    pub(crate) fn is_large(&self) -> bool {
+        self.is_large
     }
 
     /// Last use, Unix seconds.
@@ -140,7 +168,10 @@ impl Chain {
         self.object_bytes = self.object.as_ref().map_or(0, |object| object.heap_bytes());
         let frame = OVERHEAD + self.key.len() + self.records.heap_bytes();
         let idle = if self.object.is_some() { 0 } else { frame };
-        let changed = if self.is_changed() { self.records.bytes() as usize } else { 0 };
+        // A delta that changes only metadata moves without a new base.
+        let needs_base =
+            self.is_changed() && !(self.ends_in_meta && self.records.deltas.count == 1);
+        let changed = if needs_base { self.records.bytes() as usize } else { 0 };
         self.usage = Usage { used: frame + self.object_bytes, idle, changed };
     }
 
@@ -285,8 +316,8 @@ impl Records {
     }
 
     /// What an object is made of, in order: the image's records, and the deltas.
-    pub(crate) fn sources(&self) -> impl Iterator<Item = &Member> {
-        self.parts().iter().chain(self.deltas())
+    pub(crate) fn sources(&self) -> &[Member] {
+        &self.members[usize::from(self.has_parts())..]
     }
 
     /// The deltas, in order.
@@ -313,9 +344,15 @@ impl Records {
 
     /// The record that leads to all others. A base is newer than the deltas that it carries.
     pub(crate) fn newest(&self) -> Member {
-        let (base, last) = (self.members[0], self.members[self.members.len() - 1]);
-        let carries_all = is_in_log(base.address()) && base.address() > last.address();
-        if carries_all || self.deltas().is_empty() { base } else { last }
+        self.newest_with(self.deltas().last())
+    }
+
+    /// The same if `last` were the last delta.
+    fn newest_with(&self, last: Option<&Member>) -> Member {
+        let base = self.members[0];
+        let is_carried =
+            |last: &Member| is_in_log(base.address()) && base.address() > last.address();
+        last.copied().filter(|last| !is_carried(last)).unwrap_or(base)
     }
 
     /// The one record, if there is only one: a `Put`.
@@ -361,6 +398,10 @@ struct Gauges {
     /// How many of these wait to be freed in the background, and how many have been.
     unfreed: AtomicU64,
     freed: AtomicU64,
+    /// Heap memory that objects and their loads have given back, ever.
+    released: AtomicU64,
+    /// From how many bytes on tables list an object as large; 0 before that is known.
+    min_large: AtomicU64,
     large: large::LargeChains,
 }
 
@@ -386,6 +427,25 @@ impl HeapGauge {
     /// How many objects wait to be freed in the background, and how many have been.
     pub(crate) fn freed(&self) -> (u64, u64) {
         (self.0.unfreed.load(Ordering::Relaxed), self.0.freed.load(Ordering::Relaxed))
+    }
+
+    /// Bytes that objects and their loads have given back to the allocator, ever.
+    pub(crate) fn released(&self) -> u64 {
+        self.0.released.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_released(&self, bytes: u64) {
+        self.0.released.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Applies to each object when it next changes or is loaded.
+    pub(crate) fn set_min_large(&self, bytes: u64) {
+        self.0.min_large.store(bytes, Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn is_large(&self, bytes: usize) -> bool {
+        (1..=bytes as u64).contains(&self.0.min_large.load(Ordering::Relaxed))
     }
 
     pub(crate) fn large(&self) -> &large::LargeChains {
@@ -446,6 +506,7 @@ impl Drop for Discarded {
     fn drop(&mut self) {
         drop(self.object.take());
         change(&self.gauge.0.discarded, self.bytes, 0);
+        self.gauge.note_released(self.bytes as u64);
         if self.waits {
             self.gauge.0.unfreed.fetch_sub(1, Ordering::Relaxed);
             self.gauge.0.freed.fetch_add(1, Ordering::Relaxed);

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -21,6 +21,8 @@ const MOST_LOADING: u64 = 64 << 20;
 const IDLE_PART: u64 = 8;
 /// One in so many bytes of the boost wears off in a round.
 const BOOST_DECAY: u64 = 8;
+/// Beside kept objects, the others get at least one in so many bytes of the capacity.
+const OTHERS_PART: u64 = 8;
 
 /// How writing a base has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +64,16 @@ pub(crate) struct Objects {
     limit: AtomicU64,
     /// What they may take beyond that, for commands that need more at a time. Wears off.
     boost: AtomicU64,
+    /// What objects and records may take together, in bytes.
+    capacity: AtomicU64,
+    /// What the objects take that are kept although they may exceed the limit.
+    kept: AtomicU64,
+    /// Held while these are chosen.
+    pub choosing: Mutex<()>,
+    /// How many objects in memory each exceed the whole budget.
+    pub oversized: AtomicU64,
+    /// When the next of them may be named in the log, in seconds.
+    pub next_warning_s: AtomicU32,
     /// The log position at which the base was begun that is being written; `u64::MAX` while there is none.
     folding_from: AtomicU64,
     /// The thread has ended.
@@ -167,6 +179,11 @@ impl Objects {
             uses: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
             boost: AtomicU64::new(0),
+            capacity: AtomicU64::new(u64::MAX),
+            kept: AtomicU64::new(0),
+            choosing: Mutex::default(),
+            oversized: AtomicU64::new(0),
+            next_warning_s: AtomicU32::new(0),
             folding_from: AtomicU64::new(u64::MAX),
             ended: AtomicBool::new(false),
             waiters_called,
@@ -186,7 +203,27 @@ impl Objects {
     /// Bytes that objects may take at the moment.
     pub(crate) fn limit(&self) -> u64 {
         let limit = self.limit.load(Ordering::Relaxed);
+        let limit = match self.kept() {
+            0 => limit,
+            kept => limit.max(kept + self.capacity() / OTHERS_PART),
+        };
         limit.saturating_add(self.boost.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn capacity(&self) -> u64 {
+        self.capacity.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_capacity(&self, bytes: u64) {
+        self.capacity.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn kept(&self) -> u64 {
+        self.kept.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_kept(&self, bytes: u64) {
+        self.kept.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets the limit in bytes, once in each round of the budget. Objects beyond it are evicted.
@@ -354,12 +391,15 @@ impl Objects {
         state.next_load
     }
 
-    /// Keeps a load with its number until it can be finished: at once if nothing has to be read for it, or else when its
-    /// records have [`landed`](Objects::landed).
-    pub(crate) fn keep(&self, number: u64, load: Load, is_complete: bool) {
-        let load = Arc::new(load);
+    /// Counts a load until it is [`finished`](Objects::finished).
+    pub(crate) fn begun(&self, load: &Load) {
+        self.state.lock().bytes += load.len();
+    }
+
+    /// Keeps a load with a number until it can go on: at once if nothing has to be read for it, or
+    /// else when the records of its window have [`landed`](Objects::landed).
+    pub(crate) fn keep(&self, number: u64, load: Arc<Load>, is_complete: bool) {
         let mut state = self.state.lock();
-        state.bytes += load.len();
         if is_complete {
             state.landed.push_back(load);
         } else {

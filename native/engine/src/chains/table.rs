@@ -33,6 +33,8 @@ pub(crate) struct Chains {
     unreadable: HashMap<u64, Member>,
     /// Chains with records of other keys.
     sharing: BTreeSet<u32>,
+    /// Chains with an object that is large for the memory budget.
+    large: BTreeSet<u32>,
 }
 
 impl Chains {
@@ -49,6 +51,7 @@ impl Chains {
             unsettled: 0,
             unreadable: HashMap::new(),
             sharing: BTreeSet::new(),
+            large: BTreeSet::new(),
         }
     }
 
@@ -141,6 +144,7 @@ impl Chains {
         chain.records.count_out(live);
         live.resize(chain.size, 0);
         self.sharing.remove(&handle);
+        self.large.remove(&handle);
         self.count(chain.usage, Usage::default());
         self.gauge.large().update(&mut chain.size_class, 0);
         Some(Discarded::new(chain.object.take(), chain.object_bytes, &self.gauge))
@@ -149,6 +153,20 @@ impl Chains {
     /// The chains with records of other keys.
     pub(crate) fn sharing(&self) -> impl Iterator<Item = (u32, &Chain)> {
         self.sharing.iter().filter_map(|handle| Some((*handle, self.get(*handle)?)))
+    }
+
+    /// The chains with a large object.
+    pub(crate) fn large(&self) -> impl Iterator<Item = (u32, &Chain)> {
+        self.large.iter().filter_map(|handle| Some((*handle, self.get(*handle)?)))
+    }
+
+    /// Takes a chain's object for a trial, if it can have one; also returns the chain's stamp. Its
+    /// memory still counts.
+    pub(crate) fn lend(&mut self, handle: u32) -> Option<(u64, Box<dyn Object>)> {
+        let chain = self.get_mut(handle)?;
+        let lent = (chain.stamp, chain.object.take_if(|object| object.begin_trial())?);
+        self.unlink(handle);
+        Some(lent)
     }
 
     /// Takes a chain's object, for another key.
@@ -274,6 +292,7 @@ impl Chains {
         old.count_out(live);
         chain.count_size(live);
         (chain.folding, chain.open, chain.fold_at) = (false, false, 0);
+        (chain.ends_in_meta, chain.is_being_written) = (false, false);
         self.sharing.remove(&handle);
         self.measure(handle);
     }
@@ -286,6 +305,13 @@ impl Chains {
         let before = chain.usage;
         chain.measure();
         let after = chain.usage;
+        if chain.is_large != self.gauge.is_large(chain.object_bytes) {
+            (chain.is_large, chain.is_kept) = (!chain.is_large, false);
+            match chain.is_large {
+                true => self.large.insert(handle),
+                false => self.large.remove(&handle),
+            };
+        }
         self.gauge.large().update(&mut chain.size_class, chain.records.bytes());
         self.count(before, after);
     }
@@ -315,6 +341,12 @@ impl Chains {
     /// The chain with an object that was used least recently.
     pub(crate) fn oldest(&self) -> Option<(u32, &Chain)> {
         Some((self.oldest, self.get(self.oldest)?))
+    }
+
+    /// The least recently used one whose object may be evicted. Few are passed over: each is large.
+    pub(crate) fn oldest_evictable(&self) -> Option<(u32, &Chain)> {
+        std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle))
+            .find(|(_, chain)| !chain.is_kept && !chain.is_being_written)
     }
 
     /// The one used next after it.

@@ -44,6 +44,7 @@ impl Engine {
             object_bytes: core.objects.heap.bytes(),
             objects_loaded: get(&counters.loaded),
             objects_evicted: get(&counters.evicted),
+            objects_over_budget: get(&core.objects.oversized),
             objects_unfreed: unfreed,
             objects_freed: freed,
             pages_written: get(&core.pages.written),

@@ -28,6 +28,7 @@ pub(super) fn fold_all(
     throttle: &mut Throttle<'_>,
 ) -> Result<(), Failure> {
     for value in values {
+        core.move_meta_delta(*value, |members| are_in(inputs, members));
         fold_while(core, value, |chain| are_in(inputs, chain.records.members()), throttle)?;
     }
     Ok(())

@@ -43,12 +43,14 @@ impl Chain {
         self.object.is_none() && small && !self.damaged && !self.folding
     }
 
-    /// `save` says that chains without an object take too much memory already.
-    fn end(&self, save: bool) -> End {
+    /// `save` says that chains without an object take too much memory already; `is_done_with`, that
+    /// the object was only needed for a moment.
+    fn end(&self, save: bool, is_done_with: bool) -> End {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
         let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / WORTH;
-        if self.folding {
+        // The chain of a large object remembers its eviction, see [`super::keep`].
+        if self.folding || self.is_large() && !is_done_with {
             End::Stays
         } else if self.records.single_put().is_some() {
             End::Plain
@@ -91,7 +93,7 @@ impl Core {
         for (number, shard) in self.shards.iter().enumerate() {
             let shard = shard.read();
             for (space, part) in shard.spaces.iter().enumerate() {
-                if let Some((handle, chain)) = part.chains.oldest()
+                if let Some((handle, chain)) = part.chains.oldest_evictable()
                     && !is_spared(chain, part.chains.next_newer(handle).is_none(), now_s)
                 {
                     ages.push((now_s.saturating_sub(chain.used_s()), number, space));
@@ -118,13 +120,13 @@ impl Core {
         let (now_s, mut freed, mut written) = (self.time.now_s(), 0, 0);
         while gone.len() < BATCH && freed < excess && written < WRITTEN {
             let chains = &shard.spaces[space].chains;
-            let Some((handle, chain)) = chains.oldest() else { return };
+            let Some((handle, chain)) = chains.oldest_evictable() else { return };
             let is_last = chains.next_newer(handle).is_none();
             if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
                 return;
             }
             freed += chain.heap() as u64;
-            let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save) };
+            let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save, false) };
             if end == End::Fold {
                 written += chain.records.image_len;
                 // Without it the chain stays: memory is short, whatever the log says.
@@ -133,7 +135,11 @@ impl Core {
             }
             let discarded = match end {
                 End::Plain => self.flatten(shard, space, handle),
-                End::Fold | End::Stays => shard.spaces[space].chains.set_object(handle, None),
+                End::Fold | End::Stays => {
+                    let chains = &mut shard.spaces[space].chains;
+                    chains.get_mut(handle).into_iter().for_each(|chain| chain.was_evicted = true);
+                    chains.set_object(handle, None)
+                }
             };
             gone.extend(discarded);
         }
@@ -143,7 +149,7 @@ impl Core {
     pub(super) fn give_up_object(&self, value: ColdValue) {
         let shard = &mut *self.shards[usize::from(value.shard)].write();
         let Some((space, handle)) = place_of(shard, value) else { return };
-        let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false));
+        let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let discarded = match end {
             Some(End::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
             _ => None,

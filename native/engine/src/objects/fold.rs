@@ -6,13 +6,15 @@
 //! the parts are not part of anything, and the chain is as it was.
 
 use crossbeam_epoch as epoch;
+use parking_lot::RwLockWriteGuard;
 
 use crate::address::ChainPlace;
 use crate::chains::{Chain, ColdValue, Folded, Records};
 use crate::core::Core;
 use crate::error::WriteError;
 use crate::log::Write;
-use crate::object::Image;
+use crate::meta::Meta;
+use crate::object::{Image, LiveImage, Object};
 use crate::record::Kind;
 use crate::record::delta::{Base, Member};
 use crate::shard::{Shard, Space};
@@ -111,7 +113,7 @@ impl Core {
         let mut image = Vec::with_capacity(object.image_len());
         let mut frozen = object.freeze();
         while frozen.write(&mut image, usize::MAX) {}
-        let (tag, expiry_ms) = (chain.meta.tag(), chain.meta.end_ms());
+        let (tag, expiry_ms) = (image_tag(chain.meta, &**object), chain.meta.end_ms());
         let (key, value) = (&*chain.key, &*image);
         let write =
             Write { kind: Kind::Put, space: space.id, tag, expiry_ms, key, lead: &[], value };
@@ -128,12 +130,23 @@ impl Core {
     }
 }
 
+/// The tag of the records that hold an object's image.
+fn image_tag(meta: Meta, object: &dyn Object) -> u8 {
+    Meta { flags: object.image_flags(meta.flags), ..meta }.tag()
+}
+
+/// Where the parts of a base come from.
+enum Parts {
+    Frozen(Box<dyn Image>),
+    Live(Box<dyn LiveImage>),
+}
+
 /// A base that is being written.
 pub(super) struct Fold {
     value: ColdValue,
     key: Box<[u8]>,
     tag: u8,
-    image: Box<dyn Image>,
+    image: Parts,
     image_len: u64,
     /// A part that has not been written, and whether it is the last.
     part: Vec<u8>,
@@ -172,14 +185,14 @@ impl Fold {
             return Err(Folded::Refused);
         }
         // The newest delta is in the image as it is now.
-        (chain.folding, chain.open) = (true, false);
+        (chain.folding, chain.is_being_written, chain.open) = (true, true, false);
         // Set before the log grows: merging leaves alone what is behind this position.
         core.objects.set_folding_from(core.log.submitted());
         Ok(Fold {
             value,
             key: chain.key.clone(),
-            tag: chain.meta.tag(),
-            image: object.freeze(),
+            tag: image_tag(chain.meta, &**object),
+            image: object.live_image().map_or_else(|| Parts::Frozen(object.freeze()), Parts::Live),
             image_len: 0,
             part: Vec::new(),
             is_last: false,
@@ -192,12 +205,22 @@ impl Fold {
     /// Writes the next part, and the base after the last one.
     pub(super) fn step(&mut self, core: &Core) -> Folded {
         let mut shard = core.shards[usize::from(self.value.shard)].write();
-        if place_of(&mut shard, self.value).is_none() {
-            return Folded::Gone;
-        }
-        drop(shard);
-        if self.part.is_empty() && !self.is_last {
-            self.is_last = !self.image.write(&mut self.part, part_len(core.log.segments.size()));
+        let Some((number, handle)) = place_of(&mut shard, self.value) else { return Folded::Gone };
+        let budget = part_len(core.log.segments.size());
+        match &mut self.image {
+            _ if !self.part.is_empty() || self.is_last => drop(shard),
+            Parts::Frozen(image) => {
+                drop(shard);
+                self.is_last = !image.write(&mut self.part, budget);
+            }
+            Parts::Live(image) => {
+                let object = shard.spaces[number].chains.object(handle);
+                let more = object.map(|object| image.write(object, &mut self.part, budget));
+                let Some(Ok(more)) = more else { return Folded::Refused };
+                self.is_last = !more;
+                // The next step would otherwise come before commands that wait for the lock.
+                RwLockWriteGuard::unlock_fair(shard);
+            }
         }
         if !self.part.is_empty() {
             let (key, value) = (&*self.key, &*self.part);
@@ -268,7 +291,7 @@ impl Fold {
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
             && chain.folding
         {
-            chain.folding = false;
+            (chain.folding, chain.is_being_written) = (false, false);
             chain.fold_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
         }
         core.objects.set_folding_from(u64::MAX);
@@ -276,7 +299,7 @@ impl Fold {
 }
 
 /// Where the chain of a value is: the number of its key space, and its handle.
-pub(super) fn place_of(shard: &mut Shard, value: ColdValue) -> Option<(usize, u32)> {
+pub(crate) fn place_of(shard: &mut Shard, value: ColdValue) -> Option<(usize, u32)> {
     let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
     let number = shard.spaces.iter().position(|space| space.id == value.space)?;
     shard.spaces[number].chains.with_stamp(handle, value.stamp)?;

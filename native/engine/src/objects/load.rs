@@ -19,9 +19,9 @@ use crate::record::in_memory::RecordRef;
 use crate::shard::{Damage, Shard};
 use crate::stats::Counters;
 
-/// Begins to make an object of `value`, and says what has to be read for it; `None` if it has
-/// changed since it was asked for, or is one already.
-pub(super) fn begin(core: &Core, value: ColdValue, number: u64) -> Option<(Load, Vec<ColdRef>)> {
+/// Begins to make an object of `value`; `None` if it has changed since it was asked for, or is one
+/// already.
+pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
     let guard = epoch::pin();
     let shard = core.shards[usize::from(value.shard)].read();
     match ChainPlace::of(value.address) {
@@ -31,10 +31,7 @@ pub(super) fn begin(core: &Core, value: ColdValue, number: u64) -> Option<(Load,
             if chain.object.is_some() || chain.damaged {
                 return None;
             }
-            let load = Load::of_chain(value, chain);
-            drop(shard);
-            let cold = read_memory(core, &load, number, &guard);
-            Some((load, cold))
+            Some(Load::of_chain(value, chain))
         }
         // The value is requested again, and is a chain of the table then.
         Some(ChainPlace::Newest(_)) => {
@@ -42,7 +39,7 @@ pub(super) fn begin(core: &Core, value: ColdValue, number: u64) -> Option<(Load,
             settle_one(core, value);
             None
         }
-        None => Some((of_record(core, shard, value, &guard)?, Vec::new())),
+        None => of_record(core, shard, value, &guard),
     }
 }
 
@@ -67,9 +64,9 @@ fn of_record(
     Some(load)
 }
 
-/// Takes what is in memory; the rest has to be read.
-fn read_memory(core: &Core, load: &Load, number: u64, guard: &Guard) -> Vec<ColdRef> {
-    let Source::Chain { records, .. } = &load.source else { return Vec::new() };
+/// Takes those of the load's next records that are in memory; the rest has to be read.
+pub(super) fn read_window(core: &Core, load: &Load, number: u64) -> Vec<ColdRef> {
+    let guard = &epoch::pin();
     let ColdValue { shard, space, hash, .. } = load.value;
     let is_cold = |member: &&Member| {
         let Some(at) = core.log.segments.at(member.address(), guard) else { return true };
@@ -84,7 +81,7 @@ fn read_memory(core: &Core, load: &Load, number: u64, guard: &Guard) -> Vec<Cold
         load.take(member.address(), (header, key, value));
         false
     };
-    let cold = records.sources().filter(is_cold);
+    let cold = load.next_window().iter().filter(is_cold);
     let to = Destination::Object(number);
     let cold = cold.map(|member| ColdRef {
         address: member.address(),
@@ -98,16 +95,18 @@ fn read_memory(core: &Core, load: &Load, number: u64, guard: &Guard) -> Vec<Cold
     cold.collect()
 }
 
-/// Decodes what has been read, and gives the object to its chain.
-pub(super) fn finish(core: &Core, load: &Load) {
+/// Decodes what has been read, and gives the object to its chain. False if there is more to read.
+pub(super) fn go_on(core: &Core, load: &Load) -> bool {
     core.trim_objects(load.len());
     let object = match load.unreadable().is_some() {
         // A panic of the codec must not end this thread, on which all commands depend.
         false => {
-            catch_unwind(AssertUnwindSafe(|| load.make(&*core.codec))).unwrap_or(Err(Malformed))
+            catch_unwind(AssertUnwindSafe(|| load.decode(&*core.codec))).unwrap_or(Err(Malformed))
         }
         true => Err(Malformed),
     };
+    let Some(object) = object.transpose() else { return false };
+    let is_large = object.as_ref().is_ok_and(|object| core.is_large(object.heap_bytes() as u64));
     let guard = epoch::pin();
     let mut shard = core.shards[usize::from(load.value.shard)].write();
     let left = match &load.source {
@@ -115,7 +114,13 @@ pub(super) fn finish(core: &Core, load: &Load) {
         Source::Record(image) => found(core, load, &mut shard, image, object, &guard),
     };
     drop(shard);
-    drop(left);
+    drop((left, guard));
+    core.objects.heap.note_released(load.len());
+    if is_large {
+        // Before the next load evicts it, and its command has to ask again.
+        core.keep_objects_in_use();
+    }
+    true
 }
 
 /// What is wrong: with a record that cannot be read, or else with the value whose newest is `newest`.
@@ -144,12 +149,17 @@ fn give(
     let Some(number) = shard.spaces.iter().position(|it| it.id == space) else {
         return unused(object);
     };
-    let space = &mut shard.spaces[number];
+    let Shard { spaces, live, .. } = shard;
+    let space = &mut spaces[number];
     let chain = space.chains.with_stamp(handle, stamp).filter(|it| it.object.is_none());
     // Changes of meta may have been added: they need no object.
     let chain = chain.filter(|chain| chain.records.members().starts_with(records.members()));
     match (chain, object) {
-        (Some(_), Ok(object)) => {
+        (Some(chain), Ok(object)) => {
+            chain.note_load(now_s);
+            // That of a record on disk was an estimate.
+            chain.records.image_len = load.image_len();
+            chain.count_size(live);
             Counters::add(&core.log.counters.loaded, 1);
             (None, space.chains.set_used_object(handle, object, now_s))
         }

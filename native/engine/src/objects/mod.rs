@@ -7,6 +7,7 @@
 
 mod evict;
 mod fold;
+mod keep;
 mod load;
 mod settle;
 #[cfg(test)]
@@ -14,10 +15,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use crate::chains::{ColdValue, FoldJob, Folded, Job};
+use crate::chains::{ColdValue, FoldJob, Folded, Job, Load};
 use crate::core::Core;
 use fold::Fold;
-pub(crate) use fold::SMALL_IMAGE;
+pub(crate) use fold::{SMALL_IMAGE, place_of};
 pub(crate) use settle::{Settling, follow_one, settle_one};
 
 /// How often an object that others drive out again is brought into memory to write its base.
@@ -31,10 +32,10 @@ pub(crate) fn run(core: &Arc<Core>) {
     let mut fold: Option<(Fold, FoldJob)> = None;
     while let Some(job) = core.objects.next(fold.is_some()) {
         match job {
-            Job::Finish(load) => {
-                load::finish(core, &load);
-                core.objects.finished(&load);
-            }
+            Job::Finish(load) => match load::go_on(core, &load) {
+                true => core.objects.finished(&load),
+                false => read_window(core, load),
+            },
             Job::Begin(value) => begin_load(core, value),
             Job::Fold(job) => fold = begin_fold(core, job),
             Job::GoOn => fold = fold.and_then(|fold| go_on(core, fold)),
@@ -50,10 +51,15 @@ pub(crate) fn run(core: &Arc<Core>) {
 
 /// Starts reading the records of a value.
 fn begin_load(core: &Arc<Core>, value: ColdValue) {
+    let Some(load) = load::begin(core, value) else { return core.objects.finish(value) };
+    core.objects.begun(&load);
+    read_window(core, Arc::new(load));
+}
+
+/// Starts reading the next of them.
+fn read_window(core: &Arc<Core>, load: Arc<Load>) {
     let number = core.objects.next_load();
-    let Some((load, cold)) = load::begin(core, value, number) else {
-        return core.objects.finish(value);
-    };
+    let cold = load::read_window(core, &load, number);
     core.objects.keep(number, load, cold.is_empty());
     if !cold.is_empty() {
         let shared = Arc::clone(core);

@@ -88,7 +88,7 @@ fn settle(core: &Core, entries: &[Unsettled]) {
             Ok(followed) => {
                 let meta = Meta::of(&followed.header);
                 let chain = (&*followed.key, meta, followed.records);
-                enter(core, &mut shard, entry, chain, false);
+                enter(core, &mut shard, entry, chain, |it| it.ends_in_meta = followed.ends_in_meta);
             }
             Err(broken) => enter_broken(core, &mut shard, entry, broken),
         }
@@ -111,13 +111,13 @@ fn enter(
     shard: &mut Shard,
     entry: &Unsettled,
     (key, meta, records): (&[u8], Meta, Records),
-    damaged: bool,
+    describe: impl FnOnce(&mut Chain),
 ) -> Option<u32> {
     let (number, place, slot) = entry.find(shard)?;
     let now_s = core.time.now_s();
     let used_s = now_s.saturating_sub(slot.idle_s(now_s));
     let mut chain = Chain::new((key, slot.hash()), meta, records, None, used_s);
-    chain.damaged = damaged;
+    describe(&mut chain);
     let Shard { spaces, live, .. } = shard;
     let space = &mut spaces[number];
     // There are not as many chains as there are numbers: each takes more memory than that.
@@ -157,7 +157,8 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
     }
     members.reverse();
     let meta = Meta::of(&header);
-    let handle = enter(core, shard, entry, (&key, meta, Records::broken(members)), true);
+    let chain = (&*key, meta, Records::broken(members));
+    let handle = enter(core, shard, entry, chain, |chain| chain.damaged = true);
     let chain = handle.and_then(|it| Some((it, shard.spaces[number].chains.get(it)?.stamp())));
     if let Some((handle, stamp)) = chain {
         let damage = damage.of_chain(stamp, &key, meta);

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
-use memmap2::{Advice, MmapMut, MmapRaw, UncheckedAdvice};
+use memmap2::{Advice, MmapMut, MmapRaw, RemapOptions, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
 use crate::io::uring::UringIo;
@@ -72,6 +72,16 @@ impl Platform for Linux {
 
     fn prefer_huge_pages(map: &MmapMut) {
         let _ = map.advise(Advice::HugePage);
+    }
+
+    fn avoid_huge_pages(map: &MmapMut) {
+        // A kernel without huge pages refuses the advice.
+        let _ = map.advise(Advice::NoHugePage);
+    }
+
+    fn grow_mapping(map: &mut MmapMut, len: usize) -> bool {
+        // SAFETY: the mapping is anonymous, so all of it is backed, and nobody else has its address.
+        unsafe { map.remap(len, RemapOptions::new().may_move(true)) }.is_ok()
     }
 
     unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()> {

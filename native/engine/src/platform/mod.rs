@@ -53,6 +53,12 @@ pub(crate) trait Platform {
     /// Asks for huge pages. A system that has none uses small ones.
     fn prefer_huge_pages(map: &MmapMut);
 
+    /// Asks for small pages, so that writing one byte takes little memory.
+    fn avoid_huge_pages(map: &MmapMut);
+
+    /// Makes an anonymous mapping longer without copying it. False if the system cannot.
+    fn grow_mapping(map: &mut MmapMut, len: usize) -> bool;
+
     /// Returns whole pages of a private, anonymous mapping to the system.
     ///
     /// # Safety

@@ -83,6 +83,12 @@ impl Platform for Portable {
 
     fn prefer_huge_pages(_map: &MmapMut) {}
 
+    fn avoid_huge_pages(_map: &MmapMut) {}
+
+    fn grow_mapping(_map: &mut MmapMut, _len: usize) -> bool {
+        false
+    }
+
     unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()> {
         // SAFETY: the caller promises that nobody relies on the contents.
         unsafe { map.unchecked_advise_range(DISCARD, range.start, range.len()) }

@@ -125,7 +125,7 @@ impl Sweeper {
             self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);
-            trimmer.observe(shrink_indexes(&self.core));
+            trimmer.observe(shrink_indexes(&self.core), self.core.objects.heap.released());
             self.discount_emptied();
             self.do_chore();
             self.disk.refresh();

@@ -11,6 +11,9 @@ const TABLES_PER_ROUND: usize = 512;
 const MIN_TRIM_BYTES: u64 = 4 << 20;
 /// Rounds between that and the trim, so that retired tables have been freed.
 const TRIM_DELAY_ROUNDS: u32 = 10;
+/// The same if as much has been freed while the use has not fallen, as when objects replace each
+/// other. That may go on for ever, and trimmed pages are faulted in again.
+const CHURN_DELAY_ROUNDS: u32 = 50;
 
 /// Does one round of shrinking, and returns the bytes that indexes and objects take afterwards.
 pub(super) fn shrink_indexes(core: &Core) -> u64 {
@@ -42,23 +45,28 @@ pub(super) struct HeapTrimmer {
     peak: u64,
     /// Consecutive rounds in which the use was well below that.
     low_rounds: u32,
+    /// The bytes that had been freed at the last trim, and the rounds since that became much more.
+    released: u64,
+    churn_rounds: u32,
 }
 
 impl HeapTrimmer {
-    /// Called once per round with the bytes in use.
-    pub(super) fn observe(&mut self, used: u64) {
-        if self.is_due(used) {
+    /// Called once per round with the bytes in use, and those that have ever been freed.
+    pub(super) fn observe(&mut self, used: u64, released: u64) {
+        if self.is_due(used, released) {
             trim_memory();
         }
     }
 
-    fn is_due(&mut self, used: u64) -> bool {
+    fn is_due(&mut self, used: u64, released: u64) -> bool {
         self.peak = self.peak.max(used);
-        let is_low = self.peak - used >= MIN_TRIM_BYTES.max(self.peak / 8);
+        let much = MIN_TRIM_BYTES.max(self.peak / 8);
+        let is_low = self.peak - used >= much;
+        self.churn_rounds += u32::from(released - self.released >= much);
         self.low_rounds = if is_low { self.low_rounds + 1 } else { 0 };
-        let is_due = self.low_rounds > TRIM_DELAY_ROUNDS;
+        let is_due = self.low_rounds > TRIM_DELAY_ROUNDS || self.churn_rounds > CHURN_DELAY_ROUNDS;
         if is_due {
-            *self = HeapTrimmer { peak: used, low_rounds: 0 };
+            *self = HeapTrimmer { peak: used, released, ..HeapTrimmer::default() };
         }
         is_due
     }
@@ -72,10 +80,18 @@ mod tests {
     fn the_heap_is_trimmed_once_after_a_large_and_lasting_drop() {
         let mut trimmer = HeapTrimmer::default();
         let mut trims =
-            |mib: u64, rounds: u32| (0..rounds).filter(|_| trimmer.is_due(mib << 20)).count();
+            |mib: u64, rounds: u32| (0..rounds).filter(|_| trimmer.is_due(mib << 20, 0)).count();
         assert_eq!(trims(100, 100), 0);
         assert_eq!(trims(95, 100), 0, "a small drop");
         assert_eq!(trims(10, 2) + trims(100, 100), 0, "a short one");
         assert_eq!(trims(10, 100), 1);
+    }
+
+    #[test]
+    fn the_heap_is_trimmed_once_after_objects_have_replaced_each_other() {
+        let mut trimmer = HeapTrimmer::default();
+        let mut trims =
+            |mib: u64| (0..200).filter(|_| trimmer.is_due(100 << 20, mib << 20)).count();
+        assert_eq!((trims(5), trims(50), trims(55)), (0, 1, 0));
     }
 }

@@ -61,6 +61,11 @@ pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64,
     (part, bytes - part.min(wanted))
 }
 
+/// What is left of `bytes` for records beside `objects` that cannot be evicted.
+pub(super) fn beside(bytes: u64, objects: u64) -> u64 {
+    bytes.saturating_sub(objects).max(bytes / LEAST_PART)
+}
+
 /// A sealed segment that may be in memory or not.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {

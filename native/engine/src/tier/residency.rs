@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crossbeam_epoch as epoch;
 
-use super::balance::{Candidate, Plan, Uses, divide, plan};
+use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
 use crate::address::is_in_log;
 use crate::core::{Core, open_segment_window};
 use crate::io::is_unreadable;
@@ -63,8 +63,13 @@ impl Core {
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
         let stored = candidates.iter().map(|segment| segment.bytes).sum();
         uses.note(object_uses, self.chunks.hits() + fetched);
-        let (objects, left) = divide(left, self.objects.heap.used(), stored, *uses);
+        self.objects.set_capacity(left);
+        self.keep_objects_in_use();
+        let used = self.objects.heap.used();
+        let (objects, for_records) = divide(left, used, stored, *uses);
         self.objects.set_limit(objects);
+        let left =
+            if self.objects.kept() > 0 { for_records.min(beside(left, used)) } else { for_records };
         let count = candidates.len();
         let Plan { warm, cache } = plan(left, candidates);
         let warm: HashSet<u64> = warm.into_iter().collect();

@@ -631,7 +631,7 @@ fn changes_without_the_object_are_bounded() {
         access.read(&key, false, |_| ()) == Err(ReadError::Cold)
     };
     let n = (0..60).find(cold).expect("some are on disk only");
-    let bytes = name(n);
+    let (bytes, before) = (name(n), engine.stats());
     for expiry_ms in NOW + 1..NOW + 1_000 {
         let patch = |access: &mut Access<'_>| {
             let key = key(&engine, access, 0, &bytes);
@@ -647,7 +647,10 @@ fn changes_without_the_object_are_bounded() {
         // So that the next change has a record of its own.
         put(&engine, &name(expiry_ms), &list(0, 1, 8));
     }
-    assert!(engine.stats().folds > 2, "{:?}", engine.stats());
+    // Each change has replaced the one before.
+    let after = engine.stats();
+    assert!(after.objects_loaded <= before.objects_loaded + 1, "{after:?}");
     assert_eq!(get(&engine, &bytes).as_ref(), model.get(&n));
+    assert!(engine.stats().fetch_reads <= after.fetch_reads + 3, "{:?}", engine.stats());
     engine.close().expect("close");
 }

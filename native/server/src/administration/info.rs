@@ -397,6 +397,7 @@ fn tiers(text: &mut Text, stats: &Stats) {
     text.field("object_bytes", stats.object_bytes);
     text.field("objects_loaded", stats.objects_loaded);
     text.field("objects_evicted", stats.objects_evicted);
+    text.field("objects_over_budget", stats.objects_over_budget);
     text.field("page_records", stats.page_records);
     text.field("pages_written", stats.pages_written);
     text.field("damaged_records", stats.damaged);

@@ -14,6 +14,7 @@
 //! a change removes it, but [`Live`] shows it to nobody.
 
 mod build;
+mod decoder;
 mod edit;
 mod fields;
 mod live;
@@ -25,6 +26,7 @@ mod tests;
 use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 pub use build::Builder;
+pub use decoder::HashDecoder;
 pub use edit::Edit;
 use fields::Fields;
 pub use live::Live;

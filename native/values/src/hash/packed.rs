@@ -21,7 +21,7 @@ pub(super) struct Packed<'a> {
 
 /// Reads a field and its name.
 #[inline]
-fn read<'b>(reader: &mut Reader<'b>) -> Result<(&'b [u8], Field<'b>), Malformed> {
+pub(super) fn read<'b>(reader: &mut Reader<'b>) -> Result<(&'b [u8], Field<'b>), Malformed> {
     let head = reader.size()?;
     let name = reader.take(head >> 1)?;
     let expiry_ms = if head & 1 == 1 { reader.number()? } else { 0 };

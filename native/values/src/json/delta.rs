@@ -17,13 +17,14 @@ use ferric_engine::Malformed;
 use smallvec::SmallVec;
 
 use super::image::{name_len, put, read, read_text};
+use super::trial::Trial;
 use super::{Json, MAX_DEPTH, Members, Weight, member_weight};
 use crate::wire::{Reader, put_bytes, put_number};
 
-const PUT: u8 = 0;
-const REMOVE: u8 = 1;
-const SPLICE: u8 = 2;
-const APPEND: u8 = 3;
+pub(super) const PUT: u8 = 0;
+pub(super) const REMOVE: u8 = 1;
+pub(super) const SPLICE: u8 = 2;
+pub(super) const APPEND: u8 = 3;
 
 const NAME: u8 = 0;
 const INDEX: u8 = 1;
@@ -40,7 +41,7 @@ pub enum Step<'a> {
 /// Where in a document a value is: the steps to it from the root.
 pub type Location<'a> = SmallVec<[Step<'a>; 6]>;
 
-fn put_location(out: &mut Vec<u8>, location: &[Step<'_>]) {
+pub(super) fn put_location(out: &mut Vec<u8>, location: &[Step<'_>]) {
     put_number(out, location.len() as u64);
     for step in location {
         match step {
@@ -56,7 +57,7 @@ fn put_location(out: &mut Vec<u8>, location: &[Step<'_>]) {
     }
 }
 
-fn read_location<'b>(reader: &mut Reader<'b>) -> Result<Location<'b>, Malformed> {
+pub(super) fn read_location<'b>(reader: &mut Reader<'b>) -> Result<Location<'b>, Malformed> {
     let count = reader.size()?;
     if count > MAX_DEPTH {
         return Err(Malformed);
@@ -79,7 +80,7 @@ pub(super) fn at<'j>(root: &'j Json, location: &[Step<'_>]) -> Option<&'j Json> 
 }
 
 /// The value at a location, to be changed; what is shared on the way there is copied.
-fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'j mut Json> {
+pub(super) fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'j mut Json> {
     location.iter().try_fold(root, |value, step| match (value, step) {
         (Json::Object(members), Step::Name(name)) => Arc::make_mut(members).get_mut(name),
         (Json::Array(elements), Step::Index(index)) => Arc::make_mut(elements).get_mut(*index),
@@ -87,15 +88,23 @@ fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'j mut Json>
     })
 }
 
-/// Makes the changes of a delta.
+/// Makes the changes of a delta, and notes in `trial` how to take them back.
 ///
 /// # Errors
 /// It is none of this document; it may have been changed in part then.
-pub(super) fn replay(root: &mut Json, weight: &mut Weight, delta: &[u8]) -> Result<(), Malformed> {
+pub(super) fn replay(
+    root: &mut Json,
+    weight: &mut Weight,
+    delta: &[u8],
+    mut trial: Option<&mut Trial>,
+) -> Result<(), Malformed> {
     let mut reader = Reader::new(delta);
     while !reader.is_empty() {
         let tag = reader.byte()?;
         let location = read_location(&mut reader)?;
+        if let Some(trial) = &mut trial {
+            trial.note(root, (tag, &location), reader)?;
+        }
         match tag {
             PUT => put_at(root, weight, &location, &mut reader)?,
             REMOVE => remove_at(root, weight, location, &mut reader)?,
@@ -127,7 +136,10 @@ fn put_at(
     Ok(())
 }
 
-fn members_mut<'j>(root: &'j mut Json, place: &[Step<'_>]) -> Result<&'j mut Members, Malformed> {
+pub(super) fn members_mut<'j>(
+    root: &'j mut Json,
+    place: &[Step<'_>],
+) -> Result<&'j mut Members, Malformed> {
     match at_mut(root, place) {
         Some(Json::Object(members)) => Ok(Arc::make_mut(members)),
         _ => Err(Malformed),
@@ -195,7 +207,11 @@ fn remove_at(
 }
 
 /// Takes the next change, if it removes an element of the array at `parent` that is before the one at `index`.
-fn removal_before(reader: &mut Reader<'_>, parent: &[Step<'_>], index: usize) -> Option<usize> {
+pub(super) fn removal_before(
+    reader: &mut Reader<'_>,
+    parent: &[Step<'_>],
+    index: usize,
+) -> Option<usize> {
     let mut ahead = *reader;
     if ahead.byte().ok()? != REMOVE {
         return None;
@@ -343,7 +359,7 @@ impl Draft {
         put_location(&mut self.delta, location);
         put_rest(&mut self.delta);
         if let Some((root, weight)) = &mut self.working {
-            let made = replay(root, weight, &self.delta[begin..]);
+            let made = replay(root, weight, &self.delta[begin..], None);
             debug_assert!(made.is_ok(), "changes are made of what is there");
         }
     }

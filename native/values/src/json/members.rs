@@ -94,7 +94,25 @@ impl Members {
         self.entries.capacity() * size_of::<(Arc<str>, Json)>() + self.places.allocation_size()
     }
 
-    fn place(&self, name: &str) -> Option<usize> {
+    /// Exchanges the last member with the one at `place`. After an insertion, that takes back the
+    /// change of order that removing the member has made.
+    pub(super) fn swap_last(&mut self, place: usize) {
+        let Some(last) = self.entries.len().checked_sub(1).filter(|last| place < *last) else {
+            return;
+        };
+        // By way of a place that no member has, so that each search finds only its own entry.
+        let (of_place, of_last) = (hash(&self.entries[place].0), hash(&self.entries[last].0));
+        let moves =
+            [(of_place, place, last + 1), (of_last, last, place), (of_place, last + 1, last)];
+        for (hash, from, to) in moves {
+            if let Some(noted) = self.places.find_mut(hash, |&other| other == from) {
+                *noted = to;
+            }
+        }
+        self.entries.swap(place, last);
+    }
+
+    pub(super) fn place(&self, name: &str) -> Option<usize> {
         if self.places.is_empty() {
             return self.entries.iter().position(|(other, _)| &**other == name);
         }

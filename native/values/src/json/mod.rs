@@ -13,6 +13,7 @@ mod string;
 #[cfg(test)]
 mod tests;
 pub mod text;
+mod trial;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -151,18 +152,19 @@ fn member_weight(name: &str, value: &Json) -> Weight {
 pub struct Document {
     root: Json,
     weight: Weight,
+    trial: Option<trial::Trial>,
 }
 
 impl Document {
     /// A document with this value.
     pub fn new(root: Json) -> Document {
-        Document { weight: root.weight(), root }
+        Document { weight: root.weight(), root, trial: None }
     }
 }
 
 impl Object for Document {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        delta::replay(&mut self.root, &mut self.weight, delta)
+        delta::replay(&mut self.root, &mut self.weight, delta, self.trial.as_mut())
     }
 
     fn heap_bytes(&self) -> usize {
@@ -178,7 +180,16 @@ impl Object for Document {
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
-        Some(Box::new(self.clone()))
+        Some(Box::new(Document { root: self.root.clone(), weight: self.weight, trial: None }))
+    }
+
+    fn begin_trial(&mut self) -> bool {
+        self.trial = Some(trial::Trial::default());
+        true
+    }
+
+    fn end_trial(&mut self) -> Result<(), Malformed> {
+        self.trial.take().ok_or(Malformed)?.undo(&mut self.root, &mut self.weight)
     }
 }
 

@@ -33,6 +33,14 @@ impl Text {
         }
     }
 
+    /// Takes back what was added behind the first `len` bytes.
+    pub(super) fn truncate(&mut self, len: usize) {
+        match self {
+            Text::Growing(text) => Arc::make_mut(text).truncate(len),
+            Text::Exact(text) => *text = text[..len].into(),
+        }
+    }
+
     /// Memory behind it, in bytes, without the counts of what is shared.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {

@@ -120,6 +120,29 @@ proptest! {
     }
 
     #[test]
+    fn a_trial_leaves_no_trace(
+        value in any_json(),
+        steps in proptest::collection::vec((any::<usize>(), 0u8..5, any_json()), 1..12),
+    ) {
+        // Enough members to be found by their hashes.
+        let mut members = Members::default();
+        (0..20).for_each(|n| drop(members.insert(&n.to_string(), Json::Integer(n))));
+        members.insert("value", value.clone());
+        let root = Json::array(vec![Json::Object(Arc::new(members)), value]);
+        let mut object = Document::new(root.clone());
+        prop_assert!(object.begin_trial());
+        for (at, what, value) in steps {
+            let mut draft = Draft::dependent(object.root.clone());
+            change(&mut draft, &object.root, at, what, &value);
+            prop_assert_eq!(object.apply(&draft.into_delta()), Ok(()));
+        }
+        prop_assert_eq!(object.end_trial(), Ok(()));
+        prop_assert_eq!(image(&object.root), image(&root));
+        prop_assert_eq!(object.image_len(), image(&root).len());
+        prop_assert!(root == object.root, "all members are found");
+    }
+
+    #[test]
     fn any_bytes_are_decoded_and_applied_without_panic(
         value in any_json(),
         bytes in proptest::collection::vec(any::<u8>(), 0..60),

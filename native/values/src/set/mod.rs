@@ -10,6 +10,7 @@
 //! Numbers and strings are those of [`wire`]. A set is one of integers until it gets another
 //! member, or more than [`MAX_INTEGERS`]; then it never is again.
 
+mod decoder;
 mod edit;
 mod integers;
 mod packed;
@@ -18,6 +19,7 @@ mod tests;
 
 use ferric_engine::{Image, Malformed, Object, Upcoming};
 
+pub use decoder::SetDecoder;
 pub use edit::{Builder, Edit};
 use integers::Integers;
 use packed::Packed;

@@ -5,9 +5,11 @@
 
 mod bound;
 mod branch;
+mod decoder;
 mod delta;
 mod index;
 mod leaf;
+mod nodes;
 mod packed;
 mod score;
 #[cfg(test)]
@@ -27,6 +29,7 @@ use packed::{Packed, PackedSet, entry_len, put_entry, read_image};
 use tree::{Builder, Tree};
 
 pub use bound::{Limit, order};
+pub use decoder::SortedSetDecoder;
 pub use delta::Delta;
 use delta::Step;
 pub use packed::Entry;

@@ -16,6 +16,7 @@ use super::bound::Bound;
 use super::branch::{Branch, Child};
 use super::index::{self, Index};
 use super::leaf::Leaf;
+use super::nodes::Nodes;
 
 /// Memory that a leaf takes beside its entries and one that a branch takes, in bytes, about.
 const LEAF_BYTES: usize = 256;
@@ -25,13 +26,13 @@ const ENTRY_BYTES: usize = 18;
 
 /// A sorted set.
 ///
-/// Nodes are known by their numbers. Leaves, and the groups of the index, are shared with frozen images
-/// and clones until one of both changes; the branches, of which there are few, are copied.
+/// Nodes are known by their numbers. Leaves, and groups of nodes and of the index, are shared with
+/// frozen images and clones until one of both changes.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    leaves: Vec<Arc<Leaf>>,
+    leaves: Nodes<Arc<Leaf>>,
     free_leaves: Vec<u32>,
-    branches: Vec<Branch>,
+    branches: Nodes<Branch>,
     free_branches: Vec<u32>,
     /// Number of the topmost node: a leaf if `height` is 0, or else a branch.
     root: u32,

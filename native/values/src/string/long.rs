@@ -1,50 +1,67 @@
 //! Long strings that are changed in place, such as bitmaps and logs that are appended to: objects, so
 //! that a change costs what it changes and not what the string is long.
 //!
-//! The image is the string. A delta is one or more overwrites, one behind the other:
+//! A delta is one or more overwrites, one behind the other:
 //!
 //! ```text
 //! offset (number) · bytes (with their length)
 //! ```
 //!
-//! The string grows as far as one reaches. None begins behind its end, so a string never grows by more than what
-//! has been logged for it.
+//! The string grows as far as one reaches. Since format 5 one may begin behind its end, and zeros
+//! fill the gap.
+//!
+//! The image is the string. In a record with the flag [`SPARSE`] it is a delta that makes the string
+//! of an empty one. A string has such an image once it has had a gap of a page or more, so only in a
+//! store of format 5.
 
 use std::sync::Arc;
 
-use ferric_engine::{Image, Malformed, Object};
+use ferric_engine::{Image, LiveImage, Malformed, Object};
 
-use super::MAX_LEN;
+use super::image::{Cursor, Frozen};
+use super::pages::{PAGE, Pages};
+use super::{MAX_LEN, SPARSE};
 use crate::wire::{MAX_NUMBER, Reader, put_number};
-
-/// A string grows by one in so many of its bytes at least, so that appending does not copy it each time.
-const GROWTH: usize = 8;
-
-/// A page of memory.
-static ZEROS: [u8; 4096] = [0; 4096];
 
 /// Its bytes are in one piece, as every reader wants them. Whoever keeps them for longer than their key is
 /// locked shares them, and the next change copies them once.
 pub struct LongString {
-    bytes: Arc<Vec<u8>>,
+    pages: Arc<Pages>,
+    is_sparse: bool,
+    trial: Option<Box<Trial>>,
+}
+
+/// What the string was before a transaction changed it.
+struct Trial {
+    len: usize,
+    is_sparse: bool,
+    /// The bytes that were overwritten, with their offsets, in order.
+    overwritten: Vec<(usize, Vec<u8>)>,
 }
 
 impl LongString {
     /// An object with this value.
     pub fn new(value: &[u8]) -> LongString {
-        let mut bytes = vec![0; value.len()];
-        // New memory is zero already, and where it is not written to it takes none.
-        for (from, to) in value.chunks(ZEROS.len()).zip(bytes.chunks_mut(ZEROS.len())) {
-            if *from != ZEROS[..from.len()] {
-                to.copy_from_slice(from);
-            }
-        }
-        LongString { bytes: Arc::new(bytes) }
+        let mut pages = Pages::with_capacity(value.len());
+        pages.write(0, value);
+        LongString::of(pages, false)
     }
 
-    /// Whether the next change copies the string.
-    pub fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.bytes) > 1
+    pub(super) fn of(pages: Pages, is_sparse: bool) -> LongString {
+        LongString { pages: Arc::new(pages), is_sparse, trial: None }
+    }
+
+    pub(super) fn pages(&self) -> &Pages {
+        &self.pages
+    }
+
+    /// How many bytes the next change copies, because somebody else has the string as it is.
+    pub fn shared_bytes(&self) -> usize {
+        if Arc::strong_count(&self.pages) > 1 { self.pages.written_bytes() } else { 0 }
+    }
+
+    fn cursor(&self) -> Cursor {
+        Cursor::new(self.bytes().len(), self.is_sparse)
     }
 }
 
@@ -57,15 +74,8 @@ pub fn put_overwrite(delta: &mut Vec<u8>, offset: usize, zeros: usize, bytes: &[
     delta.extend_from_slice(bytes);
 }
 
-/// Writes `bytes` at `offset`, which is not behind the end.
-fn overwrite(value: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
-    let (len, end) = (value.len(), offset + bytes.len());
-    if end > value.capacity() {
-        value.reserve_exact((end - len).max(len / GROWTH));
-    }
-    let (over, behind) = bytes.split_at(bytes.len().min(len - offset));
-    value[offset..offset + over.len()].copy_from_slice(over);
-    value.extend_from_slice(behind);
+pub(super) fn read_overwrite<'b>(reader: &mut Reader<'b>) -> Result<(usize, &'b [u8]), Malformed> {
+    Ok((reader.size()?, reader.bytes()?))
 }
 
 impl Object for LongString {
@@ -73,84 +83,146 @@ impl Object for LongString {
         if delta.is_empty() {
             return Ok(());
         }
-        let (value, mut reader) = (Arc::make_mut(&mut self.bytes), Reader::new(delta));
+        let (pages, mut reader) = (Arc::make_mut(&mut self.pages), Reader::new(delta));
         while !reader.is_empty() {
-            let (offset, bytes) = (reader.size()?, reader.bytes()?);
-            if offset > value.len() || offset + bytes.len() > value.len().max(MAX_LEN) {
-                return Err(Malformed);
+            let ((offset, bytes), len) = (read_overwrite(&mut reader)?, pages.bytes().len());
+            let end = offset.checked_add(bytes.len()).filter(|end| *end <= len.max(MAX_LEN));
+            let end = end.ok_or(Malformed)?;
+            self.is_sparse |= offset >= len + PAGE;
+            if let Some(trial) = &mut self.trial {
+                pages.lengthen(end);
+                trial.overwritten.push((offset, pages.bytes()[offset..end].to_vec()));
             }
-            overwrite(value, offset, bytes);
+            pages.write(offset, bytes);
         }
         Ok(())
     }
 
     fn heap_bytes(&self) -> usize {
-        self.bytes.capacity() + size_of::<LongString>()
+        self.pages.heap_bytes() + size_of::<LongString>()
     }
 
     fn image_len(&self) -> usize {
-        self.bytes.len()
+        if self.is_sparse { self.pages.written_bytes() + MAX_NUMBER } else { self.bytes().len() }
     }
 
     fn bytes(&self) -> &[u8] {
-        &self.bytes
+        self.pages.bytes()
     }
 
     fn freeze(&self) -> Box<dyn Image> {
-        Box::new(Frozen { bytes: Arc::clone(&self.bytes), written: 0 })
+        Box::new(Frozen { pages: Arc::clone(&self.pages), cursor: self.cursor() })
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
-        Some(Box::new(LongString { bytes: Arc::clone(&self.bytes) }))
+        let (pages, is_sparse) = (Arc::clone(&self.pages), self.is_sparse);
+        Some(Box::new(LongString { pages, is_sparse, trial: None }))
     }
-}
 
-/// A string as it was.
-struct Frozen {
-    bytes: Arc<Vec<u8>>,
-    written: usize,
-}
+    fn begin_trial(&mut self) -> bool {
+        let (len, is_sparse) = (self.bytes().len(), self.is_sparse);
+        self.trial = Some(Box::new(Trial { len, is_sparse, overwritten: Vec::new() }));
+        true
+    }
 
-impl Image for Frozen {
-    fn write(&mut self, out: &mut Vec<u8>, budget: usize) -> bool {
-        let rest = &self.bytes[self.written..];
-        let part = &rest[..rest.len().min(budget)];
-        out.extend_from_slice(part);
-        self.written += part.len();
-        self.written < self.bytes.len()
+    fn end_trial(&mut self) -> Result<(), Malformed> {
+        let trial = self.trial.take().ok_or(Malformed)?;
+        let pages = Arc::make_mut(&mut self.pages);
+        trial.overwritten.iter().rev().for_each(|(offset, bytes)| pages.write(*offset, bytes));
+        pages.shorten(trial.len);
+        self.is_sparse = trial.is_sparse;
+        Ok(())
+    }
+
+    fn image_flags(&self, flags: u8) -> u8 {
+        if self.is_sparse { flags | SPARSE } else { flags & !SPARSE }
+    }
+
+    fn live_image(&self) -> Option<Box<dyn LiveImage>> {
+        Some(Box::new(self.cursor()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::registry::decode;
+    use crate::string::meta_with;
     use proptest::prelude::*;
 
-    /// What overwriting means, a byte at a time.
-    fn overwrite_slowly(value: &mut Vec<u8>, offset: usize, zeros: usize, bytes: &[u8]) {
-        value.resize(value.len().max(offset + zeros + bytes.len()), 0);
-        value[offset..offset + zeros].fill(0);
-        bytes.iter().zip(offset + zeros..).for_each(|(byte, at)| value[at] = *byte);
+    type Overwrite = (usize, usize, Vec<u8>);
+
+    /// Overwrites of a string of some pages, which often begin behind its end.
+    fn overwrites() -> impl Strategy<Value = Vec<Overwrite>> {
+        prop::collection::vec((0..5 * PAGE, 0usize..9, any::<Vec<u8>>()), 0..8)
+    }
+
+    /// The delta of the overwrites, which are also made in `value`.
+    fn delta_of(overwrites: &[Overwrite], value: &mut Vec<u8>) -> Vec<u8> {
+        let mut delta = Vec::new();
+        for (offset, zeros, bytes) in overwrites {
+            put_overwrite(&mut delta, *offset, *zeros, bytes);
+            let end = offset + zeros + bytes.len();
+            value.resize(value.len().max(end), 0);
+            value[*offset..offset + zeros].fill(0);
+            value[offset + zeros..end].copy_from_slice(bytes);
+        }
+        delta
     }
 
     proptest! {
         #[test]
-        fn overwrites_are_applied(value: Vec<u8>, overwrites in prop::collection::vec((any::<usize>(), 0usize..9, any::<Vec<u8>>()), 0..8), budget in 1usize..200) {
-            let (mut object, mut delta, mut expected) = (LongString::new(&value), Vec::new(), value.clone());
-            for (at, zeros, bytes) in &overwrites {
-                let offset = at % (expected.len() + 1);
-                put_overwrite(&mut delta, offset, *zeros, bytes);
-                overwrite_slowly(&mut expected, offset, *zeros, bytes);
-            }
+        fn overwrites_are_applied(value: Vec<u8>, overwrites in overwrites(), budget in 1..2 * PAGE) {
+            let (mut object, mut expected) = (LongString::new(&value), value.clone());
             let before = object.snapshot().expect("it has snapshots");
-            let mut frozen = object.freeze();
-            prop_assert_eq!(object.apply(&delta), Ok(()));
+            let frozen = object.freeze();
+            prop_assert_eq!(object.apply(&delta_of(&overwrites, &mut expected)), Ok(()));
             prop_assert_eq!(object.bytes(), &expected);
             // Neither a snapshot nor an image that is being written changes.
             prop_assert_eq!(before.bytes(), &value);
-            let mut image = Vec::new();
-            while frozen.write(&mut image, budget) {}
-            prop_assert_eq!(image, value);
+            let images = [(frozen, 0, &value), (object.freeze(), object.image_flags(0), &expected)];
+            for (mut frozen, flags, expected) in images {
+                let mut image = Vec::new();
+                while frozen.write(&mut image, budget) {}
+                let decoded = decode(meta_with(flags, 0), &image).expect("its image");
+                prop_assert_eq!(decoded.bytes(), expected);
+            }
+        }
+
+        #[test]
+        fn a_trial_leaves_no_trace(value: Vec<u8>, tried in overwrites(), made in overwrites()) {
+            let (mut object, mut expected) = (LongString::new(&value), value.clone());
+            prop_assert!(object.begin_trial());
+            prop_assert_eq!(object.apply(&delta_of(&tried, &mut expected)), Ok(()));
+            prop_assert_eq!(object.bytes(), &expected);
+            prop_assert_eq!(object.end_trial(), Ok(()));
+            prop_assert_eq!((object.bytes(), object.image_flags(0)), (&value[..], 0));
+            let mut expected = value;
+            prop_assert_eq!(object.apply(&delta_of(&made, &mut expected)), Ok(()));
+            prop_assert_eq!(object.bytes(), &expected);
+        }
+
+        #[test]
+        fn an_image_read_during_changes_and_their_deltas_give_the_value(
+            first in overwrites(),
+            mut later in prop::collection::vec(overwrites(), 0..4),
+        ) {
+            let (mut object, mut expected) = (LongString::new(b"start"), b"start".to_vec());
+            prop_assert_eq!(object.apply(&delta_of(&first, &mut expected)), Ok(()));
+            let (mut live, flags) = (object.live_image().expect("it has"), object.image_flags(0));
+            let (mut image, mut carried) = (Vec::new(), Vec::new());
+            loop {
+                let delta = delta_of(&later.pop().unwrap_or_default(), &mut expected);
+                prop_assert_eq!(object.shared_bytes(), 0);
+                prop_assert_eq!(object.apply(&delta), Ok(()));
+                carried.extend(delta);
+                if live.write(&object, &mut image, PAGE) != Ok(true) {
+                    break;
+                }
+            }
+            let mut decoded = decode(meta_with(flags, 0), &image).expect("its image");
+            prop_assert_eq!(decoded.apply(&carried), Ok(()));
+            prop_assert_eq!(decoded.bytes(), &expected);
         }
 
         #[test]
@@ -161,10 +233,11 @@ mod tests {
 
     #[test]
     fn what_no_string_can_be_is_refused() {
-        for offset in [1, MAX_LEN, usize::MAX] {
+        for offset in [MAX_LEN, usize::MAX] {
             let mut delta = Vec::new();
             put_overwrite(&mut delta, offset, 0, b"x");
             assert_eq!(LongString::new(b"").apply(&delta), Err(Malformed), "{offset}");
+            assert!(decode(meta_with(SPARSE, 0), &delta).is_err(), "{offset}");
         }
     }
 }

@@ -4,14 +4,18 @@
 //! (`embstr`), an integer as a number (`int`), and everything that was changed in place or is long
 //! on its own (`raw`). What cannot be told from the bytes is remembered in the entry's flags.
 
-use ferric_engine::{Entry, Meta};
+use ferric_engine::{Entry, MAX_REWRITTEN, Meta};
 
 use super::{Kind, ValueError};
 use crate::numbers::parse_i64;
 
+mod image;
 mod long;
+mod pages;
 
+pub use image::StringDecoder;
 pub use long::{LongString, put_overwrite};
+pub use pages::PAGE;
 
 /// The value was made by changing a string in place: `raw` even if it is short.
 pub const RAW: u8 = 1;
@@ -22,11 +26,12 @@ pub const TEXT: u8 = 2;
 /// The value was made by COPY: not one of Redis's shared objects, even if it is a small integer.
 pub const UNSHARED: u8 = 4;
 
+/// The record's image leaves out zeros, see [`LongString`]. Since format 5. It means nothing in a
+/// record without an image, so a key may have it or not.
+pub const SPARSE: u8 = 8;
+
 /// Longest that a string may grow by being changed in place, in bytes, whatever clients may send.
 pub const MAX_LEN: usize = 512 << 20;
-
-/// Longest string that is written anew when it is changed in place, in bytes: a longer one is an object.
-const MAX_REWRITTEN: usize = 4 << 10;
 
 /// Longest string that is `embstr`.
 const MAX_EMBEDDED: usize = 44;
@@ -60,8 +65,9 @@ pub fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, ValueError> 
 }
 
 /// Whether a string is kept as a [`LongString`].
+#[inline]
 pub fn is_object(flags: u8, len: usize) -> bool {
-    len > MAX_REWRITTEN && flags & RAW != 0
+    len > MAX_REWRITTEN && flags & RAW != 0 || flags & SPARSE != 0
 }
 
 /// OBJECT ENCODING of a string.

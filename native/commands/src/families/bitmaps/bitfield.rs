@@ -4,6 +4,7 @@ use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 use ferric_values::{bitmap, string};
+use smallvec::SmallVec;
 
 use super::arithmetic::{Overflow, Type};
 use super::{SYNTAX, parse_field_offset, store};
@@ -11,10 +12,13 @@ use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families::as_c_string;
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY, overwritten};
+use crate::stored::{Lookup, overwritten_at};
 
 /// Operations that a command may have on a normal scheduler.
 const MAX_OPERATIONS: usize = 4096;
+
+/// Consecutive bytes of a string; most often those of one field.
+type Piece = SmallVec<[u8; 16]>;
 
 /// One operation on one field.
 #[derive(Clone, Copy)]
@@ -140,37 +144,41 @@ fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: 
     let entry = lookup.modify_string(&mut locked, &key)?;
     let old = entry.map_or(&b""[..], |entry| entry.value);
     let end = old.len().max((last / 8) as usize + 1);
-    // They work on a copy of what they touch, from the byte `start` on.
-    let (start, mut part) = touched(&lookup, old, operations, end)?;
+    let mut pieces = touched(old, operations, end);
     ctx.reply.array(operations.len());
     let mut changed = end > old.len();
     for operation in operations {
-        let offset = operation.offset - start as u64 * 8;
-        changed |= Operation { offset, ..*operation }.run(&mut part, ctx.reply);
+        let after = pieces.partition_point(|(start, _)| *start as u64 * 8 <= operation.offset);
+        // Only a read can lie behind the end of the last piece, and it reads zeros there.
+        let (start, piece) = &mut pieces[after - 1];
+        let offset = operation.offset - *start as u64 * 8;
+        changed |= Operation { offset, ..*operation }.run(piece, ctx.reply);
     }
     if !changed && entry.is_some_and(|entry| string::is_raw(&entry)) {
         return Ok(());
     }
-    let change = overwritten(&lookup, entry, start, &part)?;
+    let change = overwritten_at(&lookup, entry, &pieces)?;
     store(&mut locked, ctx.events, key, change, changed)
 }
 
-/// The bytes of a string from the first that operations touch to the last, and where they begin. The string will
-/// have `new_len` bytes: those that it does not have yet are zeros, and reads behind them need none.
-fn touched(
-    lookup: &Lookup<'_>,
-    value: &[u8],
-    operations: &[Operation],
-    new_len: usize,
-) -> Result<(usize, Vec<u8>), Fault> {
-    let start = operations.iter().map(|operation| operation.offset / 8).min().unwrap_or(0) as usize;
-    let end = operations.iter().map(|operation| operation.last_bit() / 8 + 1).max().unwrap_or(0);
-    let len = new_len.min(end as usize) - start;
-    lookup.bound(len, MAX_COPY)?;
-    let mut part = Vec::with_capacity(len);
-    part.extend_from_slice(value.get(start..).map_or(&[], |rest| &rest[..rest.len().min(len)]));
-    part.resize(len, 0);
-    Ok((start, part))
+/// Copies of the pieces of a string that operations touch, with their offsets, in order. The string
+/// will have `new_len` bytes: those that it does not have yet are zeros, and reads behind them need
+/// none.
+fn touched(value: &[u8], operations: &[Operation], new_len: usize) -> Vec<(usize, Piece)> {
+    let range = |it: &Operation| ((it.offset / 8) as usize, (it.last_bit() / 8) as usize + 1);
+    let mut ranges: SmallVec<[_; 8]> = operations.iter().map(range).collect();
+    ranges.sort_unstable();
+    let mut pieces: Vec<(usize, Piece)> = Vec::new();
+    for (start, end) in ranges.into_iter().filter(|(start, _)| *start < new_len) {
+        if pieces.last().is_none_or(|(first, piece)| first + piece.len() < start) {
+            pieces.push((start, Piece::new()));
+        }
+        if let Some((first, piece)) = pieces.last_mut() {
+            let missing = *first + piece.len()..end.min(new_len);
+            piece.extend(missing.map(|at| value.get(at).copied().unwrap_or(0)));
+        }
+    }
+    pieces
 }
 
 impl Operation {

@@ -113,7 +113,8 @@ pub fn payload_of<C: ?Sized>(
             lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
             return Ok(Some((entry.meta, read_pages(entry, pages)?)));
         }
-        let contents = match entry.object {
+        // A string is its bytes, whatever its image leaves out.
+        let contents = match entry.object.filter(|_| entry.value.is_empty()) {
             Some(object) => {
                 lookup.bound(object.image_len(), MAX_BYTES)?;
                 let any: &dyn Any = object;

@@ -26,12 +26,13 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     };
     lookup.note_use(&mut locked, &source)?;
-    let mut meta = about.meta;
+    let meta = about.meta;
     locked.share_pages(&source, &target)?;
     if !locked.share(&source, &target, meta, Source::Stays)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
         lookup.bound(entry.image_len(), MAX_COPY)?;
-        let value = entry.image().into_owned();
+        let (mut meta, value) = entry.record();
+        let value = value.into_owned();
         if meta.kind == Kind::String as u8 {
             meta.flags = string::flags_of_copy(meta.flags, &value);
         }

@@ -9,7 +9,7 @@ use crate::arguments::{Unit, invalid_expire_time, parse_i64_or_fault};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, commit};
+use crate::stored::{Lookup, commit};
 
 /// On what an expiry is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -153,8 +153,8 @@ pub fn persist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Gives the key another expiry. An object need not be in memory for that; anything else is written
-/// anew.
+/// Gives the key another expiry. A large value need not be in memory for that; a short one is
+/// written again.
 fn change_meta(
     lookup: &Lookup<'_>,
     locked: &mut Locked<'_, '_>,
@@ -167,9 +167,6 @@ fn change_meta(
         ValueChange::Patch { meta, delta: Default::default() }
     } else {
         let Some(entry) = lookup.modify(locked, key)? else { return Ok(()) };
-        if entry.object.is_none() {
-            lookup.bound(entry.value.len(), MAX_COPY)?;
-        }
         ValueChange::meta(&entry, meta)
     };
     commit(locked, &[(*key, change)])

@@ -143,6 +143,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "expire",
+        traits: &[Trait::ChangesExpiry],
         arity: -3,
         summary: "Lets a key expire some seconds from now.",
         handler: Some(expire::expire),
@@ -150,6 +151,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "pexpire",
+        traits: &[Trait::ChangesExpiry],
         arity: -3,
         since: "2.6.0",
         summary: "Lets a key expire some milliseconds from now.",
@@ -158,6 +160,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "expireat",
+        traits: &[Trait::ChangesExpiry],
         arity: -3,
         since: "1.2.0",
         summary: "Lets a key expire at a time in seconds since 1970.",
@@ -166,6 +169,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "pexpireat",
+        traits: &[Trait::ChangesExpiry],
         arity: -3,
         since: "2.6.0",
         summary: "Lets a key expire at a time in milliseconds since 1970.",
@@ -211,6 +215,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "persist",
+        traits: &[Trait::ChangesExpiry],
         arity: 2,
         since: "2.2.0",
         summary: "Takes a key's expiry away.",

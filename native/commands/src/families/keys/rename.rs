@@ -88,7 +88,8 @@ fn relocate(
     }
     let entry = locked.peek(&source)?.ok_or(NO_SUCH_KEY)?;
     lookup.bound(entry.image_len(), MAX_COPY)?;
-    let (meta, value) = (entry.meta, entry.image().into_owned());
+    let (meta, value) = entry.record();
+    let value = value.into_owned();
     let put = Op::Put { key: target, meta, value: &value };
     locked.write(&[put, Op::Delete { key: source }])?;
     field_expiry.note_value(&target, meta);

@@ -8,6 +8,7 @@ use super::Tree;
 use crate::sorted::branch::{Branch, Child};
 use crate::sorted::index::{self, Index};
 use crate::sorted::leaf::Leaf;
+use crate::sorted::nodes::Nodes;
 use crate::sorted::packed::{Entry, entry_len};
 
 /// Children of a branch that is filled in order: room is left for others.
@@ -17,9 +18,9 @@ impl Tree {
     /// An empty tree that expects `len` entries.
     fn with_room_for(len: usize) -> Tree {
         Tree {
-            leaves: vec![Arc::default()],
+            leaves: Nodes::new([Arc::default()]),
             free_leaves: Vec::new(),
-            branches: Vec::new(),
+            branches: Nodes::new([]),
             free_branches: Vec::new(),
             root: 0,
             height: 0,

@@ -1,0 +1,87 @@
+//! What large values cost, in bytes logged, read and allocated.
+
+mod changes;
+mod expiry;
+mod meter;
+mod replicated;
+mod resident;
+#[path = "../data/store.rs"]
+#[allow(dead_code, reason = "shared with another test program")]
+mod store;
+
+use std::sync::mpsc;
+
+use store::Store;
+
+/// Bytes that do not compress.
+fn noise(len: usize) -> Vec<u8> {
+    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
+    let mut bytes = Vec::with_capacity(len + 8);
+    while bytes.len() < len {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        bytes.extend_from_slice(&(state ^ state >> 29).to_le_bytes());
+    }
+    bytes.truncate(len);
+    bytes
+}
+
+/// The reply that carries these bytes.
+fn bulk(bytes: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
+}
+
+impl Store {
+    /// Waits until everything is durable, and returns how long the log is.
+    fn synced(&self) -> u64 {
+        let (engine, (sender, receiver)) = (self.engine(), mpsc::channel());
+        let (position, waiter) = (engine.written(), Box::new(move |_| _ = sender.send(())));
+        if engine.wait_durable(position, waiter).is_none() {
+            engine.sync_soon();
+            receiver.recv().expect("called");
+        }
+        position
+    }
+
+    /// How much the log grows through `act`, with the padding of its frames.
+    fn logged(&mut self, act: impl FnOnce(&mut Store)) -> u64 {
+        let before = self.synced();
+        act(self);
+        self.synced() - before
+    }
+
+    fn eval(&mut self, script: &str) -> String {
+        let reply = self.call(&[b"EVAL", script.as_bytes(), b"1", b"key"]);
+        String::from_utf8(reply).expect("text").replace("\r\n", " ").trim_end().into()
+    }
+
+    fn compact(&self) {
+        self.synced();
+        let (sender, receiver) = mpsc::channel();
+        self.engine().merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+        assert_eq!(receiver.recv(), Ok(Ok(())));
+    }
+
+    /// Fills a segment with garbage.
+    fn roll_segment(&mut self) {
+        let filler = vec![1; 512 << 10];
+        for _ in 0..9 {
+            self.call(&[b"SET", b"filler", &filler]);
+            self.synced();
+        }
+        self.run("DEL filler");
+    }
+
+    /// Gives `key` a collection of `count` elements of about `len` bytes.
+    fn fill(&mut self, command: &str, key: &str, count: usize, len: usize) {
+        let rest = "x".repeat(len - 10);
+        for from in (0..count).step_by(500) {
+            let mut words = vec![command.to_owned(), key.to_owned()];
+            for n in from..count.min(from + 500) {
+                words.extend((command != "SADD").then(|| format!("1{n}")));
+                words.push(format!("{n:010}{rest}"));
+            }
+            let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+            assert_eq!(self.call(&words)[0], b':');
+        }
+    }
+}

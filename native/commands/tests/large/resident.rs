@@ -1,0 +1,90 @@
+//! Large objects stay in memory while they are in use, and take little more to load.
+
+use std::sync::Arc;
+
+use ferric_engine::{Clock, ManualClock, SystemClock};
+
+use crate::meter;
+use crate::store::Store;
+
+const BUDGET: u64 = 6 << 20;
+
+fn small_store() -> (Store, Arc<ManualClock>) {
+    let clock = Arc::new(ManualClock::new(SystemClock.now_ms()));
+    let shared = Arc::clone(&clock);
+    let store = Store::with(move |options| {
+        (options.max_memory, options.clock, options.shards) = (BUDGET, Arc::clone(&shared) as _, 1);
+    });
+    (store, clock)
+}
+
+/// Whether reading the hash has to wait for its object to be loaded.
+fn is_loaded_again(store: &mut Store, key: &str) -> bool {
+    let before = store.cold_calls;
+    assert_eq!(store.run(&format!("HEXISTS {key} 10")), ":1");
+    store.cold_calls > before
+}
+
+/// Writes and reads other objects, more than fit beside anything else.
+fn use_others(store: &mut Store, round: usize) {
+    for n in 0..30 {
+        store.fill("HSET", &format!("other:{round}:{n}"), 30, 1_000);
+        store.run(&format!("HLEN other:{round}:{n}"));
+    }
+    store.engine().sweep_now();
+}
+
+#[test]
+fn a_hash_over_the_budget_stays_while_it_is_used_and_is_reported_once() {
+    let _shared = meter::shared();
+    let (mut store, clock) = small_store();
+    store.fill("HSET", "large", 7_000, 1_000);
+    store.engine().sweep_now();
+    for round in 0..4 {
+        use_others(&mut store, round);
+        assert!(!is_loaded_again(&mut store, "large"), "round {round}");
+    }
+    assert!(store.engine().stats().objects_evicted > 0, "the others have made way");
+    assert!(store.run("INFO ferricstore").contains(" objects_over_budget:1 "));
+    let notices = store.engine().notices();
+    assert_eq!(notices.iter().filter(|it| it.text.contains("key \"large\"")).count(), 1);
+    clock.set(clock.now_ms() + 60_000);
+    while store.engine().stats().objects_over_budget > 0 {
+        store.engine().sweep_now();
+    }
+}
+
+#[test]
+fn hashes_that_compete_with_other_keys_are_loaded_again_at_most_once() {
+    let _shared = meter::shared();
+    let (mut store, _clock) = small_store();
+    let keys = ["first", "second"];
+    keys.iter().for_each(|key| store.fill("HSET", key, 1_600, 1_000));
+    let mut loads = [0; 2];
+    for round in 0..6 {
+        use_others(&mut store, round);
+        for (key, loads) in keys.iter().zip(&mut loads) {
+            *loads += usize::from(is_loaded_again(&mut store, key));
+        }
+    }
+    assert!(loads.iter().all(|loads| *loads <= 1), "{loads:?}");
+}
+
+#[test]
+fn loading_a_collection_takes_little_more_than_its_size() {
+    let _alone = meter::alone();
+    let mut store = Store::with(|options| options.spare_segments = false);
+    // Of 16 MB, first as deltas and then as a base.
+    store.fill("HSET", "key", 16_000, 1_000);
+    for is_compacted in [false, true] {
+        if is_compacted {
+            store.run("HSET key 10 changed");
+            store.roll_segment();
+            store.compact();
+        }
+        store = store.reopened();
+        store.engine().sweep_now();
+        let bytes = meter::transient(|| assert_eq!(store.run("HLEN key"), ":16000"));
+        assert!(bytes < 8 << 20, "{bytes}");
+    }
+}
