@@ -39,6 +39,12 @@ impl Store {
         Store::open(SimIo::new(), Arc::new(configure))
     }
 
+    /// The store that is on this disk.
+    #[allow(dead_code, reason = "used by the tests of large values")]
+    pub fn over(disk: SimIo) -> Store {
+        Store::open(disk, Arc::new(|_| {}))
+    }
+
     #[allow(dead_code, reason = "used by the tests of large values")]
     pub fn engine(&self) -> &Engine {
         &self.engine

@@ -2,6 +2,7 @@
 
 mod changes;
 mod expiry;
+mod format_4;
 mod meter;
 mod replicated;
 mod resident;

@@ -246,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_long_string_grows_is_logged() {
+    fn the_zeros_by_which_a_long_string_grows_are_not_logged() {
         let mut fixture = Fixture::asynchronous();
         fixture.run(&format!("APPEND k {}", ".".repeat(5000)));
         fixture.run("SETRANGE k 0 x");
         let before = fixture.server.engine().stats().tail;
         fixture.run("SETBIT k 799999 1");
         let logged = fixture.server.engine().stats().tail - before;
-        assert!(logged >= 90_000, "{logged} bytes");
+        assert!(logged < 9_000, "{logged} bytes");
         fixture.run("SETRANGE k 100010 x");
         assert_eq!(fixture.run("STRLEN k"), ":100011\r\n");
         assert_eq!(fixture.run("BITCOUNT k 5000 -1"), ":5\r\n");
@@ -272,7 +272,10 @@ mod tests {
         assert_eq!(next("SETBIT k 0 1\r\n"), Next::Read);
         // A read behind the end needs no zeros.
         assert_eq!(next("BITFIELD k SET u8 4000000 1 GET u8 4294967000\r\n"), Next::Read);
-        assert_eq!(next("MULTI\r\nSETBIT k 7 1\r\nEXEC\r\n"), Next::Long);
+        assert_eq!(next("MULTI\r\nSETBIT k 7 1\r\nEXEC\r\n"), Next::Read);
+        // The copy shares the bytes until one of the two changes.
+        assert_eq!(next("COPY k copy\r\n"), Next::Read);
+        assert_eq!(next("SETBIT k 7 0\r\n"), Next::Long);
     }
 
     #[test]

@@ -60,7 +60,7 @@ fn meanwhile(server: &Server, command: &str) {
 }
 
 fn long<'c>(tally: &'c Tally, events: &'c Events<'c>) -> Lookup<'c> {
-    Lookup { tally, events, touch: true, long: true, in_transaction: false }
+    Lookup { tally, events, touch: true, long: true, format: ferric_engine::Format::V5 }
 }
 
 fn key<'k>(access: &Access<'_>, name: &'k [u8]) -> Key<'k> {

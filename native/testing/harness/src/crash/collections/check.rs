@@ -44,6 +44,7 @@ fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, least: &Model) 
             ("list", least.lists[number] != found.lists[number]),
             ("hash", least.hashes[number] != found.hashes[number]),
             ("sorted set", least.sorted[number] != found.sorted[number]),
+            ("string", least.texts[number] != found.texts[number]),
         ];
         for (kind, _) in differ.iter().filter(|(_, differs)| *differs) {
             text += &format!("\n  {kind} {number} is not as after the last one acknowledged");

@@ -1,4 +1,4 @@
-//! The crash test with lists, hashes and sorted sets.
+//! The crash test with lists, hashes, sorted sets and long strings.
 //!
 //! Each writer owns some of each ([`Model`]), large ones, so that a change is logged as a change and the
 //! whole is written anew now and then, in the background and while it is driven out of memory: with
@@ -18,5 +18,6 @@ mod observe;
 mod op;
 mod owner;
 mod rounds;
+mod text;
 
 pub use rounds::CollectionsTest;

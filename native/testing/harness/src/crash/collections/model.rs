@@ -6,6 +6,7 @@ use ferric_resp::Value;
 
 use super::element::Element;
 use super::op::Op;
+use super::text::{self, Text};
 
 /// Collections of each type that a writer has.
 pub(super) const SETS: usize = 4;
@@ -19,6 +20,7 @@ pub(super) struct Model {
     pub(super) lists: [VecDeque<Element>; SETS],
     pub(super) hashes: [BTreeMap<Name, Element>; SETS],
     pub(super) sorted: [BTreeMap<Name, u64>; SETS],
+    pub(super) texts: [Text; SETS],
 }
 
 /// What the server has to answer.
@@ -103,6 +105,20 @@ impl Model {
             }
             Op::RemoveMembers { sorted, members } => {
                 Answer::Integer(removed(&mut self.sorted[*sorted], members))
+            }
+            Op::SetText { text } => {
+                self.texts[*text] = Text::of(&text::whole(sequence), None);
+                Answer::Ok
+            }
+            Op::Overwrite { text, offset } => {
+                self.texts[*text].write(*offset, sequence.to_string().as_bytes());
+                Answer::Integer(self.texts[*text].len)
+            }
+            Op::SetBit { text, bit } => Answer::Integer(self.texts[*text].set_bit(*bit).into()),
+            Op::Expire { text } => {
+                let text = &mut self.texts[*text];
+                text.expiry = (text.len > 0).then_some(text::LATER + sequence);
+                Answer::Integer((text.len > 0).into())
             }
             Op::Delete { number } => {
                 let lost = [

@@ -5,6 +5,7 @@ use ferric_resp::Value;
 use super::element::Element;
 use super::model::{Model, Name, SETS};
 use super::op::key;
+use super::text::Text;
 use crate::client::Client;
 
 /// Reads all collections of a writer from the server at `port`.
@@ -31,8 +32,18 @@ pub(super) fn observe(port: u16, writer: usize) -> Result<Model, String> {
             let score = std::str::from_utf8(&score).ok().and_then(|text| text.parse().ok());
             model.sorted[number].insert(name, score.ok_or("a score that nobody wrote")?);
         }
+        model.texts[number] = text(&mut client, &key(writer, "text", number))?;
     }
     Ok(model)
+}
+
+fn text(client: &mut Client, key: &[u8]) -> Result<Text, String> {
+    let mut call = |name: &[u8]| client.call(&[name, key]).map_err(|it| format!("reading: {it}"));
+    match (call(b"GET")?, call(b"EXPIRETIME")?) {
+        (Value::Null, Value::Integer(-2)) => Ok(Text::default()),
+        (Value::Bulk(bytes), Value::Integer(at)) => Ok(Text::of(&bytes, at.try_into().ok())),
+        other => Err(format!("{}: the replies were {other:?}", crate::text::quote(key))),
+    }
 }
 
 /// The bulk strings of a reply, one after another.

@@ -2,6 +2,7 @@
 
 use super::element::Element;
 use super::model::{Model, Name, SETS};
+use super::text;
 use crate::crash::together::{Way, Words};
 use crate::rng::Rng;
 
@@ -32,6 +33,14 @@ pub(super) enum Op {
     Members { sorted: usize, members: Vec<Name> },
     /// ZREM.
     RemoveMembers { sorted: usize, members: Vec<Name> },
+    /// SET of a long string.
+    SetText { text: usize },
+    /// SETRANGE with the command's number.
+    Overwrite { text: usize, offset: usize },
+    /// SETBIT to 1.
+    SetBit { text: usize, bit: usize },
+    /// EXPIREAT with a time that follows from the command's number.
+    Expire { text: usize },
     /// DEL of a list, a hash and a sorted set.
     Delete { number: usize },
     /// All of these at once.
@@ -69,6 +78,16 @@ fn single(rng: &mut Rng, model: &Model) -> Op {
     if rng.below(DELETE_ONE_IN) == 0 {
         return Op::Delete { number };
     }
+    if rng.chance(15) {
+        // Fewer strings than collections, so that a transaction often changes one twice.
+        let text = number % 2;
+        return match rng.below(500) {
+            0 => Op::SetText { text },
+            1..200 => Op::Overwrite { text, offset: rng.below(text::REACH) as usize },
+            200..350 => Op::SetBit { text, bit: rng.below(8 * text::REACH) as usize },
+            _ => Op::Expire { text },
+        };
+    }
     match rng.below(1_000) {
         0..=150 => Op::Fields { hash: number, fields: names(rng, 8) },
         151..=220 => Op::RemoveFields { hash: number, fields: names(rng, 8) },
@@ -95,6 +114,10 @@ pub(super) fn filling() -> impl Iterator<Item = Op> {
             (0..NAMES / FILL).map(move |part| Op::Members { sorted: number, members: names(part) });
         lists.chain(hashes).chain(sorted)
     })
+}
+
+fn numbers(numbers: &[u64]) -> Words {
+    numbers.iter().map(|number| number.to_string().into_bytes()).collect()
 }
 
 /// A field's or a member's bytes.
@@ -163,6 +186,18 @@ impl Op {
                 command("ZREM", "sorted", *sorted),
                 members.iter().copied().map(name).collect(),
             ),
+            Op::SetText { text } => {
+                with(command("SET", "text", *text), vec![text::whole(sequence)])
+            }
+            Op::Overwrite { text, offset } => {
+                with(command("SETRANGE", "text", *text), numbers(&[*offset as u64, sequence]))
+            }
+            Op::SetBit { text, bit } => {
+                with(command("SETBIT", "text", *text), numbers(&[*bit as u64, 1]))
+            }
+            Op::Expire { text } => {
+                with(command("EXPIREAT", "text", *text), numbers(&[text::LATER + sequence]))
+            }
             Op::Delete { number } => {
                 let keys = ["list", "hash", "sorted"].map(|kind| key(writer, kind, *number));
                 with(vec![b"DEL".to_vec()], keys.to_vec())

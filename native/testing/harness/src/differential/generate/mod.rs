@@ -10,6 +10,7 @@ mod geo;
 mod hashes;
 mod hyperloglog;
 mod lists;
+mod long_strings;
 mod sets;
 mod sort;
 mod sorted_sets;
@@ -65,6 +66,11 @@ impl Generator {
                 5..12 if !password => steps.push(self.transaction()),
                 12..18 if !password => steps.push(self.waits()),
                 18..20 if !password => steps.push(self.exchange()),
+                20 if !password => steps.push(Step::Pipeline {
+                    connection: self.connection(),
+                    commands: long_strings::commands(&mut self.rng),
+                    cuts: Vec::new(),
+                }),
                 _ => steps.push(self.pipeline(password)),
             }
         }

@@ -1,0 +1,88 @@
+//! Large values in a store that release 1eb4713 has written.
+
+use std::path::Path;
+
+use ferric_engine::Format;
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::io::{Io, OpenMode};
+
+use crate::store::Store;
+use crate::{bulk, meter};
+
+/// The store's files, each as the lengths of its name and its bytes (4 bytes each), then both. It
+/// has a list and a stream of 9.6 MB each, a hash and a bitmap with a base in parts and later
+/// deltas, and a long string.
+const FILES: &[u8] = include_bytes!("format-4.zst");
+
+fn unpack() -> SimIo {
+    let (disk, dir) = (SimIo::new(), Path::new("store"));
+    disk.create_dir(dir).expect("created");
+    let files = zstd::bulk::decompress(FILES, 64 << 20).expect("intact");
+    let mut rest = &files[..];
+    while let Some((lengths, more)) = rest.split_first_chunk::<8>() {
+        let length = |at: usize| u32::from_le_bytes(lengths[at..at + 4].try_into().expect("four"));
+        let (name, more) = more.split_at(length(0) as usize);
+        let (bytes, more) = more.split_at(length(4) as usize);
+        let path = dir.join(std::str::from_utf8(name).expect("text"));
+        disk.open(&path, OpenMode::Create)
+            .and_then(|it| it.write_durable(bytes, 0))
+            .expect("space");
+        rest = more;
+    }
+    disk.sync_dir(dir).expect("synced");
+    disk
+}
+
+fn element(number: usize, len: usize) -> String {
+    format!("{:x<len$}", format!("{number:05}"))
+}
+
+/// `more` elements have been added to each value.
+fn check(store: &mut Store, more: usize) {
+    let entry = |n: usize| {
+        let id = format!("{}-0", n + 1);
+        format!("*1 *2 ${} {id} *2 $1 f $8000 {}", id.len(), element(n, 8_000))
+    };
+    for (command, reply) in [
+        ("LLEN list", format!(":{}", 1_197 + more)),
+        ("LINDEX list 0", format!("$8000 {}", element(3, 8_000))),
+        ("LINDEX list 5", "$7 changed".into()),
+        ("LINDEX list 700", format!("$8000 {}", element(703, 8_000))),
+        ("LINDEX list 1196", format!("$8000 {}", element(1_199, 8_000))),
+        ("XLEN stream", format!(":{}", 1_200 + more)),
+        ("XRANGE stream 1 1", entry(0)),
+        ("XRANGE stream 701 701", entry(700)),
+        ("XRANGE stream 1200 1200", entry(1_199)),
+        ("XPENDING stream group", "*4 :2 $3 1-0 $3 3-0 *1 *2 $6 reader $1 2".into()),
+        ("HLEN hash", format!(":{}", 600 + more)),
+        ("HGET hash 599", format!("$1000 {}", element(601, 1_000))),
+        ("BITCOUNT bitmap", format!(":{}", 300_003 + more)),
+        ("BITFIELD bitmap GET u8 0 GET u1 40000 GET u1 4000000", "*3 :1 :1 :1".into()),
+        ("EXPIRETIME bitmap", ":4000000000".into()),
+        ("EXPIRETIME page", format!(":{}", 4_000_000_001 + more)),
+    ] {
+        assert!(store.run(command) == reply, "{command}");
+    }
+    assert!(store.call(&[b"GET", b"page"]) == bulk(element(1, 100_000).as_bytes()));
+}
+
+#[test]
+fn a_store_of_format_4_opens_whole_and_goes_on_in_format_5() {
+    let _shared = meter::shared();
+    let mut store = Store::over(unpack());
+    assert_eq!(store.engine().format(), Format::V5);
+    check(&mut store, 0);
+    for command in [
+        "RPUSH list more",
+        "XADD stream * f more",
+        "HSET hash more 1",
+        "SETBIT bitmap 9000000 1",
+        "EXPIREAT page 4000000002",
+    ] {
+        assert!(!store.run(command).starts_with('-'), "{command}");
+    }
+    store.synced();
+    check(&mut store.crashed(), 1);
+    store.compact();
+    check(&mut store.reopened(), 1);
+}
