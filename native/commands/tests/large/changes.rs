@@ -168,6 +168,8 @@ fn a_transaction_does_not_copy_a_large_collection() {
         // The first use of a value decodes it.
         store.run(&format!("MEMORY USAGE {}", commands[0].split(' ').nth(1).expect("a key")));
         let bytes = allocated(|| assert_eq!(transaction(&mut store, commands), reply));
-        assert!(bytes < 3 * FEW_ALLOCATIONS, "{commands:?}: {bytes}");
+        // A filter touches a chunk for each of its hashes.
+        let limit = FEW_ALLOCATIONS * if commands[0].starts_with("BF") { 8 } else { 3 };
+        assert!(bytes < limit, "{commands:?}: {bytes}");
     }
 }

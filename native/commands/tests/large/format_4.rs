@@ -34,7 +34,7 @@ fn unpack() -> SimIo {
 }
 
 fn element(number: usize, len: usize) -> String {
-    format!("{:x<len$}", format!("{number:05}"))
+    format!("{number:05}{}", "x".repeat(len - 5))
 }
 
 /// `more` elements have been added to each value.

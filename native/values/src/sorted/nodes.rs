@@ -52,3 +52,18 @@ impl<T: Clone> IndexMut<usize> for Nodes<T> {
         &mut Arc::make_mut(&mut self.groups[at / GROUP])[at % GROUP]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_of_a_clone_copies_one_group() {
+        let shared = Arc::new(());
+        let nodes = Nodes::new((0..5 * GROUP + 1).map(|n| (n, Arc::clone(&shared))));
+        let (mut clone, before) = (nodes.clone(), Arc::strong_count(&shared));
+        clone[GROUP].0 = 0;
+        assert_eq!(Arc::strong_count(&shared) - before, GROUP);
+        assert_eq!((nodes[GROUP].0, clone[GROUP].0, clone.len()), (GROUP, 0, 5 * GROUP + 1));
+    }
+}
