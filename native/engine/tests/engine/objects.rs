@@ -250,7 +250,9 @@ fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() 
 
 #[test]
 fn a_large_object_is_written_in_parts_while_it_changes() {
-    let engine = open_small(&SimIo::new());
+    let clock = Arc::new(ferric_engine::ManualClock::new(NOW));
+    let options = Options { max_memory: BUDGET, clock: clock.clone(), ..options(&SimIo::new()) };
+    let engine = Engine::open(options).expect("open");
     let mut strings = list(0, 3_000, 500);
     put(&engine, b"large", &strings);
     let mut rounds = 0;
@@ -263,8 +265,9 @@ fn a_large_object_is_written_in_parts_while_it_changes() {
         assert!(rounds < 100_000);
     }
     assert_eq!(get(&engine, b"large").as_ref(), Some(&strings));
-    // Others drive it out, and it comes back from its parts and the changes since.
-    evicted(&engine, 100);
+    // Once it is no longer in use it goes, and comes back from its parts and the changes since.
+    clock.set(NOW + 3_600_000);
+    eventually(&engine, |engine| engine.stats().objects == 0);
     let loaded = engine.stats().objects_loaded;
     assert_eq!(get(&engine, b"large").as_ref(), Some(&strings));
     assert!(engine.stats().objects_loaded > loaded);
