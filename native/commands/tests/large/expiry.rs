@@ -1,5 +1,7 @@
 //! Changing the expiry of a large value neither reads nor writes the value.
 
+use ferric_engine::{Clock, SystemClock};
+
 use crate::store::Store;
 use crate::{bulk, meter, noise};
 
@@ -99,4 +101,19 @@ fn a_string_whose_expiry_was_changed_survives_the_compaction_of_its_record() {
         assert_eq!(store.run("EXPIRETIME key"), format!(":{expiry}"));
         assert!(store.call(&[b"GET", b"key"]) == bulk(&noise(LEN)));
     }
+}
+
+#[test]
+fn a_string_whose_expiry_was_changed_is_still_sent_without_a_copy() {
+    let _shared = meter::shared();
+    let (mut store, value) = (Store::new(), noise(LEN));
+    store.call(&[b"SET", b"key", &value]);
+    store.run("EXPIRE key 1000");
+    store.run("STRLEN key");
+    let engine = store.engine();
+    let mut access = engine.enter(SystemClock.now_ms());
+    let shard = ferric_commands::slot::shard_of(b"key", engine.shards() as u16);
+    let key = access.key(0, shard, b"key");
+    assert!(meter::allocated(|| assert_eq!(access.lend(&key, |_| true), Some(LEN))) < 4 << 10);
+    assert!(access.take_loan().expect("lent").bytes() == value);
 }

@@ -5,11 +5,14 @@ use crossbeam_epoch::Guard;
 
 use super::{Access, Entry, Key};
 use crate::core::Core;
+use crate::object::Object;
 
 /// The bytes of a value. No memory of any store is reclaimed while it exists, so its holder must
 /// not wait for anything.
 pub struct Loan<'e> {
     bytes: *const [u8],
+    /// The snapshot that has the bytes, unless they are in a record.
+    snapshot: Option<Box<dyn Object>>,
     guard: Guard,
     core: &'e Core,
 }
@@ -18,19 +21,22 @@ impl Loan<'_> {
     /// The value.
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the bytes are in a record that no longer changes. It was found under a pin of the
-        // epoch that `guard` has continued without a gap, and its store outlives `self`.
+        // epoch that `guard` has continued without a gap, and its store outlives `self`. Or
+        // they belong to `snapshot`, which is on the heap and is never changed.
         unsafe { &*self.bytes }
     }
 
     /// The same loan for as long as `core` lives, if it is from there.
     pub(crate) fn of(self, core: &Core) -> Option<Loan<'_>> {
-        std::ptr::eq(self.core, core).then_some(Loan { bytes: self.bytes, guard: self.guard, core })
+        let Loan { bytes, snapshot, guard, .. } = self;
+        std::ptr::eq(self.core, core).then_some(Loan { bytes, snapshot, guard, core })
     }
 }
 
 impl<'e> Access<'e> {
     /// Keeps the key's value for [`Access::take_loan`] and returns its length, if it can be read
-    /// without a lock and `is_wanted` says so. Notes no access to the key.
+    /// without a lock, or is an object only because its metadata has changed, and `is_wanted` says so.
+    /// Notes no access to the key.
     pub fn lend(
         &mut self,
         key: &Key<'_>,
@@ -39,10 +45,25 @@ impl<'e> Access<'e> {
         if self.is_in_transaction() {
             return None;
         }
-        let (entry, depends) = self.find_settled(key).filter(|(entry, _)| is_wanted(entry))?;
-        let bytes = std::ptr::from_ref(entry.value);
-        self.depends = self.depends.max(depends);
-        self.loan = Some(Loan { bytes, guard: crossbeam_epoch::pin(), core: self.core });
+        let core = self.core;
+        let (bytes, snapshot) = match self.find_settled(key) {
+            Some((entry, depends)) => {
+                let bytes = is_wanted(&entry).then_some(std::ptr::from_ref(entry.value))?;
+                self.depends = self.depends.max(depends);
+                (bytes, None)
+            }
+            None => {
+                // The next change of a value that is changed in place would copy it.
+                let is_plain = |it: &Entry<'_>| !core.codec.is_object(it.meta, it.value.len());
+                let snapshot = self.read(key, false, |entry| {
+                    entry.filter(|it| is_plain(it) && is_wanted(it))?.object?.snapshot()
+                });
+                // The caller meets an error again when it reads the value itself.
+                let snapshot = snapshot.ok()??;
+                (std::ptr::from_ref(snapshot.bytes()), Some(snapshot))
+            }
+        };
+        self.loan = Some(Loan { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
         Some(bytes.len())
     }
 
