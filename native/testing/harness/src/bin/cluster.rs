@@ -7,7 +7,7 @@ use std::time::Duration;
 use ferric_harness::cluster::faults::Kind;
 use ferric_harness::cluster::network::{self, Network};
 use ferric_harness::cluster::test::{self, Plan};
-use ferric_harness::cluster::{Failure, cases, outage, release_of, replacement};
+use ferric_harness::cluster::{Failure, cases, counters, outage, release_of, replacement};
 use ferric_harness::disk::NOT_ALLOWED_STATUS;
 use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
@@ -29,6 +29,9 @@ are told the truth and nothing that was acknowledged is lost.
   --expect-loss     nodes acknowledge before they sync; succeeds if the checks notice what that loses
 
   --case NAME       single situations instead: crash-writers, eviction, empty-disk, huge-frame, or all
+
+  --once N          kills the leader N times while clients retry with ONCE; counters must be exact
+                    With --expect-loss they retry without it, which must be noticed
 
   --outage NAME     measures how long nobody is served when this happens to the leader:
                     kill freeze stop alone full-disk failed-disk hung-disk
@@ -56,7 +59,10 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode, Box<dyn std::error::Error>> {
     let options = Options::from_process(
-        &["seconds", "seed", "fault", "clients", "server", "case", "outage", "times", "replace"],
+        &[
+            "seconds", "seed", "fault", "clients", "server", "case", "outage", "times", "replace",
+            "once",
+        ],
         &["loopback", "expect-loss", "follower", "clocks", "keep"],
     )?;
     let plan = plan(&options)?;
@@ -152,8 +158,16 @@ fn work(options: &Options, plan: &Plan, network: Network, dir: &Path) -> Result<
 
 fn test(options: &Options, plan: &Plan, network: Network, dir: &Path) -> Result<ExitCode, String> {
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
-    println!("seed {seed}, {:?}, {} clients", plan.time, plan.clients);
-    let found = match test::run(plan, network, dir, &mut Rng::new(seed)) {
+    let (expected, mut rng) = (options.has("expect-loss"), Rng::new(seed));
+    let outcome = if let Some(kills) = options.number("once")? {
+        let (release, clients) = (&plan.release, plan.clients);
+        let plan = counters::Plan { release, kills, clients, uses_once: !expected };
+        counters::run(&plan, network, dir, &mut rng)
+    } else {
+        println!("seed {seed}, {:?}, {} clients", plan.time, plan.clients);
+        test::run(plan, network, dir, &mut rng)
+    };
+    let found = match outcome {
         Ok(()) => None,
         Err(Failure::Broken(why)) => Some(why),
         Err(error) => return Err(error.to_string()),
@@ -161,7 +175,6 @@ fn test(options: &Options, plan: &Plan, network: Network, dir: &Path) -> Result<
     if let Some(why) = &found {
         println!("seed {seed}: {why}");
     }
-    let expected = options.has("expect-loss");
     let passed = found.is_some() == expected;
     println!(
         "{}",

@@ -10,10 +10,11 @@
 //! cannot be cut.
 //!
 //! [`lifecycle`] applies the same clients and checks to an operator's work. [`outage`] and
-//! [`replacement`] are benchmarks.
+//! [`replacement`] are benchmarks. [`counters`] tests retries with ONCE.
 
 mod caller;
 pub mod cases;
+pub mod counters;
 mod disks;
 pub mod faults;
 mod keys;
