@@ -133,6 +133,7 @@ spec:
             - { name: FERRICSTORE_DISTRIBUTION, value: "off" }
             - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
             - { name: FERRICSTORE_PORT, value: "6379" }
+            - { name: FERRICSTORE_SENTINEL_DATA_PORT, value: "6383" }
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE

@@ -34,6 +34,7 @@ defmodule FerricStore.Cluster do
   @doc """
   A child specification. Options: `:name` (this node's), `:nodes` (names and addresses, `host:port`, of all), `:listen`
   (one address or several), `:clients` (where this node's clients connect), `:secret`, `:data_dir`, `:election_ms`,
+  `:announced` (its addresses for Cluster and Sentinel clients),
   `:read_index` (whether replies wait for a majority), and `:on_error`, a function that is called
   with a message if the node cannot start.
   """
@@ -121,7 +122,7 @@ defmodule FerricStore.Cluster do
   def init(options) do
     Process.flag(:trap_exit, true)
     {on_error, options} = options |> Map.new() |> Map.pop(:on_error)
-    defaults = %{segment_size: 16 * 1024 * 1024, read_index: false}
+    defaults = %{segment_size: 16 * 1024 * 1024, read_index: false, announced: ""}
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
 
     case Native.cluster_start(options) do

@@ -375,6 +375,10 @@ defmodule FerricStore.Native do
   @spec configured(store(), non_neg_integer(), String.t() | nil) :: :ok
   defnif configured(store, number, wrong)
 
+  @doc "Tells the Sentinel's subscribers of changes of leader and health since the last call."
+  @spec publish_sentinel_events(store()) :: :ok
+  defnif publish_sentinel_events(store)
+
   @doc "Disconnects the clients that have to go, being idle (`timeout`), too slow or too large."
   @spec dismiss(store()) :: :ok
   defnif dismiss(store)

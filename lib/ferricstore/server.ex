@@ -17,7 +17,7 @@ defmodule FerricStore.Server do
   use GenServer
   alias FerricStore.{Native, Resident}
   alias FerricStore.REST.Credentials
-  alias FerricStore.Server.{Acceptor, Address, ListeningSocket, Tls, UnixSocket}
+  alias FerricStore.Server.{Acceptor, Address, DiscoveryPorts, ListeningSocket, Tls, UnixSocket}
   alias FerricStore.Store
 
   # Not System.stop/0: it passes a status on, and then the virtual machine unloads all of its code before it ends, which
@@ -32,6 +32,7 @@ defmodule FerricStore.Server do
     unix_socket_group: nil,
     tls: nil,
     https: nil,
+    discovery: [],
     socket_buffers: 65_536,
     on_listening: nil,
     on_error: nil,
@@ -44,6 +45,9 @@ defmodule FerricStore.Server do
   # How often to look whether the files of TLS have changed, in milliseconds.
   @renewal_interval 1_000
 
+  # How often the Sentinel looks for changes to tell its subscribers of, in milliseconds.
+  @sentinel_interval 50
+
   @doc """
   A child specification.
 
@@ -55,6 +59,8 @@ defmodule FerricStore.Server do
     * `:tls` - a port for TLS, `port:`, with the settings of `t:FerricStore.Server.Tls.settings/0`, as a map; none by
       default. Certificates and keys that change on disk are taken for new clients within a second or two
     * `:https` - the name of a `FerricStore.REST` with TLS, to which `CONFIG SET tls-…` also applies
+    * `:discovery` - a list of `t:FerricStore.Server.DiscoveryPorts.setting/0`. The store needs the
+      same numbers among its `:parameters`, such as `{"redis-cluster-port", "7379"}`
     * `:unix_socket` - path of a Unix socket, none by default
     * `:unix_socket_mode` - its permissions, such as `0o770`; by default only its owner can connect
     * `:unix_socket_group` - its group, by name or number
@@ -96,7 +102,7 @@ defmodule FerricStore.Server do
   @impl GenServer
   def init(options) do
     Resident.await_reloads()
-    state = Map.merge(options, %{network: nil, listeners: [], secured: nil})
+    state = Map.merge(options, %{network: nil, listeners: [], secured: nil, discovered: []})
     {:ok, state, {:continue, :listen}}
   end
 
@@ -123,14 +129,24 @@ defmodule FerricStore.Server do
   @impl GenServer
   def handle_info(:renew, state) do
     Process.send_after(self(), :renew, @renewal_interval)
-    {:noreply, %{state | secured: Tls.Ports.reload(state.secured)}}
+    discovered = DiscoveryPorts.reload(state.discovered)
+    {:noreply, %{state | secured: Tls.Ports.reload(state.secured), discovered: discovered}}
+  end
+
+  def handle_info(:sentinel, state) do
+    Process.send_after(self(), :sentinel, @sentinel_interval)
+
+    with {handle, _owner, _parts} <- Store.entry_or_nil(state.store),
+         do: Native.publish_sentinel_events(handle)
+
+    {:noreply, state}
   end
 
   # CONFIG SET of what only we know.
   def handle_info({:ferric_configure, number, changes}, state) do
     {wrong, state} =
       case change_tls(state, changes) do
-        {:ok, secured} -> {nil, %{state | secured: secured}}
+        {:ok, secured} -> change_discovery(%{state | secured: secured}, changes)
         {:error, message} -> {message, state}
       end
 
@@ -153,8 +169,10 @@ defmodule FerricStore.Server do
 
   # What a crash report says. The settings of TLS may have a key's passphrase.
   @impl GenServer
-  def format_status(_reason, [_dictionary, state]),
-    do: %{state | tls: if(state.tls, do: state.tls.port), secured: tls_places(state)}
+  def format_status(_reason, [_dictionary, state]) do
+    state = %{state | discovery: [], discovered: DiscoveryPorts.describe(state.discovered)}
+    %{state | tls: if(state.tls, do: state.tls.port), secured: tls_places(state)}
+  end
 
   @impl GenServer
   def terminate(reason, state) do
@@ -174,11 +192,19 @@ defmodule FerricStore.Server do
          do: {:ok, secured}
   end
 
+  defp change_discovery(state, changes) do
+    case DiscoveryPorts.change(state.discovered, changes) do
+      {:ok, discovered} -> {nil, %{state | discovered: discovered}}
+      {:error, message} -> {message, state}
+    end
+  end
+
   defp listen_everywhere(state) do
     with {:ok, listeners} <- listen(state),
          {:ok, state} <- complete(%{state | listeners: listeners}) do
       Native.listens(Store.handle(state.store))
       Process.send_after(self(), :renew, @renewal_interval)
+      if List.keymember?(state.discovery, :sentinel, 0), do: send(self(), :sentinel)
       if state.on_listening, do: state.on_listening.(places(state))
       {:noreply, state}
     else
@@ -196,8 +222,9 @@ defmodule FerricStore.Server do
 
   defp complete(state) do
     with :ok <- share_unix_socket(state),
-         {:ok, secured} <- listen_secured(state) do
-      {:ok, %{state | secured: secured}}
+         {:ok, secured} <- listen_secured(state),
+         {:ok, discovered} <- DiscoveryPorts.open(state.discovery, closed_ports(state)) do
+      {:ok, %{state | secured: secured, discovered: discovered}}
     else
       {:error, _message} = error ->
         Acceptor.forget(state.listeners)
@@ -214,9 +241,12 @@ defmodule FerricStore.Server do
   end
 
   defp listen_secured(state) do
-    ports = %Tls.Ports{network: state.network, bind: state.bind, buffers: state.socket_buffers}
+    ports = closed_ports(state)
     if state.tls, do: Tls.Ports.open(ports, state.tls), else: {:ok, ports}
   end
+
+  defp closed_ports(state),
+    do: %Tls.Ports{network: state.network, bind: state.bind, buffers: state.socket_buffers}
 
   defp tls_places(%{secured: nil}), do: []
   defp tls_places(%{secured: secured}), do: Tls.Ports.places(secured)
@@ -226,7 +256,8 @@ defmodule FerricStore.Server do
 
   defp places(state) do
     plain = Enum.map(state.listeners, &Address.to_text/1)
-    plain ++ for place <- tls_places(state), do: Address.to_text(place) <> " (TLS)"
+    secured = for place <- tls_places(state), do: Address.to_text(place) <> " (TLS)"
+    plain ++ secured ++ DiscoveryPorts.describe(state.discovered)
   end
 
   defp fail(message, %{on_error: nil} = state), do: {:stop, {:shutdown, message}, state}

@@ -159,5 +159,22 @@ class Users(unittest.TestCase):
         self.assertEqual(pod(objects)["spec"]["securityContext"]["fsGroup"], 1000680000)
 
 
+class Discovery(unittest.TestCase):
+    def test_the_ports_for_cluster_and_sentinel_clients_are_open_everywhere(self):
+        objects = render("settings: {REDIS_CLUSTER_PORT: 7379, SENTINEL_PORT: 26379}")
+        service = next(it for it in objects if it["kind"] == "Service")
+        policy = next(it for it in objects if it["kind"] == "NetworkPolicy")
+        for ports, field in [
+            (container(objects)["ports"], "containerPort"),
+            (service["spec"]["ports"], "port"),
+            (policy["spec"]["ingress"][1]["ports"], "port"),
+        ]:
+            self.assertLessEqual({7379, 26379, 6383}, {port[field] for port in ports})
+
+    def test_replicas_cannot_announce_one_host(self):
+        with self.assertRaisesRegex(ValueError, "ANNOUNCE_HOST"):
+            render("settings: {ANNOUNCE_HOST: store.example}")
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -45,10 +45,13 @@ end_cluster() {
   rm -rf "${CLUSTER_DATA:-}"
 }
 
-# Another server on one of our ports would be written to.
+# check_ports [<further offset>...]: another server on one of our ports would be written to.
+# shellcheck disable=SC2120 # most callers have no further ports
 check_ports() {
-  local port node ports=("$CLUSTER_PORT")
-  for node in "${NODES[@]}"; do ports+=($((CLUSTER_PORT + node)) $((CLUSTER_PORT + 100 + node)) $((CLUSTER_PORT + 200 + node))); done
+  local port node offset ports=("$CLUSTER_PORT")
+  for offset in 0 100 200 "$@"; do
+    for node in "${NODES[@]}"; do ports+=($((CLUSTER_PORT + offset + node))); done
+  done
   for port in "${ports[@]}"; do
     # 0A: it listens.
     if grep -qsE "$(printf '[0-9A-F]+:%04X [0-9A-F]+:0000 0A' "$port")" /proc/net/tcp /proc/net/tcp6; then
@@ -121,5 +124,28 @@ haproxy_servers() {
   local node
   for node in "${NODES[@]}"; do
     echo "  server node$node 127.0.0.1:$((CLUSTER_PORT + node)) check port $((CLUSTER_PORT + 100 + node)) $*"
+  done
+}
+
+# The rest is for scripts that keep process IDs by name in PROCESSES, and logs in CLUSTER_DATA.
+
+has_ended() { ! kill -0 "${PROCESSES[$1]}" 2>/dev/null; }
+
+# Ends with the status of a process that has ended by itself, and says what it had to say.
+check_alive() {
+  local status=0
+  has_ended "$1" || return 0
+  wait "${PROCESSES[$1]}" || status=$?
+  tail -n 20 "$CLUSTER_DATA/$1.log" >&2
+  echo "$1 has ended with status $status" >&2
+  exit $((status == 0 ? 1 : status))
+}
+
+# end_processes <name>...: with kill -9. The shell has nothing to say about it.
+end_processes() {
+  local name
+  for name in "$@"; do
+    { kill -KILL "${PROCESSES[$name]}" && wait "${PROCESSES[$name]}"; } 2>/dev/null || true
+    unset "PROCESSES[$name]"
   done
 }

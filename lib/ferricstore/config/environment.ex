@@ -38,9 +38,12 @@ defmodule FerricStore.Config.Environment do
     end
   end
 
-  defp check_tls(%{tls_port: nil, https_port: nil}), do: :ok
-
   defp check_tls(values) do
+    used? = values.tls_port || values.https_port || Enum.any?(discovery(values), &elem(&1, 2))
+    if used?, do: load_tls(values), else: :ok
+  end
+
+  defp load_tls(values) do
     files = tls_files(values)
 
     case Tls.load(files) do
@@ -71,6 +74,16 @@ defmodule FerricStore.Config.Environment do
     }
   end
 
+  defp discovery(values) do
+    for {kind, port, tls?} <- [
+          {:cluster, values.redis_cluster_port, values.redis_cluster_tls},
+          {:sentinel, values.sentinel_port, values.sentinel_tls},
+          {:sentinel_data, values.sentinel_port && values.sentinel_data_port, values.sentinel_tls}
+        ],
+        port != nil,
+        do: {kind, port, if(tls?, do: tls_files(values))}
+  end
+
   defp cluster(nil, _values), do: nil
 
   defp cluster(cluster, values) do
@@ -79,6 +92,7 @@ defmodule FerricStore.Config.Environment do
       nodes: cluster.nodes,
       listen: cluster.listen,
       clients: "#{cluster.host}:#{values.port}",
+      announced: cluster.announced,
       secret: cluster.secret,
       data_dir: values.data_dir,
       election_ms: values.election_ms,
@@ -121,6 +135,7 @@ defmodule FerricStore.Config.Environment do
           port: if(values.port > 0, do: values.port),
           unix_socket: values.unix_socket,
           tls: tls(values),
+          discovery: discovery(values),
           socket_buffers: values.socket_buffers
         ] ++ unix_socket_access(values),
       http: [

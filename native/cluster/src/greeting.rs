@@ -55,6 +55,8 @@ pub struct Greeting {
     pub nodes: Vec<String>,
     /// Where clients reach it.
     pub clients: String,
+    /// See [`crate::Settings::announced`].
+    pub announced: String,
     /// Where peers reach it.
     pub address: String,
     /// The highest cluster version that it supports.
@@ -87,6 +89,7 @@ impl Greeting {
             "members": self.members,
             "nodes": self.nodes,
             "clients": self.clients,
+            "announced": self.announced,
             "address": self.address,
             "version": self.version,
             "seed": self.seed,
@@ -112,6 +115,7 @@ impl Greeting {
             members: list("members")?.iter().map(Value::as_u64).collect::<Option<_>>()?,
             nodes: names.collect::<Option<_>>()?,
             clients: word("clients")?,
+            announced: word("announced").unwrap_or_default(),
             address: word("address").unwrap_or_default(),
             version: number("version").map_or(Some(FIRST_VERSION), |it| it.try_into().ok())?,
             seed: number("seed").unwrap_or(0),
@@ -141,6 +145,7 @@ mod tests {
             members: vec![1, u64::MAX],
             nodes: vec!["a".into(), "b".into()],
             clients: "127.0.0.1:6379".into(),
+            announced: "host 1 2 3".into(),
             version: 2,
             ids: vec![1],
             ..Greeting::default()

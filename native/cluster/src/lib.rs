@@ -27,6 +27,7 @@ mod platform;
 mod quarantine;
 mod replicas;
 mod request;
+mod roll;
 mod seed;
 mod shared;
 mod snapshot;
@@ -49,6 +50,7 @@ pub use ferric_consensus::Disk;
 pub use greeting::Greeting;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
+pub use roll::{Listed, Roll};
 pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status, Syncs};
 
 /// How a node takes part.
@@ -63,6 +65,8 @@ pub struct Settings {
     pub listen: Vec<String>,
     /// Where clients reach this one, `host:port`: others send theirs there while it leads.
     pub clients: String,
+    /// Is passed on to the other nodes unread, see [`Node::roll`].
+    pub announced: String,
     /// What all nodes know and nobody else.
     pub secret: Vec<u8>,
     /// Has the file MEMBER, and the store's directory.

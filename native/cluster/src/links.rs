@@ -16,6 +16,7 @@ use crate::greeting::{Greeting, Purpose, refused};
 use crate::handshake::Handshake;
 use crate::machine::Peer;
 use crate::platform;
+use crate::roll::Connected;
 use crate::shared::Shared;
 use crate::stream::Stream;
 
@@ -119,6 +120,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
             let is_recent = unsent.is_some();
             let earlier = unsent.take().into_iter().chain(queue.try_iter().take(WAITING));
             let kept = earlier.filter(|it: &Queued| is_recent && !it.message.is_from_leader());
+            let _noted = (purpose == Purpose::Control).then(|| Connected::note(shared, &peer.name));
             unsent = serve(shared, &mut stream, kept.collect(), queue);
             if unsent.is_some() {
                 continue;

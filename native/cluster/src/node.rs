@@ -19,6 +19,7 @@ use crate::greeting::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
+use crate::roll::Roll;
 use crate::shared::Shared;
 use crate::status::{Standing, Status};
 use crate::{Host, Settings, StartError, links, listener, request, snapshot};
@@ -206,6 +207,12 @@ impl Node {
     /// Calls `watcher` now, after every message from a peer and at every tick.
     pub fn watch_replicas(&self, watcher: Watcher) {
         self.shared.replicas.watch(watcher);
+    }
+
+    /// The members that clients can be sent to.
+    #[must_use]
+    pub fn roll(&self) -> Roll {
+        Roll::of(&self.shared, self.status())
     }
 
     /// The node's view of itself and its cluster.

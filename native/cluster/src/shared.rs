@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub backlog: Arc<Backlog>,
     /// The number of the latest incoming connection, by node and purpose. Others are closed.
     pub incoming: Mutex<HashMap<(u64, Purpose), u64>>,
+    /// The names of the peers to which a control connection is open, once for each.
+    pub connected: Mutex<Vec<String>>,
     read_index: bool,
 }
 
@@ -49,6 +51,7 @@ impl Shared {
             snapshots: Snapshots::new(&settings.io, &settings.dir),
             backlog: Arc::default(),
             incoming: Mutex::default(),
+            connected: Mutex::default(),
             read_index: settings.read_index,
         }
     }

@@ -95,6 +95,8 @@ pub struct PeerStatus {
     pub name: String,
     /// Where it listens for its peers.
     pub address: String,
+    /// What it has announced in its last greeting.
+    pub announced: String,
     /// The ID in its last greeting.
     pub id: Option<u64>,
     /// The highest cluster version that it supports.

@@ -9,6 +9,7 @@ pub mod reference;
 pub mod table;
 pub mod text;
 
+mod announcement;
 mod cluster;
 mod environment;
 mod setting;
@@ -17,6 +18,7 @@ mod settings;
 mod tests;
 mod value;
 
+pub use announcement::Announcement;
 pub use cluster::{Cluster, Node, PUBLIC_COOKIE};
 pub use environment::Environment;
 pub use setting::{Access, PREFIX, Setting};

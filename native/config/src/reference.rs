@@ -101,7 +101,8 @@ mod tests {
     }
 
     /// The settings that the chart's templates read themselves.
-    const CHART_NEEDS: [&str; 4] = ["port", "health-port", "cluster-port", "data-dir"];
+    const CHART_NEEDS: [&str; 5] =
+        ["port", "health-port", "cluster-port", "data-dir", "sentinel-data-port"];
 
     fn chart_defaults() -> String {
         let line = |setting: &Setting| {

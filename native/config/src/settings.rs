@@ -1,5 +1,6 @@
 //! The validated settings of one server.
 
+use crate::announcement::Announcement;
 use crate::cluster::{Cluster, PUBLIC_COOKIE};
 use crate::environment::Environment;
 use crate::setting::{Access, Setting};
@@ -65,6 +66,15 @@ impl Settings {
         &self.values
     }
 
+    /// Where Cluster and Sentinel clients are told to reach this node.
+    pub fn announcement(&self) -> Announcement {
+        let text = |name: &str| match self.get(name) {
+            Value::None => String::new(),
+            value => table::get(name).kind.show(value),
+        };
+        Announcement::of(text, self.cluster.as_ref().map_or("", |cluster| &cluster.own.host))
+    }
+
     fn is_distributed(&self) -> bool {
         self.get("distribution").text() == Some("on")
     }
@@ -74,12 +84,14 @@ impl Settings {
         let mut taken: Vec<(&str, u16)> = Vec::new();
         for name in ["port", "tls-port", "health-port", "http-port", "https-port"]
             .into_iter()
+            .chain(["redis-cluster-port", "sentinel-port"])
+            .chain((*self.get("sentinel-port") != Value::None).then_some("sentinel-data-port"))
             .chain(self.is_distributed().then_some("distribution-port"))
         {
             let Some(port @ 1..) = self.get(name).integer::<u16>() else { continue };
             // The HTTP ports may be bound to other addresses than the peer port is.
             let clashes_with_peers =
-                own == Some(port) && matches!(name, "port" | "tls-port" | "distribution-port");
+                own == Some(port) && !matches!(name, "health-port" | "http-port" | "https-port");
             let other = match taken.iter().find(|(_, other)| *other == port) {
                 Some((other, _)) => env.source(other),
                 None if clashes_with_peers => "this node's port for peer traffic".to_owned(),

@@ -8,11 +8,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ferric_cluster::{Channel, Host, Node, Settings, Standing};
+use ferric_cluster::{Channel, Host, Listed, Node, Roll, Settings, Standing};
 use ferric_engine::Options;
 use ferric_engine::io::{Backend, open_backend};
 use ferric_net::Links;
 use ferric_server::Server;
+use ferric_server::discovery::{Member, Members};
 use ferric_server::gate::{self, Gate, ReplicaWatcher};
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
@@ -52,6 +53,7 @@ struct NodeOptions {
     nodes: Vec<(String, String)>,
     listen: Vec<String>,
     clients: String,
+    announced: String,
     secret: String,
     data_dir: String,
     election_ms: u64,
@@ -137,6 +139,15 @@ impl Gate for Leads {
 
     fn is_finalized(&self) -> bool {
         self.0.is_finalized()
+    }
+
+    fn members(&self) -> Option<Members> {
+        let Roll { cluster, term, nodes } = self.0.roll();
+        let convert = |Listed { id, announced, is_leader, is_reachable }| {
+            let identity = [&cluster.to_le_bytes()[..], &id.to_le_bytes()].concat();
+            Member { identity, announced, is_leader, is_reachable }
+        };
+        Some(Members { epoch: term, nodes: nodes.into_iter().map(convert).collect() })
     }
 
     fn replicas(&self) -> Vec<gate::Replica> {
@@ -234,6 +245,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         nodes: options.nodes,
         listen: options.listen,
         clients: options.clients,
+        announced: options.announced,
         secret: options.secret.into_bytes(),
         dir: options.data_dir.into(),
         io,

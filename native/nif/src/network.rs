@@ -69,6 +69,13 @@ fn serve(clients: ResourceArc<Clients>, fd: RawFd) -> Result<Atom, String> {
     served.map(|()| atoms::ok()).map_err(|error| error.to_string())
 }
 
+/// See [`ferric_server::Server::publish_sentinel_events`].
+#[rustler::nif]
+fn publish_sentinel_events(store: ResourceArc<Store>) -> Atom {
+    store.server().publish_sentinel_events();
+    atoms::ok()
+}
+
 /// A socket of the calling process, for us to keep.
 pub(crate) fn duplicate(fd: RawFd) -> std::io::Result<OwnedFd> {
     // SAFETY: the calling process has the socket open while it calls.

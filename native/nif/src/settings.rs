@@ -20,6 +20,7 @@ struct Loaded<'a> {
 struct Cluster {
     name: String,
     host: String,
+    announced: String,
     nodes: Vec<(String, String)>,
     listen: Vec<String>,
     secret: String,
@@ -34,9 +35,11 @@ fn load_settings(env: Env<'_>, variables: Vec<(String, String)>) -> Result<Loade
     });
     let pairs = pairs.collect::<Result<Vec<_>, String>>()?;
     let values = Term::map_from_pairs(env, &pairs).map_err(|_| "two settings have one name")?;
+    let announced = settings.announcement().to_string();
     let cluster = settings.cluster.map(|cluster| Cluster {
         name: cluster.own.name,
         host: cluster.own.host,
+        announced,
         nodes: (cluster.nodes.into_iter())
             .map(|node| (node.name, format!("{}:{}", node.host, node.port)))
             .collect(),

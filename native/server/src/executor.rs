@@ -20,6 +20,7 @@ use crate::clock::{steady_ms, wall_clock_us};
 use crate::cold::Keyspace;
 use crate::context::{Args, Fault, Handler, Invocation, Outcome, Rerun, Surroundings, run};
 use crate::control::Control;
+use crate::discovery::{self, Service};
 use crate::forward::drain::Permit;
 use crate::forward::replies::Resumed;
 use crate::forward::round::with_first;
@@ -495,7 +496,7 @@ impl<'c> Batch<'c> {
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
-            functions: functions::by_index(),
+            functions: functions::of(session),
             server,
             session,
             now_us,
@@ -625,6 +626,9 @@ impl<'c> Batch<'c> {
         }
         let entry = find(args)?;
         self.session.note_command(entry.index);
+        if self.session.service.is_sentinel() {
+            return discovery::sentinel::admit(self.session, entry, args).map(|()| entry);
+        }
         if !entry.accepts(args.len()) {
             return Err(refusal::arity(entry));
         }
@@ -647,6 +651,10 @@ impl<'c> Batch<'c> {
         self.server
             .permit(self.session, entry, args, place)
             .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        if self.session.service == Service::Cluster {
+            discovery::check_slots(self.server, self.session, entry, args)
+                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        }
         if let Some(multi) = self.session.multi() {
             once::admit_queued(self.server, self.session, multi, (entry, args))
                 .map_err(|text| Refusal { index: Some(entry.index), text })?;

@@ -3,8 +3,10 @@
 use std::sync::LazyLock;
 
 use crate::context::{Functions, Handler};
+use crate::session::Session;
 use crate::{
-    acl, administration, blocked, clients, migrate, once, pubsub, replay, scripts, transactions,
+    acl, administration, blocked, clients, discovery, migrate, once, pubsub, replay, scripts,
+    transactions,
 };
 use ferric_commands::table::{entries, lookup_full};
 
@@ -23,6 +25,8 @@ const ALL: &[Functions] = &[
     acl::tokens::FUNCTIONS,
     administration::FUNCTIONS,
     administration::cluster::FUNCTIONS,
+    discovery::cluster::FUNCTIONS,
+    discovery::sentinel::FUNCTIONS,
     administration::maintenance::FUNCTIONS,
 ];
 
@@ -40,6 +44,12 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
 #[inline]
 pub(crate) fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
+}
+
+/// The functions that a session's commands run.
+#[inline]
+pub(crate) fn of(session: &Session) -> &'static [Option<Handler>] {
+    if session.service.is_sentinel() { discovery::sentinel::by_index() } else { by_index() }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_engine::Lsn;
 
+use crate::discovery::Members;
 use crate::executor::{Next, Progress};
 use crate::server::Server;
 
@@ -35,6 +36,11 @@ pub trait Gate: Send + Sync {
     /// Whether every node runs a version that replicates users and settings, for good.
     fn is_finalized(&self) -> bool {
         false
+    }
+
+    /// The nodes that Cluster and Sentinel clients are told about.
+    fn members(&self) -> Option<Members> {
+        None
     }
 
     /// The followers that are in contact with this node.
@@ -134,6 +140,11 @@ impl Server {
     /// See [`Gate::is_finalized`].
     pub(crate) fn is_finalized(&self) -> bool {
         self.gates().0.get().is_some_and(|gate| gate.is_finalized())
+    }
+
+    /// See [`Gate::members`].
+    pub(crate) fn members(&self) -> Option<Members> {
+        self.gates().0.get()?.members()
     }
 
     /// See [`Gate::replicas`].

@@ -16,6 +16,7 @@ pub mod context;
 pub mod control;
 #[cfg(test)]
 mod cursor_tests;
+pub mod discovery;
 pub mod executor;
 pub mod forward;
 mod functions;

@@ -33,6 +33,10 @@ pub(crate) fn unauthenticated(entry: &CommandEntry) -> Refusal {
 /// The reply to an EXEC that was not run.
 #[cold]
 pub(crate) fn aborted(refused: Refusal) -> Refusal {
+    // Cluster clients act on this code.
+    if refused.text.starts_with(b"CROSSSLOT ") {
+        return refused;
+    }
     let why = refused.text.strip_prefix(b"ERR ").unwrap_or(&refused.text);
     let text = [b"EXECABORT Transaction discarded because of: ", why].concat();
     Refusal { text, ..refused }

@@ -72,6 +72,7 @@ struct Node {
     catalog: catalog::State,
     observation: Arc<Observation>,
     listeners: Listeners,
+    discovery: crate::discovery::Discovery,
     pause: Arc<Pause>,
     gates: Gates,
     scripts: Scripts,
@@ -101,6 +102,7 @@ impl Node {
             observer,
             openings: Openings::default(),
             router: Router::default(),
+            discovery: crate::discovery::Discovery::new(config.options()),
             version: config.options().version.clone(),
             scripts: Scripts::new(config.options().scripting, &mesh),
             observation: Arc::new(Observation::new(&mesh)),
@@ -304,6 +306,7 @@ impl Server {
         };
         self.check_protected_mode(session.peer())?;
         session.log_out(&self.node.acl);
+        self.choose_service(&mut session);
         let is_open = session.is_authenticated() && session.peer().transport != Transport::Embedded;
         if is_open && self.forwards() && !self.serves() && self.router().target().is_none() {
             session.forward.unverified = Some(self.catalog_revision());
@@ -457,6 +460,11 @@ impl Server {
     /// Who listens for clients.
     pub fn listeners(&self) -> &Listeners {
         &self.node.listeners
+    }
+
+    /// What Cluster and Sentinel clients are told.
+    pub(crate) fn discovery(&self) -> &crate::discovery::Discovery {
+        &self.node.discovery
     }
 
     /// What CLIENT PAUSE holds up.

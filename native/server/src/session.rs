@@ -90,6 +90,7 @@ pub struct Session {
     pub(crate) replay: Option<ExpiryHold>,
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
+    pub(crate) service: crate::discovery::Service,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
     pub(crate) forward: Forward,
@@ -180,6 +181,7 @@ impl Session {
             changed_key: None,
             replay: None,
             debugs_scripts: false,
+            service: Default::default(),
             reply_mode: ReplyMode::On,
             input: Input::default(),
             forward: Forward::default(),

@@ -81,9 +81,14 @@ defmodule FerricStore.Config.EnvironmentTest do
              unix_socket: nil,
              parameters: [
                {"bind", Enum.map_join(everywhere(), " ", &:inet.ntoa/1)},
+               {"once-max-ids", "1000000"},
                {"maxmemory", "0"},
                {"maxmemory-policy", "noeviction"},
-               {"maxmemory-samples", "5"}
+               {"maxmemory-samples", "5"},
+               {"redis-cluster-tls", "no"},
+               {"sentinel-data-port", "6383"},
+               {"sentinel-tls", "no"},
+               {"sentinel-masters", "mymaster"}
              ]
            ]
 
@@ -92,6 +97,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              port: 6379,
              unix_socket: nil,
              tls: nil,
+             discovery: [],
              socket_buffers: 65_536
            ]
 
@@ -176,9 +182,14 @@ defmodule FerricStore.Config.EnvironmentTest do
              unix_socket: "/run/fs.sock",
              parameters: [
                {"bind", "127.0.0.1 ::1"},
+               {"once-max-ids", "1000000"},
                {"maxmemory", "1073741824"},
                {"maxmemory-policy", "allkeys-lfu"},
-               {"maxmemory-samples", "10"}
+               {"maxmemory-samples", "10"},
+               {"redis-cluster-tls", "no"},
+               {"sentinel-data-port", "6383"},
+               {"sentinel-tls", "no"},
+               {"sentinel-masters", "mymaster"}
              ]
            ]
 
@@ -228,6 +239,20 @@ defmodule FerricStore.Config.EnvironmentTest do
       assert {tls.port, tls.auth_clients, tls.protocols} == {7002, :yes, [:"tlsv1.3"]}
       assert {"tls-cert-file", files.cert_file} in settings[:store][:parameters]
       assert {"tls-protocols", "TLSv1.3"} in settings[:store][:parameters]
+    end
+
+    test "may be used by the port for cluster clients alone", %{environment: environment} do
+      ports = %{"FERRICSTORE_REDIS_CLUSTER_PORT" => "7379", "FERRICSTORE_SENTINEL_PORT" => "7380"}
+      ports = Map.put(ports, "FERRICSTORE_REDIS_CLUSTER_TLS", "on")
+      assert {:error, "FERRICSTORE_TLS_CERT_FILE is not set" <> _} = Environment.parse(ports)
+      files = Map.delete(environment, "FERRICSTORE_TLS_PORT")
+      assert {:ok, settings} = Environment.parse(Map.merge(files, ports))
+
+      assert [
+               {:cluster, 7379, %{cert_file: _}},
+               {:sentinel, 7380, nil},
+               {:sentinel_data, 6383, nil}
+             ] = settings[:server][:discovery]
     end
 
     test "names the variable that is missing or wrong", %{environment: environment} do

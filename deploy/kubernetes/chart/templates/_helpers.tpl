@@ -23,10 +23,13 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 
 {{/* The ports for clients that are open, by their names. */}}
 {{- define "ferricstore.ports" -}}
-{{- range $name, $setting := dict "redis" "PORT" "tls" "TLS_PORT" "http" "HTTP_PORT" "https" "HTTPS_PORT" }}
+{{- range $name, $setting := dict "redis" "PORT" "tls" "TLS_PORT" "http" "HTTP_PORT" "https" "HTTPS_PORT" "redis-cluster" "REDIS_CLUSTER_PORT" "sentinel" "SENTINEL_PORT" }}
 {{- with int (include "ferricstore.setting" (list $ $setting)) }}
 {{ $name }}: {{ . }}
 {{- end }}
+{{- end }}
+{{- if include "ferricstore.setting" (list $ "SENTINEL_PORT") }}
+sentinel-data: {{ int (include "ferricstore.setting" (list $ "SENTINEL_DATA_PORT")) }}
 {{- end }}
 {{- end }}
 
@@ -38,6 +41,9 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- end }}
 {{- if has ($setting.HEALTH_BIND | default $setting.BIND) (list "127.0.0.1" "localhost" "::1") }}
 {{- fail "settings.HEALTH_BIND, which defaults to BIND, must not be loopback, because the probes use the pod's address" }}
+{{- end }}
+{{- if and (gt (int .Values.replicas) 1) (include "ferricstore.setting" (list $ "ANNOUNCE_HOST")) }}
+{{- fail "settings.ANNOUNCE_HOST would be the same for all replicas: each announces its pod's name" }}
 {{- end }}
 {{- $options := dict "--port" "PORT" "--health-port" "HEALTH_PORT" "--cluster-port" "CLUSTER_PORT" "--data-dir" "DATA_DIR" }}
 {{- $option := "" }}
@@ -65,6 +71,7 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- $_ := set $defaults "HEALTH_PORT" "6380" }}
 {{- $_ := set $defaults "CLUSTER_PORT" "6381" }}
 {{- $_ := set $defaults "DATA_DIR" "/data" }}
+{{- $_ := set $defaults "SENTINEL_DATA_PORT" "6383" }}
 {{- /* END GENERATED */}}
 {{- /* The chart's own defaults. */}}
 {{- $_ := set $defaults "DISTRIBUTION" "off" }}

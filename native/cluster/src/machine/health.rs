@@ -153,6 +153,7 @@ impl<E: Environment> Machine<E> {
         PeerStatus {
             name: peer.name.clone(),
             address: peer.address.clone(),
+            announced: known.map(|known| known.greeting.announced.clone()).unwrap_or_default(),
             id: known.map(|_| id),
             version: known.map(|known| known.greeting.version),
             is_blank: known.is_some_and(|known| known.is_blank(now) && known.greeting.seed == 0),

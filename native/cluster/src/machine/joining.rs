@@ -64,6 +64,7 @@ impl<E: Environment> Machine<E> {
             address: listed.map(|(_, address)| address.clone()).unwrap_or_default(),
             nodes,
             clients: settings.clients.clone(),
+            announced: settings.announced.clone(),
             version: VERSION,
             ..Greeting::default()
         };

@@ -56,6 +56,7 @@ impl Member {
             nodes: ports.iter().enumerate().map(|(n, port)| (name(n), address(port))).collect(),
             listen: vec![address(&ports[number])],
             clients: format!("clients of {number}"),
+            announced: String::new(),
             secret: b"a cookie".to_vec(),
             dir: "/node".into(),
             io: Arc::new(io.clone()),

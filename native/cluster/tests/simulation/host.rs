@@ -110,6 +110,7 @@ impl World {
             nodes: listed.map(|at| (name_of(at), address_of(at))).collect(),
             listen: Vec::new(),
             clients: String::new(),
+            announced: String::new(),
             secret: Vec::new(),
             dir: DIR.into(),
             kept: self.habits.kept,

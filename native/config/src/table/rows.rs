@@ -14,6 +14,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Security", settings: SECURITY },
     Section { title: "TLS", settings: TLS },
     Section { title: "Cluster", settings: CLUSTER },
+    Section { title: "Cluster and Sentinel clients", settings: DISCOVERY },
     Section { title: "Logging and monitoring", settings: MONITORING },
     Section { title: "Scripts and scheduling", settings: RUNTIME },
     Section { title: "Redis compatibility", settings: COMPATIBILITY },
@@ -281,6 +282,49 @@ const CLUSTER: &[Setting] = &[
     ),
     setting("election-ms", integer(100, 60_000), "1000")
         .doc("Raft election timeout in milliseconds."),
+];
+
+const DISCOVERY: &[Setting] = &[
+    setting("redis-cluster-port", PORT, "")
+        .doc("Port for clients in Redis Cluster mode. It is not the port for peer traffic.")
+        .config("redis-cluster-port", Immutable),
+    setting("redis-cluster-tls", Bool, "no")
+        .doc("Whether that port uses TLS, with the certificate of the TLS settings.")
+        .config("redis-cluster-tls", Immutable),
+    setting("sentinel-port", PORT, "")
+        .doc("Port on which this node answers like a Redis Sentinel. Redis uses 26379.")
+        .config("sentinel-port", Immutable),
+    setting("sentinel-data-port", PORT, "6383")
+        .doc("Port to which the Sentinel sends its clients. It is open if `sentinel-port` is set.")
+        .config("sentinel-data-port", Immutable),
+    setting("sentinel-tls", Bool, "no")
+        .doc("Whether those two ports use TLS, with the certificate of the TLS settings.")
+        .config("sentinel-tls", Immutable),
+    setting("sentinel-masters", Words, "mymaster")
+        .doc("Master names that Sentinel clients may ask for. All of them lead to this store.")
+        .config("sentinel-masters", Immutable),
+    setting("sentinel-password", Text, "")
+        .doc(
+            "Password of the Sentinel port. Without one, anyone who reaches that port can learn \
+             the nodes' addresses and roles.",
+        )
+        .config("sentinel-password", Immutable)
+        .secret(),
+    setting("announce-host", Host, "")
+        .doc(
+            "Host at which Cluster and Sentinel clients reach this node. Defaults to the host in \
+             a cluster node's name, and on a single server to the address that a client used.",
+        )
+        .config("announce-host", Immutable),
+    setting("announce-redis-cluster-port", PORT, "")
+        .doc("Port that clients are told in place of `redis-cluster-port`.")
+        .config("announce-redis-cluster-port", Immutable),
+    setting("announce-sentinel-port", PORT, "")
+        .doc("Port that clients are told in place of `sentinel-port`.")
+        .config("announce-sentinel-port", Immutable),
+    setting("announce-sentinel-data-port", PORT, "")
+        .doc("Port that clients are told in place of `sentinel-data-port`.")
+        .config("announce-sentinel-data-port", Immutable),
 ];
 
 const MONITORING: &[Setting] = &[

@@ -56,6 +56,8 @@ pub enum Kind {
     Audit,
     /// IP addresses to listen on.
     Addresses,
+    /// A host name or an IP address.
+    Host,
     /// An Erlang node name.
     NodeName,
     /// Erlang node names with optional ports.
@@ -143,6 +145,7 @@ impl Kind {
                 _ => text_if(text.starts_with('/') && !text.contains('\0')),
             },
             Kind::Addresses => network::addresses(text).map(Value::Addresses),
+            Kind::Host => network::host(text).map(Value::Text),
             Kind::NodeName => text_if(network::is_node_name(text)),
             Kind::Nodes => {
                 let nodes = words(text).map(|node| network::node(node).map(|_| node.to_owned()));
@@ -188,6 +191,7 @@ impl Kind {
             Kind::FileMode => "permissions in octal, from 0 to 777".into(),
             Kind::Audit => "off, log, or the absolute path of a file".into(),
             Kind::Addresses => "IPv4 or IPv6 addresses separated by commas".into(),
+            Kind::Host => "a host name or an IP address, without a port".into(),
             Kind::NodeName => {
                 "an Erlang node name: name or name@host, of letters, digits, '_', '.' and '-'"
                     .into()

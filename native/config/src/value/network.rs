@@ -46,6 +46,14 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"_.-".contains(&it))
 }
 
+/// A host that clients can connect to. An IPv6 address loses its brackets, as in Redis's replies.
+pub(super) fn host(text: &str) -> Option<String> {
+    match address(text) {
+        Some(address) => (!address.is_unspecified()).then(|| address.to_string()),
+        None => (is_name(text) && text.len() <= MAX_ATOM_LEN).then(|| text.to_owned()),
+    }
+}
+
 /// Whether the text is `name` or `name@host`.
 pub(super) fn is_node_name(text: &str) -> bool {
     text.len() <= MAX_ATOM_LEN && text.splitn(2, '@').all(is_name)

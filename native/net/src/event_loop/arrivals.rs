@@ -44,6 +44,9 @@ impl EventLoop {
 
     /// Serves, forwards or refuses a new client, whatever its transport.
     pub(super) fn admit(&mut self, stream: Stream, peer: Peer, inboxes: &[Arc<Inbox>]) {
+        if let Err(reply) = self.server.check_service(&peer) {
+            return stream.refuse(&reply);
+        }
         match self.server.place() {
             Served::Here => match self.server.connect(peer) {
                 Err(reply) => stream.refuse(&reply),

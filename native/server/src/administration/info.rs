@@ -12,6 +12,7 @@ use crate::administration::persistence::last_sync_s;
 use crate::clients::Client;
 use crate::clock::steady_ms;
 use crate::context::{Args, Context, Outcome, counted_by_others, engine_stats};
+use crate::discovery::{Service, roles};
 use crate::options::REDIS_VERSION;
 use crate::platform::{Os, Platform};
 use crate::pubsub::Topic;
@@ -116,7 +117,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("ferricstore_version", server.version());
     text.field("redis_git_sha1", "00000000");
     text.field("redis_git_dirty", 0);
-    text.field("redis_mode", "standalone");
+    text.field("redis_mode", ctx.caller.session.service.mode());
     text.field("os", Os::system());
     text.field("arch_bits", usize::BITS);
     text.field("process_id", std::process::id());
@@ -259,7 +260,15 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    text.field("role", "master");
+    let master = roles::master_of(ctx);
+    text.field("role", if master.is_some() { "slave" } else { "master" });
+    if let Some(master) = master {
+        text.field("master_host", master.host);
+        text.field("master_port", master.port);
+        text.field("master_link_status", if master.is_up { "up" } else { "down" });
+        text.field("master_sync_in_progress", 0);
+        text.field("slave_repl_offset", ctx.caller.server.replication_offset());
+    }
     let replicas = ctx.caller.server.replicas();
     text.field("connected_slaves", replicas.len());
     for (n, replica) in replicas.iter().enumerate() {
@@ -331,11 +340,11 @@ fn latencystats(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    text.field("cluster_enabled", 0);
+    text.field("cluster_enabled", u8::from(ctx.caller.session.service == Service::Cluster));
     // A node of several with the same data; CLUSTER is about something else.
     if ctx.caller.server.is_clustered() {
-        // Only the one that leads answers.
-        text.field("ferricstore_cluster_role", "leader");
+        let role = if ctx.caller.server.serves() { "leader" } else { "follower" };
+        text.field("ferricstore_cluster_role", role);
     }
 }
 

@@ -6,6 +6,15 @@ use crate::context::{Args, Context, Fault, Outcome};
 
 /// A single server is a master without replicas.
 pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    if let Some(master) = crate::discovery::roles::master_of(ctx) {
+        ctx.reply.array(5);
+        ctx.reply.bulk_str("slave");
+        ctx.reply.bulk_str(&master.host);
+        ctx.reply.integer(master.port.into());
+        ctx.reply.bulk_str(if master.is_up { "connected" } else { "connect" });
+        ctx.reply.integer(ctx.caller.server.replication_offset() as i64);
+        return Ok(());
+    }
     let replicas = ctx.caller.server.replicas();
     ctx.reply.array(3);
     ctx.reply.bulk_str("master");

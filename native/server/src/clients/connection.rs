@@ -12,6 +12,7 @@ use crate::clock::steady_ms;
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::control::Control;
+use crate::discovery::{Service, roles};
 use crate::options::REDIS_VERSION;
 use crate::session::protocol_number;
 
@@ -31,8 +32,11 @@ const WRONG_PASSWORD: Fault =
     Fault::error("WRONGPASS invalid username-password pair or user is disabled.");
 
 fn auth(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let is_open = ctx.caller.server.acl().default().user().is_open();
     match args[1..] {
-        [word] if ctx.caller.server.acl().default().user().is_open() && !tokens::is_token(word) => {
+        [word]
+            if is_open && !tokens::is_token(word) && !ctx.caller.session.service.is_sentinel() =>
+        {
             return Err(Fault::error(
                 "ERR AUTH <password> called without any password configured for the default \
                  user. Are you sure your configuration is correct?",
@@ -66,6 +70,14 @@ fn authenticate(
         return Err(Fault::Rerun(Rerun::Paused));
     }
     let user = named.unwrap_or(DEFAULT);
+    if ctx.caller.session.service.is_sentinel() {
+        if !ctx.caller.server.discovery().accepts(password) {
+            acl.attempts().failed(ctx.caller.session.peer(), now_ms);
+            return Err(WRONG_PASSWORD);
+        }
+        ctx.caller.session.service = Service::Sentinel { is_logged_in: true };
+        return Ok(());
+    }
     let answer = ctx.caller.session.running.answer.as_ref();
     let holder = match answer.and_then(|answer| answer.holder_of(password)) {
         Some(name) => name.and_then(|name| acl.find(name)),
@@ -132,7 +144,11 @@ fn syntax_error(option: &[u8]) -> Fault {
 fn hello(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let protocol = args.get(1).map(|version| parse_protocol(version)).transpose()?;
     apply_options(ctx, args)?;
-    if !ctx.caller.session.is_authenticated() && ctx.caller.server.acl().is_closed() {
+    let needs_login = match ctx.caller.session.service {
+        Service::Sentinel { is_logged_in } => !is_logged_in,
+        _ => !ctx.caller.session.is_authenticated() && ctx.caller.server.acl().is_closed(),
+    };
+    if needs_login {
         return Err(Fault::error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
@@ -151,8 +167,10 @@ fn hello(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn introduce(ctx: &mut Context<'_, '_>) {
     let protocol = i64::from(protocol_number(ctx.caller.session.protocol()));
     let id = i64::try_from(ctx.caller.session.id()).unwrap_or(i64::MAX);
+    let service = ctx.caller.session.service;
+    let role = if roles::master_of(ctx).is_some() { "replica" } else { "master" };
     let reply = &mut *ctx.reply;
-    reply.map(7);
+    reply.map(if service.is_sentinel() { 6 } else { 7 });
     reply.bulk_str("server");
     reply.bulk_str("redis");
     reply.bulk_str("version");
@@ -162,9 +180,11 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     reply.bulk_str("id");
     reply.integer(id);
     reply.bulk_str("mode");
-    reply.bulk_str("standalone");
-    reply.bulk_str("role");
-    reply.bulk_str("master");
+    reply.bulk_str(service.mode());
+    if !service.is_sentinel() {
+        reply.bulk_str("role");
+        reply.bulk_str(role);
+    }
     reply.bulk_str("modules");
     put_modules(reply);
 }

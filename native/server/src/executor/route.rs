@@ -10,6 +10,7 @@ use super::{Batch, Next, Ran, find};
 use crate::acl::tokens;
 use crate::clients::Transport;
 use crate::control::Control;
+use crate::discovery::{Service, check_slots};
 use crate::forward::round::{Purpose, Question, RemoteWatch};
 use crate::forward::router::{Link, Route};
 use crate::forward::{
@@ -67,6 +68,8 @@ impl Batch<'_> {
                 && entry.command.runs == Runs::Leader
                 && !is_solitary(entry, args)
                 && entry.accepts(args.len())
+                && (session.service != Service::Cluster
+                    || check_slots(server, session, entry, args).is_ok())
                 && (account.is_unrestricted() || account.user().check(entry, args).is_ok())
         })
     }
@@ -94,6 +97,7 @@ impl Batch<'_> {
     fn runs(&self, entry: &CommandEntry, args: Args<'_>) -> Runs {
         let session = &*self.session;
         let is_local = match entry.command.runs {
+            _ if session.service.is_sentinel() => true,
             Runs::Leader if entry.is(Trait::RunsTransaction) => {
                 let watches =
                     session.watching().is_some() || session.forward.watch != RemoteWatch::None;

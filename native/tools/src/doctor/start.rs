@@ -36,7 +36,7 @@ pub(super) fn examine(
 /// Tries the addresses with any free port, since a running server holds the configured ones.
 fn addresses(settings: &Settings) -> Result<(), String> {
     for (name, ports) in [
-        ("bind", &["port", "tls-port"][..]),
+        ("bind", &["port", "tls-port", "redis-cluster-port", "sentinel-port"][..]),
         ("health-bind", &["health-port"]),
         ("http-bind", &["http-port", "https-port"]),
     ] {

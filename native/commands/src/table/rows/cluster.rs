@@ -48,6 +48,17 @@ pub static COMMANDS: &[Command] = &[
         summary: "In a cluster: takes READONLY back.",
         ..CLUSTER
     },
+    Command {
+        name: "sentinel",
+        // Other ports must call it unknown, whatever its arguments are.
+        arity: -1,
+        flags: &[Loading, Stale],
+        categories: &["slow"],
+        group: "sentinel",
+        since: "2.8.4",
+        summary: "On the Sentinel port: tells where the leader and its followers are.",
+        ..CLUSTER
+    },
 ];
 
 const DANGEROUS: &[&str] = &["admin", "slow", "dangerous"];

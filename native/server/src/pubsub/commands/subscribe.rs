@@ -41,8 +41,11 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
         return Err(format!("ERR {name} isn't allowed for a DENY BLOCKING client").into());
     }
     ctx.bound(args.len(), MANY)?;
+    let server = ctx.caller.server;
+    let is_sentinel = ctx.caller.session.service.is_sentinel();
+    let registry = if is_sentinel { server.discovery().channels() } else { server.pubsub() };
     for name in &args[1..] {
-        ctx.caller.session.subscriptions(ctx.caller.server.pubsub()).add(topic, name, transaction);
+        ctx.caller.session.subscriptions(registry).add(topic, name, transaction);
         confirm(ctx, topic, Some(name));
     }
     Ok(())

@@ -1,0 +1,77 @@
+//! The members that a node tells clients about, and which of them it can reach.
+
+use std::sync::Weak;
+
+use crate::shared::Shared;
+use crate::status::{PeerStatus, Status};
+
+/// One node's view of its cluster, for clients that choose a node by themselves.
+#[derive(Clone, Debug, Default)]
+pub struct Roll {
+    /// The cluster's ID. It contains the hash seed, so clients must not learn it.
+    pub cluster: u128,
+    /// The term of the log's last frame.
+    pub term: u64,
+    /// This node, and then the other voters that it has met since it started.
+    pub nodes: Vec<Listed>,
+}
+
+/// A member.
+#[derive(Clone, Debug, Default)]
+pub struct Listed {
+    /// Its Raft ID.
+    pub id: u64,
+    /// See [`crate::Settings::announced`].
+    pub announced: String,
+    /// Whether it is known to lead.
+    pub is_leader: bool,
+    /// Followers exchange no messages, so between them this only says that a connection is open.
+    pub is_reachable: bool,
+}
+
+impl Roll {
+    pub(crate) fn of(shared: &Shared, status: Status) -> Roll {
+        let leads = |name: &str| status.leader.as_deref() == Some(name);
+        let own = {
+            let own = shared.own.read();
+            let (announced, is_leader) = (own.announced.clone(), leads(&own.name));
+            Listed { id: status.id, announced, is_leader, is_reachable: !status.is_removed }
+        };
+        let connected = shared.connected.lock();
+        let listed = |peer: &PeerStatus| {
+            let id = peer.id?;
+            let is_voter = status.members.iter().any(|it| it.id == id && it.is_voter);
+            let is_silent = peer.replica.is_some_and(|replica| replica.is_silent);
+            (is_voter || leads(&peer.name)).then(|| Listed {
+                id,
+                announced: peer.announced.clone(),
+                is_leader: leads(&peer.name),
+                is_reachable: connected.contains(&peer.name) && !is_silent,
+            })
+        };
+        let nodes = [own].into_iter().chain(status.peers.iter().filter_map(listed)).collect();
+        Roll { cluster: status.cluster, term: status.term, nodes }
+    }
+}
+
+/// Lists a peer as connected until this is dropped.
+pub(crate) struct Connected<'a>(&'a Weak<Shared>, &'a str);
+
+impl<'a> Connected<'a> {
+    pub(crate) fn note(shared: &'a Weak<Shared>, name: &'a str) -> Connected<'a> {
+        if let Some(shared) = shared.upgrade() {
+            shared.connected.lock().push(name.to_owned());
+        }
+        Connected(shared, name)
+    }
+}
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        let Some(shared) = self.0.upgrade() else { return };
+        let mut connected = shared.connected.lock();
+        if let Some(at) = connected.iter().position(|name| name == self.1) {
+            connected.swap_remove(at);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Clients that ask which node to use: those in Redis Cluster mode and those of Redis Sentinel.
+//!
+//! Each kind has ports of its own, so that the ordinary ports answer as a server without cluster
+//! support does. A session's [`Service`] follows from the port that it has connected to.
+
+pub(crate) mod cluster;
+mod events;
+mod redirect;
+pub(crate) mod roles;
+pub(crate) mod sentinel;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+use std::sync::Arc;
+
+use ferric_config::{Announcement, Kind, Value};
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+pub(crate) use redirect::check_slots;
+pub use topology::{Member, Members};
+
+use crate::clients::{Peer, Transport};
+use crate::options::ServerOptions;
+use crate::pubsub::PubSub;
+use crate::server::Server;
+use crate::session::Session;
+
+const NOT_FINALIZED: &str = "-ERR this port is not available until the cluster is finalized: \
+    bin/ferricstore cluster finalize\r\n";
+
+/// What a client takes this server for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Service {
+    #[default]
+    Standalone,
+    Cluster,
+    /// A master or replica that a Sentinel has named.
+    Monitored,
+    /// It has no access to data, and none of the store's users.
+    Sentinel {
+        is_logged_in: bool,
+    },
+}
+
+impl Service {
+    #[inline]
+    pub(crate) fn is_sentinel(self) -> bool {
+        matches!(self, Service::Sentinel { .. })
+    }
+
+    /// As HELLO and INFO call it.
+    pub(crate) fn mode(self) -> &'static str {
+        match self {
+            Service::Standalone | Service::Monitored => "standalone",
+            Service::Cluster => "cluster",
+            Service::Sentinel { .. } => "sentinel",
+        }
+    }
+}
+
+/// The settings of these ports, and what their clients have been told.
+pub(crate) struct Discovery {
+    cluster_port: Option<u16>,
+    cluster_has_tls: bool,
+    sentinel_port: Option<u16>,
+    data_port: Option<u16>,
+    /// A hash, so that comparing it does not show its length.
+    sentinel_password: Option<[u8; 32]>,
+    masters: Vec<String>,
+    /// Of a single server. A cluster node's is among the members.
+    own: Announcement,
+    /// The channels of the Sentinel, which must not meet those of the store.
+    channels: Arc<PubSub>,
+    /// The ID of the last node that was known to lead.
+    last_leader: Mutex<Option<String>>,
+    /// The topology for which events were last published.
+    published: Mutex<Option<topology::Topology>>,
+}
+
+impl Discovery {
+    pub(crate) fn new(options: &ServerOptions) -> Discovery {
+        let text = |name: &str| match options.parameters.iter().rfind(|(it, _)| it == name) {
+            Some((_, value)) => value.clone(),
+            None => ferric_config::table::get(name).default.to_owned(),
+        };
+        let password = text("sentinel-password");
+        let masters = Kind::Words.parse(&text("sentinel-masters"));
+        Discovery {
+            cluster_port: text("redis-cluster-port").parse().ok(),
+            cluster_has_tls: Kind::Bool.parse(&text("redis-cluster-tls")) == Ok(Value::Bool(true)),
+            sentinel_port: text("sentinel-port").parse().ok(),
+            data_port: text("sentinel-data-port").parse().ok(),
+            sentinel_password: (!password.is_empty()).then(|| Sha256::digest(password).into()),
+            masters: masters.map(|names| names.list().to_vec()).unwrap_or_default(),
+            own: Announcement::of(text, ""),
+            channels: Arc::default(),
+            last_leader: Mutex::default(),
+            published: Mutex::default(),
+        }
+    }
+
+    fn service_of(&self, peer: &Peer) -> Service {
+        let port = peer.local.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        match port.filter(|_| peer.transport == Transport::Tcp) {
+            None => Service::Standalone,
+            port if port == self.cluster_port => Service::Cluster,
+            port if port == self.sentinel_port => {
+                Service::Sentinel { is_logged_in: self.sentinel_password.is_none() }
+            }
+            port if port == self.data_port && self.sentinel_port.is_some() => Service::Monitored,
+            Some(_) => Service::Standalone,
+        }
+    }
+
+    /// Without a Sentinel password any will do, because some clients always send that of the data.
+    pub(crate) fn accepts(&self, password: &[u8]) -> bool {
+        let is_right = |hash: [u8; 32]| Sha256::digest(password)[..].ct_eq(&hash).into();
+        self.sentinel_password.is_none_or(is_right)
+    }
+
+    pub(crate) fn channels(&self) -> &Arc<PubSub> {
+        &self.channels
+    }
+}
+
+impl Server {
+    /// Sets up a new session for the port that it has connected to.
+    pub(crate) fn choose_service(&self, session: &mut Session) {
+        session.service = self.discovery().service_of(session.peer());
+        // A Sentinel's client has asked for a replica in order to read there, but sends no READONLY.
+        if session.service == Service::Monitored && !self.serves() {
+            session.set_readonly(true);
+        }
+    }
+
+    /// Refuses a Cluster or Sentinel client while the nodes may not know each other's addresses.
+    /// Such a client must not be relayed to the leader's ordinary port either.
+    ///
+    /// # Errors
+    /// The whole reply to send before closing the connection.
+    pub fn check_service(&self, peer: &Peer) -> Result<(), String> {
+        let is_upgrading = self.is_clustered() && !self.forwards();
+        if is_upgrading && self.discovery().service_of(peer) != Service::Standalone {
+            return Err(NOT_FINALIZED.to_owned());
+        }
+        Ok(())
+    }
+}

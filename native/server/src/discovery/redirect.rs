@@ -1,0 +1,86 @@
+//! What the Redis Cluster port refuses: keys of several slots, other databases, and commands that
+//! are for the leader.
+//!
+//! One group has all slots, so the first two would work. They are refused as Redis refuses them,
+//! so that what runs on this port does not depend on it.
+
+use ferric_commands::slot::slot_of;
+use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_values::numbers::parse_i64;
+use ferric_values::pattern::is_option;
+
+use super::topology::Topology;
+use crate::context::Args;
+use crate::server::Server;
+use crate::session::Session;
+
+const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+
+/// Whether a command of a client in cluster mode may run, or be forwarded, from here.
+///
+/// # Errors
+/// The error line, without its `-`.
+pub(crate) fn check_slots(
+    server: &Server,
+    session: &Session,
+    entry: &CommandEntry,
+    args: Args<'_>,
+) -> Result<(), Vec<u8>> {
+    if let Some(multi) = session.multi().filter(|_| entry.is(Trait::RunsTransaction)) {
+        // Its commands were accepted here, so it is forwarded if the leader has changed since.
+        let mut slot = None;
+        return multi.queue().try_for_each(|(entry, args)| add_slots(&mut slot, entry, &args));
+    }
+    let (inner, inner_args) = table::wrapped(entry, args).unwrap_or((entry, args));
+    check_database(inner, inner_args)?;
+    let mut slot = None;
+    add_slots(&mut slot, inner, inner_args)?;
+    // Every node serves every shard channel.
+    let is_local = entry.has(Flag::Pubsub) || session.is_readonly() && !entry.has(Flag::Write);
+    match slot {
+        Some(slot) if !is_local => redirect(server, session, slot),
+        _ => Ok(()),
+    }
+}
+
+/// Sends the client to the leader, if that is another node and can be reached. Otherwise the
+/// command is held until there is a leader, which spares the client its own retries.
+pub(super) fn redirect(server: &Server, session: &Session, slot: u16) -> Result<(), Vec<u8>> {
+    if server.serves() {
+        return Ok(());
+    }
+    let master = Topology::of(server, Some(session.peer()), |it| it.cluster_port).master;
+    if master.is_own || !master.is_up {
+        return Ok(());
+    }
+    Err(format!("MOVED {slot} {}:{}", master.announced.host, master.announced.cluster_port).into())
+}
+
+fn add_slots(slot: &mut Option<u16>, entry: &CommandEntry, args: Args<'_>) -> Result<(), Vec<u8>> {
+    let channels = match entry.command.name {
+        "spublish" => &args[1..2],
+        "ssubscribe" | "sunsubscribe" => &args[1..],
+        _ => &[],
+    };
+    let keys = table::keys_of(entry, args).unwrap_or_default();
+    let mut names = keys.iter().map(|key| args[key.position]).chain(channels.iter().copied());
+    let is_same = names.all(|name| {
+        let own = slot_of(name);
+        *slot.get_or_insert(own) == own
+    });
+    if is_same { Ok(()) } else { Err(CROSS_SLOT.into()) }
+}
+
+fn check_database(entry: &CommandEntry, args: Args<'_>) -> Result<(), Vec<u8>> {
+    let is_other = |number: &[u8]| parse_i64(number).is_some_and(|number| number != 0);
+    let what = match entry.command.name {
+        "select" if is_other(args[1]) => "SELECT",
+        "move" => "MOVE",
+        "swapdb" => "SWAPDB",
+        "copy" if args[3..].windows(2).any(|it| is_option(it[0], "db") && is_other(it[1])) => {
+            "Copying to another database"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("ERR {what} is not allowed in cluster mode").into())
+}

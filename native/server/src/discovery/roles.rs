@@ -1,0 +1,32 @@
+//! Whether a node calls itself a master or a replica, in HELLO, INFO and ROLE.
+
+use super::Service;
+use super::topology::Topology;
+use crate::context::Context;
+
+/// The leader, as a replica describes it.
+pub(crate) struct Master {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) is_up: bool,
+}
+
+/// The master whose replica this node is for the calling client; `None` if it is the master itself.
+///
+/// Every node accepts writes, and some ordinary clients refuse to write to a replica. So a follower
+/// calls itself one only on the ports whose clients expect it.
+pub(crate) fn master_of(ctx: &Context<'_, '_>) -> Option<Master> {
+    let (server, session) = (ctx.caller.server, &*ctx.caller.session);
+    let port: fn(&ferric_config::Announcement) -> u16 = match session.service {
+        Service::Cluster => |it| it.cluster_port,
+        Service::Monitored => |it| it.port,
+        _ => return None,
+    };
+    let master = Topology::of(server, Some(session.peer()), port).master;
+    // A deposed leader that knows no successor must not keep Sentinel clients either.
+    (!master.is_own || !master.is_up).then(|| Master {
+        port: port(&master.announced),
+        host: master.announced.host,
+        is_up: master.is_up,
+    })
+}
