@@ -34,11 +34,14 @@ impl Gate for Lease {
     }
 }
 
+/// One end of a connection, and the bytes on their way to it.
+type End = (Option<Box<dyn Endpoint>>, VecDeque<u8>);
+
 /// A connection. Each end may be gone while the other one has not noticed.
 pub(super) struct Pipe {
     pub nodes: (usize, usize),
-    /// The outbound end and the inbound one, each with the bytes on their way to it.
-    pub ends: [(Option<Box<dyn Endpoint>>, VecDeque<u8>); 2],
+    /// The outbound end and the inbound one.
+    pub ends: [End; 2],
     /// Nothing arrives.
     pub is_stalled: bool,
 }
