@@ -3,6 +3,7 @@ defmodule FerricStore.Embedded.ClusterTest do
   use ExUnit.Case, async: false
   import FerricStore.Test.ClusterNodes
   alias FerricStore.Error
+  alias FerricStore.Test.Client
 
   @moduletag timeout: 300_000
 
@@ -60,6 +61,37 @@ defmodule FerricStore.Embedded.ClusterTest do
     end
 
     assert info(follower, "stats", "follower_reads") > before
+  end
+
+  test "a READONLY socket sees whole, current writes while they are being made", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+
+    start = "Supervisor.start_child(FerricStore.Test.ClusterNodes, {FerricStore.Server, port: 0})"
+    assert {:ok, _server} = run(follower, start)
+    socket = Client.connect(call(follower, FerricStore.Server, :port, []))
+    Client.assert_reply(socket, ["READONLY"], "+OK\r\n")
+    before = info(follower, "stats", "follower_reads")
+    acknowledged = :atomics.new(1, [])
+    :ok = api(leader, :mset, [[p: 0, q: 0]])
+
+    writer =
+      Task.async(fn ->
+        for number <- 1..100 do
+          :ok = api(leader, :mset, [[p: number, q: number]])
+          :atomics.put(acknowledged, 1, number)
+        end
+      end)
+
+    read = fn ->
+      least = :atomics.get(acknowledged, 1)
+      :ok = :gen_tcp.send(socket, Client.encode(~w(MGET p q)))
+      [_, _, value, _, other] = for _ <- 1..5, do: String.trim(Client.read_line(socket))
+      assert value == other and String.to_integer(value) >= least
+      least == 100 and info(follower, "stats", "follower_reads") > before
+    end
+
+    Enum.find(Stream.repeatedly(read), & &1)
+    Task.await(writer, :infinity)
   end
 
   test "fetch/3 computes once for all nodes, and leaves no other key", %{nodes: nodes} do
