@@ -54,6 +54,7 @@ settings:
   MERGE_RATE: ""
   SCRUB_INTERVAL: ""
   MAX_MEMORY: ""
+  PAGE_SIZE: ""
   MAX_DATA: ""
   EVICTION_POLICY: ""
   EVICTION_SAMPLES: ""

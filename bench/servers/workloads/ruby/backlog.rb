@@ -82,7 +82,8 @@ timed("pushed") { push }
 check(queued == JOBS, "#{queued} jobs are queued, not #{JOBS}")
 check(info.fetch("data_bytes").to_i >= 10 * BUDGET, "the backlog is below ten times the budget")
 timed("processed") { work }
-check(Array.new(DONE.size) { DONE.pop }.sort == (0...JOBS).to_a, "jobs were lost, repeated or changed")
+done = Array.new(DONE.size) { DONE.pop }
+check(done.sort == (0...JOBS).to_a, "jobs were lost, repeated or changed")
 check(queued.zero?, "#{queued} jobs are left")
 growth = (peak_memory - empty).fdiv(BUDGET)
 puts "peak memory above an empty server: #{growth.round(2)} times the budget"

@@ -181,7 +181,7 @@ const MEMORY: &[Setting] = &[
         "Memory budget for the index, buffers and cached data. Data beyond it is read from disk. \
          0 means up to 60 % of the memory of the machine or control group.",
     ),
-    setting("page-size", integer(0, 1 << 20), "0")
+    setting("page-size", integer(0, 4 << 20), "0")
         .doc(
             "Bytes in a page of a list or stream, and the size from which these get pages. 0 \
              chooses both by the size of the value and the memory budget. Meant for tests.",

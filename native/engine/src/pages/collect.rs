@@ -128,13 +128,13 @@ fn delete(
     deleted: impl Fn(&[u8]),
 ) -> Result<(), Retry> {
     let mut left = keys.iter().map(AsRef::as_ref).peekable();
-    patiently(core, |access| {
+    let is_current = patiently(core, |access| {
         while let Some(&bytes) = left.peek() {
             let key = access.key(core.page_space(), core.shard_of(bytes), bytes);
             let mut locked = access.acquire(&key).map_err(|_| WriteError::Busy)?;
             let now = core.pages.registry.lock().get(family).map(|it| it.version);
             if now != Some(version) || !core.pages.is_complete.load(Ordering::Acquire) {
-                return Err(WriteError::Busy);
+                return Ok(false);
             }
             if let Err(error) = locked.delete(&key) {
                 drop(locked);
@@ -148,6 +148,7 @@ fn delete(
             deleted(bytes);
             left.next();
         }
-        Ok(())
-    })
+        Ok(true)
+    });
+    if is_current? { Ok(()) } else { Err(Retry) }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,26 +21,33 @@ const PAUSE_FACTOR: u32 = 30;
 const FAMILIES: usize = 1024;
 /// How long a shard's lock is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
-/// How often a step fetches what it needs from disk.
-const MAX_FETCHES: u32 = 32;
+/// How often a step waits for the disk or a lock.
+const MAX_ATTEMPTS: u32 = 32;
 
 /// The work could not be done now. Nothing depends on it, and a later round tries again.
 pub(super) struct Retry;
 
-/// Runs a step until it finds what it needs in memory.
+/// Runs a step until it finds what it needs in memory, and the log takes what it writes.
 pub(super) fn patiently<R>(
     core: &Core,
     mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
 ) -> Result<R, Retry> {
-    let mut access = Access::new(core, core.time.now_ms());
-    access.set_patience(LOCK_TIMEOUT);
-    access.set_blocking(true);
-    for attempts in 0..MAX_FETCHES {
+    for attempts in 0..MAX_ATTEMPTS {
         if core.stopped.load(Ordering::Relaxed) {
             break;
         }
+        let mut access = Access::new(core, core.time.now_ms());
+        access.set_patience(LOCK_TIMEOUT);
+        access.set_blocking(true);
         match step(&mut access) {
             Err(WriteError::Cold) => access.wait_for_missing(attempts),
+            Err(WriteError::Busy) => {
+                drop(access);
+                let (sender, receiver) = channel();
+                if core.log.wait_room(Box::new(move |_| _ = sender.send(()))).is_none() {
+                    let _ = receiver.recv_timeout(ROUND);
+                }
+            }
             outcome => return outcome.map_err(|_| Retry),
         }
     }

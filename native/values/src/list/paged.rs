@@ -11,8 +11,8 @@ use crate::page::{Page, PageFault, PageWriter, WORD, next_page, short_run};
 
 /// Resident elements that are not at an end are spilled once there are so many pages of them.
 const SCATTERED_PAGES: usize = 4;
-/// A resident run at the right end is looked for within so many pages of it.
-const NEAR_PAGES: usize = 16;
+/// A resident run at the right end is looked for within so many bytes of it.
+const NEAR_BYTES: usize = 4 << 20;
 
 impl View<'_> {
     /// Whether some of the elements are in pages. Then only [`View::visit`] can read them.
@@ -136,7 +136,7 @@ impl List {
         if run_at(End::Left, len).is_none_or(|(bytes, _)| bytes >= len) {
             return Some(0);
         }
-        match run_at(End::Right, NEAR_PAGES * len) {
+        match run_at(End::Right, NEAR_BYTES) {
             Some((bytes, count)) if bytes >= len => Some(directory.len() - count),
             _ if directory.resident_bytes() < SCATTERED_PAGES * len => None,
             _ => {

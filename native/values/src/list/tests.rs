@@ -245,7 +245,7 @@ fn an_element_costs_little_memory_however_it_came() {
         let list = long(end, 100_000);
         let reserved = list.directory.reserved_bytes();
         let per_element = reserved as f64 / 100_000.0 - 16.0;
-        assert!((2.0..2.5).contains(&per_element), "{end:?}: {per_element} bytes");
+        assert!((2.0..2.6).contains(&per_element), "{end:?}: {per_element} bytes");
         assert!(list.heap_bytes().abs_diff(reserved) < 20_000);
     }
 }

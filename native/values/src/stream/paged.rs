@@ -15,8 +15,8 @@ use crate::page::{PageFault, PageWriter, next_page, short_run};
 
 /// Resident chunks that are not at the end are spilled once there are so many pages of them.
 const SCATTERED_PAGES: usize = 4;
-/// A resident run at the end is looked for within so many pages of it.
-const NEAR_PAGES: usize = 16;
+/// A resident run at the end is looked for within so many bytes of it.
+const NEAR_BYTES: usize = 4 << 20;
 /// The last chunk, which is still growing, is only spilled to pages that are shorter than this.
 const TINY_PAGE: usize = 1 << 10;
 
@@ -249,8 +249,7 @@ impl Stream {
         let run = self.chunks.back_from(Id::MAX).skip(usize::from(open.is_some()));
         let mut run = run.map(|piece| piece.view()).take_while(is_spillable);
         let near = run.try_fold((0, Id::MIN), |(bytes, _), chunk| {
-            Some((bytes + paged_len(&chunk), chunk.head.first))
-                .filter(|_| bytes <= NEAR_PAGES * len)
+            Some((bytes + paged_len(&chunk), chunk.head.first)).filter(|_| bytes <= NEAR_BYTES)
         });
         match near {
             Some((bytes, first)) if bytes >= len => Some(first),

@@ -201,7 +201,7 @@ fn popping_frees_a_full_disk() {
     assert!(len > 1000, "only {len} elements fit");
     assert_eq!(store.run("LPOP q"), bulk(&element(7)));
     assert_eq!(store.run("LTRIM q -100 -1"), "+OK\r\n");
-    assert!(store.page_records() < 40);
+    store.wait_until(|stats| stats.page_records < 40);
     let deadline = Instant::now() + Duration::from_secs(120);
     while store.run(&push).starts_with("-MISCONF") {
         assert!(Instant::now() < deadline, "the space never came back");
@@ -212,6 +212,8 @@ fn popping_frees_a_full_disk() {
 #[test]
 fn a_damaged_page_is_named_and_can_be_trimmed_away() {
     let mut store = Store::new(2000, LITTLE_MEMORY);
+    // Compaction would compress the page, which is looked for below.
+    store.engine().merge_pause(true);
     store.run(&format!("RPUSH q {} {}", "a".repeat(1000), "b".repeat(1000)));
     fill(&mut store, "RPUSH", "q", 500);
     store.engine().close().expect("it closes");

@@ -270,7 +270,7 @@ pub(super) fn random_settings(plan: &Plan, data_dir: &Path, rng: &mut Rng) -> Se
     settings.io = *rng.pick(&["auto", "uring", "posix"]);
     settings.shards = *rng.pick(&[0, 1, 2, 3, 8]);
     if let Product::Release(_) = settings.product {
-        let page_size = *rng.pick(&["0", "128", "2048"]);
+        let page_size = *rng.pick(&["0", "256", "2048"]);
         settings.more.push(("FERRICSTORE_PAGE_SIZE".to_owned(), page_size.to_owned()));
     }
     settings
