@@ -24,6 +24,19 @@ defmodule FerricStore.OnceTest do
       assert {:error, "ERR the seconds" <> _} = FerricStore.incr("n", [once: {"f", 0}] ++ at)
     end
 
+    test "gives each test of a sandbox its own ids" do
+      at = [store: start_store(data_dir: :memory, sandbox: true)]
+
+      for _test <- 1..2 do
+        count = fn ->
+          :ok = FerricStore.Sandbox.checkout(at[:store])
+          {FerricStore.incr("n", [once: "a"] ++ at), FerricStore.get("n", at)}
+        end
+
+        assert count |> Task.async() |> Task.await(:infinity) == {1, "1"}
+      end
+    end
+
     test "is refused by functions that cannot honor it", %{at: at} do
       assert_raise ArgumentError, ~r/once/, fn -> FerricStore.pipeline(fn -> 1 end, once: "a") end
 

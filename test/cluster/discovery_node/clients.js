@@ -96,7 +96,8 @@ const CLIENTS = {
     const channelsAndPatterns = { [Sharded]: new Set([name]) };
     const callback = ({ message }) => hear(message);
     const client = await connect({ pubsubSubscriptions: { channelsAndPatterns, callback } });
-    const [reader, script] = [await connect({ readFrom: "preferReplica" }), new glide.Script(SCRIPT)];
+    const reader = await connect({ readFrom: "preferReplica" });
+    const script = new glide.Script(SCRIPT);
     const batch = (key, value) => new glide.ClusterBatch(true).set(key, value).get(key);
     return {
       call: (_key, args) => client.customCommand(args),

@@ -130,7 +130,7 @@ impl Server {
     /// Sets up a new session for the port that it has connected to.
     pub(crate) fn choose_service(&self, session: &mut Session) {
         session.service = self.discovery().service_of(session.peer());
-        // A Sentinel's client has asked for a replica in order to read there, but sends no READONLY.
+        // Its client has asked for a replica in order to read there, but sends no READONLY.
         if session.service == Service::Monitored && !self.serves() {
             session.set_readonly(true);
         }
