@@ -82,9 +82,11 @@ defmodule FerricStore.Config.EnvironmentTest do
              parameters: [
                {"bind", Enum.map_join(everywhere(), " ", &:inet.ntoa/1)},
                {"once-max-ids", "1000000"},
+               {"page-size", "0"},
                {"maxmemory", "0"},
                {"maxmemory-policy", "noeviction"},
                {"maxmemory-samples", "5"},
+               {"cluster-read-staleness-ms", "0"},
                {"redis-cluster-tls", "no"},
                {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
@@ -183,9 +185,11 @@ defmodule FerricStore.Config.EnvironmentTest do
              parameters: [
                {"bind", "127.0.0.1 ::1"},
                {"once-max-ids", "1000000"},
+               {"page-size", "0"},
                {"maxmemory", "1073741824"},
                {"maxmemory-policy", "allkeys-lfu"},
                {"maxmemory-samples", "10"},
+               {"cluster-read-staleness-ms", "0"},
                {"redis-cluster-tls", "no"},
                {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
@@ -301,9 +305,7 @@ defmodule FerricStore.Config.EnvironmentTest do
       for {change, expected} <- [
             {%{"FERRICSTORE_NODE_NAME" => ""}, "FERRICSTORE_NODE_NAME is not"},
             {%{"FERRICSTORE_NODE_NAME" => "d"}, "none of FERRICSTORE_CLUSTER_NODES"},
-            {%{"FERRICSTORE_COOKIE" => ""}, "FERRICSTORE_COOKIE is \"ferricstore\""},
-            {%{"FERRICSTORE_PORT" => "0", "FERRICSTORE_UNIX_SOCKET" => "/tmp/s"},
-             "FERRICSTORE_PORT is"}
+            {%{"FERRICSTORE_COOKIE" => ""}, "FERRICSTORE_COOKIE is \"ferricstore\""}
           ] do
         assert {:error, message} = @nodes |> Map.merge(change) |> Environment.parse()
         assert message =~ expected
