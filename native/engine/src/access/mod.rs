@@ -39,8 +39,8 @@ mod value;
 mod victims;
 mod write;
 
-pub use loan::Loan;
 pub use follower::FollowerRead;
+pub use loan::Loan;
 use locks::KeptLock;
 pub use locks::{Locked, Locking};
 pub use pages::Keep;
