@@ -184,6 +184,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// Runs `act` without the locks of the shards, which are reserved.
     fn unlocked<R>(&mut self, act: impl FnOnce(&mut Access<'e>) -> R) -> R {
+        self.end_trials();
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let (core, result) = (self.access.core, act(self.access));
         self.shards.extend(numbers.iter().map(|&it| (it, core.shards[usize::from(it)].write())));

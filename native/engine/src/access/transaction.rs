@@ -324,6 +324,15 @@ impl<'e> Locked<'_, 'e> {
         self.access.transaction.as_mut().expect("asked for in a transaction only")
     }
 
+    /// Returns the objects that an open transaction has changed in place, before others see the
+    /// shards.
+    pub(super) fn end_trials(&mut self) {
+        let now_s = self.access.now_s;
+        if let Some(transaction) = &mut self.access.transaction {
+            transaction.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+        }
+    }
+
     /// Where the newest value of a key is: the one place that decides between the store and an open transaction.
     #[inline]
     pub(super) fn newest<'k>(&self, key: &Key<'k>) -> Newest<'k> {

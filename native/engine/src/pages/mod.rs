@@ -1,9 +1,9 @@
 //! The pages of large lists and streams: see [`crate::paged`].
 //!
 //! Commands neither write nor delete pages. When a change leaves too much in a root, the engine
-//! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that names it. Pages that
-//! no root names any more are found and deleted in the background (`collect.rs`). Popping, trimming,
-//! deleting, overwriting, expiring and flushing therefore concern only the root.
+//! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that names it. Pages
+//! that no root names any more are found and deleted in the background (`collect.rs`). Popping,
+//! trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
 
 mod collect;
 pub(crate) mod keys;
@@ -71,8 +71,8 @@ impl Pages {
         self.dropped.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Whether the size of the data still includes pages of deleted roots. If so, they are collected
-    /// at once, since the caller cannot tell how much else has to go until then.
+    /// Whether the size of the data still includes pages of deleted roots. If so, they are
+    /// collected at once, since the caller cannot tell how much else has to go until then.
     pub(crate) fn awaits_collection(&self) -> bool {
         let awaits = self.dropped.load(Ordering::Acquire) != self.collected.load(Ordering::Acquire);
         if awaits && !self.is_urgent.swap(true, Ordering::AcqRel) {

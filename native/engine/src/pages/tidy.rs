@@ -1,5 +1,5 @@
-//! Spills and merges for values that nobody is changing: those of an earlier format, those that were
-//! restored in one piece, and those that fitted while there was more memory.
+//! Spills and merges for values that nobody is changing: those of an earlier format, those that
+//! were restored in one piece, and those that fitted while there was more memory.
 
 use std::time::{Duration, Instant};
 
