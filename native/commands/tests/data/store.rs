@@ -10,7 +10,7 @@ use ferric_server::clients::{Peer, Transport};
 use ferric_server::{Next, Server, ServerOptions, Session};
 
 /// Several shards, so that commands on several keys lock several.
-const SHARDS: u16 = 3;
+pub const SHARDS: u16 = 3;
 
 /// A client of a store of its own.
 pub struct Store {

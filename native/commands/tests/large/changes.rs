@@ -173,3 +173,31 @@ fn a_transaction_does_not_copy_a_large_collection() {
         assert!(bytes < limit, "{commands:?}: {bytes}");
     }
 }
+
+#[test]
+fn a_script_that_changes_a_string_between_reads_of_pages_takes_linear_work() {
+    let _shared = meter::shared();
+    let [short, long] = [200, 400].map(|rounds| {
+        let mut store = Store::new();
+        assert_eq!(store.run("CONFIG SET page-size 100"), "+OK");
+        (0..4).for_each(|_| drop(store.run(&format!("RPUSH list{}", " element".repeat(50)))));
+        assert!(store.engine().stats().page_records > 10);
+        store.call(&[b"SET", b"key", &noise(5000)]);
+        // Reading that many pages makes it a long command, which unlocks for each further read.
+        let script = format!(
+            "redis.call('LRANGE', 'list', 0, -1)
+             local len
+             for n = 1, {rounds} do
+               redis.call('APPEND', KEYS[1], string.rep('x', 500))
+               len = redis.call('STRLEN', KEYS[1])
+               redis.call('LINDEX', 'list', 0)
+             end
+             return len"
+        );
+        let len = format!(":{}", 5000 + 500 * rounds);
+        let bytes = allocated(|| assert_eq!(store.eval(&script), len));
+        assert_eq!(store.run("STRLEN key"), len);
+        bytes
+    });
+    assert!(long < 3 * short, "{short} and {long} bytes");
+}

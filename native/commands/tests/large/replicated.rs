@@ -1,12 +1,19 @@
 //! Followers get the same values, and a cluster that is not finalized writes only format 4.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use ferric_commands::slot;
 use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::{Keep, PageError};
+use ferric_values::StoredValue;
+use ferric_values::list::{End, List};
+use ferric_values::page::PageFault;
 use parking_lot::Mutex;
 
-use crate::store::Store;
+use crate::store::{SHARDS, Store};
 use crate::{bulk, meter, noise};
 
 #[derive(Default)]
@@ -85,4 +92,50 @@ fn a_follower_gets_changes_of_large_strings_in_both_formats() {
             assert!(store.call(&[b"GET", b"new"]) == bulk(&value[200_000..]));
         }
     }
+}
+
+#[test]
+fn a_follower_keeps_an_object_whose_expiry_and_contents_change_in_one_frame() {
+    let _shared = meter::shared();
+    let ((mut leader, cluster), (mut follower, _)) = (node(true), node(true));
+    leader.engine().lead(1).expect("an empty log");
+    leader.call(&[b"SET", b"key", &noise(200_000)]);
+    for n in 1..=10 {
+        leader.run("EXPIREAT key 4000000000");
+        replicate(&leader, &cluster, &follower);
+        leader.run("EXPIREAT key 4000000001");
+        leader.run("APPEND key x");
+        replicate(&leader, &cluster, &follower);
+        assert_eq!(follower.run("STRLEN key"), format!(":{}", 200_000 + n));
+    }
+    assert_eq!(follower.engine().stats().objects_loaded, 1);
+}
+
+#[test]
+fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
+    let _shared = meter::shared();
+    let ((mut leader, cluster), (mut follower, _)) = (node(true), node(true));
+    leader.engine().lead(1).expect("an empty log");
+    assert_eq!(leader.run("CONFIG SET page-size 100"), "+OK");
+    (0..2).for_each(|_| drop(leader.run(&format!("RPUSH list{}", " element".repeat(50)))));
+    replicate(&leader, &cluster, &follower);
+    assert_eq!(follower.run("LLEN list"), ":100");
+
+    let mut access = follower.engine().enter(0);
+    let key = access.key(0, slot::shard_of(b"list", SHARDS), b"list");
+    let read = access.lock(&key).read_pages(&key, Keep::Pages, |entry, pages| {
+        let mut other = follower.engine().enter(0);
+        other.set_patience(Duration::from_secs(10));
+        assert!(other.acquire(&key).is_ok(), "replication would wait for the shard");
+        drop(other);
+        leader.run("DEL list");
+        while leader.engine().stats().page_records > 0 {
+            leader.engine().tidy_pages();
+        }
+        replicate(&leader, &cluster, &follower);
+        let view = StoredValue::<List>::of(entry).expect("a list").view;
+        view.visit::<PageFault>(0..100, End::Left, pages, |_| Ok(ControlFlow::Continue(())))
+    });
+    // An error sends a follower's read to the leader.
+    assert_eq!(read.expect("a root").map_err(|fault| fault.error), Err(PageError::Damaged));
 }

@@ -23,7 +23,7 @@ use crate::shard::{Damage, Shard, Space};
 pub(super) const DECODED_AT_ONCE: usize = 64 << 10;
 
 /// Deltas that a value may collect while its object is not in memory. The next one loads the object, so that its image
-/// can be written anew when that is due. Since format 5 such deltas replace each other instead.
+/// can be rewritten when that is due. Since format 5 such deltas replace each other instead.
 const MOST_WITHOUT_OBJECT: u32 = 64;
 
 /// What has to be done to a value before it is used.
@@ -291,7 +291,8 @@ impl Locked<'_, '_> {
                 true => chain.records.replace_last(member, live),
                 false => chain.records.push(member, change_len(delta.len()), live),
             }
-            (chain.open, chain.ends_in_meta) = (true, delta.is_empty());
+            // A follower recognizes a replacing delta only while that has no further changes.
+            (chain.open, chain.ends_in_meta) = (!replaces_last, delta.is_empty());
         }
         if let Some(place) = place {
             self.make(key, place, (handle, address), meta, [delta]);

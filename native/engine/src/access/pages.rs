@@ -36,7 +36,8 @@ pub(super) struct Due {
 /// What a long read of pages needs to stay as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// Only the pages. The locks are released for good where that is possible.
+    /// Only the pages, except on a follower, where reading one that has been deleted meanwhile is
+    /// an error. The locks are released for good where that is possible.
     Pages,
     /// All keys of the locked shards, because the command goes on to use them.
     Keys,
@@ -160,8 +161,9 @@ impl<'e> Locked<'_, 'e> {
             let result = read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
             (result, { reader }.loaded)
         };
-        // A follower deletes pages when its leader says so, whoever reads them.
-        if keep == Keep::Pages && !self.access.is_in_transaction() && !core.log.follows() {
+        // A follower must not block replication, so it deletes pages whoever reads them. The read
+        // then fails, and the leader answers it.
+        if keep == Keep::Pages && !self.access.is_in_transaction() {
             core.pages.readers.lock().push(Arc::clone(&root));
             let _pinned = Pinned(&core.pages, Arc::clone(&root));
             self.release();

@@ -28,6 +28,9 @@ use crate::shard::{Reserved, Shard};
 
 /// Most bytes of pending writes: they have to fit into one batch of the log.
 const MAX_PENDING: usize = 1 << 30;
+/// After this many pauses a transaction copies objects instead of changing them in place: each
+/// pause ends its trials, and the next read applies all their changes again.
+const MAX_PAUSES_WITH_TRIALS: u32 = 4;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -37,6 +40,9 @@ pub(super) struct Transaction<'e> {
     pub(super) waits: bool,
     /// Its shards, from the first wait on.
     reserved: Vec<Reserved>,
+    /// Whether it has borrowed objects, and how often it has returned some to release its locks.
+    has_trials: bool,
+    pauses: u32,
     /// A command needed a shard that is not locked.
     widen: bool,
     /// What has become of the key spaces, if anything.
@@ -65,6 +71,8 @@ impl<'e> Transaction<'e> {
             shards,
             waits: false,
             reserved: Vec::new(),
+            has_trials: false,
+            pauses: 0,
             widen: false,
             arrangement: None,
             pending: Pending::default(),
@@ -96,7 +104,10 @@ impl<'e> Transaction<'e> {
 
     /// Returns the objects that it has changed in place, as they were.
     fn end_trials(&mut self, now_s: u32) {
-        self.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+        if std::mem::take(&mut self.has_trials) {
+            self.pauses += 1;
+            self.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+        }
     }
 
     /// The key as the store has it, and its shard; `None` if the transaction has written the key or
@@ -329,7 +340,9 @@ impl<'e> Locked<'_, 'e> {
     pub(super) fn end_trials(&mut self) {
         let now_s = self.access.now_s;
         if let Some(transaction) = &mut self.access.transaction {
-            transaction.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+            transaction.take_back(std::mem::take(&mut self.shards));
+            transaction.end_trials(now_s);
+            self.shards = std::mem::take(&mut transaction.shards);
         }
     }
 
@@ -384,8 +397,10 @@ impl<'e> Locked<'_, 'e> {
         // A long value may get its first delta.
         let found = self.decode(key, found)?;
         let handle = found.handle().ok_or(ReadError::Damaged)?;
-        let applied = match self.space_mut(key).chains.lend(handle) {
+        let may_borrow = self.transaction().pauses < MAX_PAUSES_WITH_TRIALS;
+        let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
             Some((stamp, object)) => {
+                self.transaction().has_trials = true;
                 let trial = Trial::new((key.shard, key.space), (handle, stamp), object);
                 self.transaction().pending.at(place).patch_on_trial(trial)
             }

@@ -183,7 +183,7 @@ impl Committer {
         };
         let offset = (header.address - self.log.segments.start(segment)) as usize;
         let padded = bytes.len().next_multiple_of(BLOCK as usize);
-        assert!(offset + padded <= buffer.len(), "`place_of` has made room");
+        assert!(offset + padded <= buffer.len(), "`place_of` has reserved the space");
         let head = header.encode();
         // SAFETY: the range lies within the buffer, and behind all that readers can have found; the store takes no writes
         // of its own, and only the holder of the committer takes frames.

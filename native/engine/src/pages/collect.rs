@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::keys;
 use super::registry::Family;
-use super::worker::{Retry, patiently};
+use super::worker::{Retry, with_retries};
 use crate::core::Core;
 use crate::error::WriteError;
 use crate::missing::Part;
@@ -30,7 +30,7 @@ pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
     let mut cursor = 0;
     loop {
         let mut found: Vec<Box<[u8]>> = Vec::new();
-        let next = patiently(core, |access| {
+        let next = with_retries(core, |access| {
             let note = &mut |key: &[u8], _| found.push(key.into());
             Ok(access.scan_names(core.page_space(), cursor, BATCH, note)?)
         });
@@ -58,7 +58,7 @@ pub(super) fn collect(core: &Core, id: u64, marking: &mut Duration) -> Result<()
     let Family { pages: mut garbage, holders, version, .. } = family;
     let (mut roots, mut unused) = (Vec::new(), Vec::new());
     for holder in &holders {
-        let found = patiently(core, |access| Ok(access.roots(keys::name_in(holder), id)?))?;
+        let found = with_retries(core, |access| Ok(access.roots(keys::name_in(holder), id)?))?;
         if found.is_empty() {
             unused.push(holder);
         }
@@ -101,7 +101,7 @@ fn state_of(core: &Core, holders: &[Box<[u8]>]) -> Result<Option<u64>, Retry> {
     let mut hasher = DefaultHasher::new();
     for holder in holders {
         let name = keys::name_in(holder);
-        let Some(records) = patiently(core, |access| Ok(access.newest_records(name)?))? else {
+        let Some(records) = with_retries(core, |access| Ok(access.newest_records(name)?))? else {
             return Ok(None);
         };
         records.hash(&mut hasher);
@@ -128,7 +128,7 @@ fn delete(
     deleted: impl Fn(&[u8]),
 ) -> Result<(), Retry> {
     let mut left = keys.iter().map(AsRef::as_ref).peekable();
-    let is_current = patiently(core, |access| {
+    let is_current = with_retries(core, |access| {
         while let Some(&bytes) = left.peek() {
             let key = access.key(core.page_space(), core.shard_of(bytes), bytes);
             let mut locked = access.acquire(&key).map_err(|_| WriteError::Busy)?;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::worker::{Retry, patiently};
+use super::worker::{Retry, with_retries};
 use crate::chains::Chain;
 use crate::core::Core;
 
@@ -73,7 +73,7 @@ fn step(core: &Core, space: u16, name: &[u8]) -> Result<bool, Retry> {
     if core.log.undurable() > MAX_UNDURABLE {
         core.log.await_durable(core.log.written()).map_err(|_| Retry)?;
     }
-    patiently(core, |access| {
+    with_retries(core, |access| {
         let key = access.key(space, core.shard_of(name), name);
         let mut locked = access.acquire(&key).map_err(crate::ReadError::from)?;
         Ok(locked.spill(&key, STEP)? || locked.merge_slices(&key)?)

@@ -28,7 +28,7 @@ const MAX_ATTEMPTS: u32 = 32;
 pub(super) struct Retry;
 
 /// Runs a step until it finds what it needs in memory, and the log takes what it writes.
-pub(super) fn patiently<R>(
+pub(super) fn with_retries<R>(
     core: &Core,
     mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
 ) -> Result<R, Retry> {
