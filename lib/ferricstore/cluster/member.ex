@@ -83,7 +83,7 @@ defmodule FerricStore.Cluster.Member do
     options =
       case Keyword.validate(options, @defaults) do
         {:ok, options} -> options
-        {:error, unknown} -> check!(false, "has unknown options: #{inspect(unknown)}")
+        {:error, unknown} -> invalid!("has unknown options: #{inspect(unknown)}")
       end
 
     for name <- [:name, :secret],
@@ -101,10 +101,13 @@ defmodule FerricStore.Cluster.Member do
   defp parse_node(node) do
     case is_binary(node) && Regex.run(~r/^([^@]+@(.+)):(\d+)$/, node) do
       [_all, name, host, port] -> {name, "#{host}:#{port}"}
-      _other -> check!(false, "needs each node as \"name@host:port\", got: #{inspect(node)}")
+      _other -> invalid!("needs each node as \"name@host:port\", got: #{inspect(node)}")
     end
   end
 
   defp check!(true, _problem), do: :ok
-  defp check!(false, problem), do: raise(ArgumentError, "cluster: #{problem}")
+  defp check!(false, problem), do: invalid!(problem)
+
+  @spec invalid!(String.t()) :: no_return()
+  defp invalid!(problem), do: raise(ArgumentError, "cluster: #{problem}")
 end

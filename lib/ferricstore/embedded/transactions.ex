@@ -173,7 +173,7 @@ defmodule FerricStore.Embedded.Transactions do
     batch(site, fn ->
       with claimed when is_binary(claimed) <- Scope.run(site, Once.claim(once, commands)) do
         Enum.with_index(commands, fn command, index ->
-          Once.run(site, Once.step(once, index), command)
+          Scope.run(site, Once.wrap(Once.step(once, index), command))
         end)
       end
     end)
