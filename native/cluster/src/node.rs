@@ -179,7 +179,7 @@ impl Node {
         self.shared.has_read_lease(now_ms)
     }
 
-    /// Whether this node leads and has heard from a majority recently.
+    /// Whether this node leads and a majority has responded recently.
     #[inline]
     #[must_use]
     pub fn serves(&self) -> bool {

@@ -156,7 +156,7 @@ impl ReplicaSet {
             check_quorum: true,
             pre_vote: true,
             max_uncommitted_size: NO_LIMIT,
-            // Followers learn what is agreed with the next frame or heartbeat, unless they serve reads.
+            // Followers learn of a commit with the next frame or heartbeat, unless they read.
             skip_bcast_commit: true,
             ..Config::default()
         };

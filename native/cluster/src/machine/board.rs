@@ -56,7 +56,7 @@ pub struct Board {
 }
 
 impl Board {
-    /// Whether the node leads and has heard from a majority recently. `now` is only called if it
+    /// Whether the node leads and a majority has responded recently. `now` is only called if it
     /// has a lease.
     pub fn serves(&self, now: impl FnOnce() -> u64) -> bool {
         let until = self.serves_until.load(Ordering::Acquire);

@@ -68,7 +68,7 @@ pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
     (Broken::ReadsAreNotConfirmed, "stale read", 2),
     (Broken::HastyTicks, "stale read", 68),
     (Broken::LogIsNotTruncated, "no progress", 32),
-    (Broken::LostStoreVotes, "lost frame", 15),
+    (Broken::LostStoreVotes, "lost frame", 133),
     (Broken::SnapshotHeaderIsStale, "different configuration", 3),
     (Broken::OldClusterIsHeard, "no majority", 56),
     (Broken::VersionIsMisreported, "cluster version exceeded", 3),
