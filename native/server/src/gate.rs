@@ -17,7 +17,7 @@ pub(crate) const UNKNOWN: &str =
 
 /// Who leads.
 pub trait Gate: Send + Sync {
-    /// Whether this node does, and has heard from a majority recently.
+    /// Whether this node does, and a majority has responded to it recently.
     fn serves(&self) -> bool;
 
     /// Whether no other node can lead, so that a read that begins now is current.
@@ -115,6 +115,11 @@ impl Server {
     pub(crate) fn has_read_lease(&self) -> bool {
         self.gates().0.get().is_none_or(|gate| gate.has_read_lease())
             || self.engine().confirms_reads()
+    }
+
+    /// Whether a leader may answer from its state with neither a barrier nor a confirmation.
+    pub(crate) fn is_sole_leader(&self) -> bool {
+        self.serves() && self.has_read_lease() && !self.engine().confirms_reads()
     }
 
     /// Whether Raft knows that another node leads.

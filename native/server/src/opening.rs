@@ -26,7 +26,7 @@ const MAX_ENDS: usize = 256;
 pub(crate) struct Opening {
     generation: u64,
     /// Differs from that of every other opening on any node, and is never 0.
-    reign: u64,
+    leadership: u64,
     is_placeholder: bool,
     is_replaced: AtomicBool,
     /// It has begun to lead. A store that has led is reopened before it follows.
@@ -39,8 +39,8 @@ pub(crate) struct Opening {
 
 impl Opening {
     pub(crate) fn new(generation: u64, is_placeholder: bool) -> Opening {
-        let reign = getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)).max(1);
-        Opening { generation, reign, is_placeholder, ..Opening::default() }
+        let leadership = getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)).max(1);
+        Opening { generation, leadership, is_placeholder, ..Opening::default() }
     }
 }
 
@@ -81,9 +81,9 @@ impl Server {
         self.opening().generation
     }
 
-    /// Names the time in which this opening leads.
-    pub(crate) fn reign(&self) -> u64 {
-        self.opening().reign
+    /// Identifies the period in which this opening leads.
+    pub(crate) fn leadership(&self) -> u64 {
+        self.opening().leadership
     }
 
     /// False between [`Server::retire`] and [`Server::reopen`], when the engine is empty and closed.

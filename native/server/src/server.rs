@@ -304,12 +304,12 @@ impl Server {
             let waiters = Arc::clone(&self.node.blocked);
             Session::new(client, Arc::clone(&self.node.clients), waiters, random)
         };
+        let unverified = if self.has_current_users() { None } else { self.unverified_login() };
         self.check_protected_mode(session.peer())?;
         session.log_out(&self.node.acl);
         self.choose_service(&mut session);
-        let is_open = session.is_authenticated() && session.peer().transport != Transport::Embedded;
-        if is_open && self.forwards() && !self.serves() && self.router().target().is_none() {
-            session.forward.unverified = Some(self.catalog_revision());
+        if session.peer().transport != Transport::Embedded && !session.service.is_sentinel() {
+            session.forward.unverified = unverified.filter(|_| session.is_authenticated());
         }
         Ok(session)
     }

@@ -13,23 +13,18 @@ const PATIENCE: Duration = Duration::from_micros(20);
 impl Server {
     /// A number that a key of this database has for this value alone, see [`ferric_engine::Access::version`].
     pub fn version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
-        self.has_current_versions().then(|| self.local_version_of(database, name))?
+        self.is_sole_leader().then(|| self.local_version_of(database, name))?
     }
 
     /// The same on a node that may be behind. It is current if the key still has it after a
     /// [read barrier](ferric_engine::Engine::read_barrier).
     pub fn unconfirmed_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
-        if !self.forwards() || self.has_current_versions() {
+        if !self.forwards() || self.is_sole_leader() {
             return None;
         }
         // A read index lacks the writes that were acknowledged before they were committed.
         let can_confirm = self.serves() || self.engine().follows() && !self.config().is_async();
         can_confirm.then(|| self.local_version_of(database, name))?
-    }
-
-    fn has_current_versions(&self) -> bool {
-        // With read-index, a cached value would be returned without the confirmation.
-        self.serves() && self.has_read_lease() && !self.engine().confirms_reads()
     }
 
     fn local_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {

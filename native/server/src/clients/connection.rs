@@ -79,12 +79,15 @@ fn authenticate(
         return Ok(());
     }
     let answer = ctx.caller.session.running.answer.as_ref();
+    let is_confirmed = answer.is_some() || ctx.caller.session.forward.is_remote;
+    let unverified = if is_confirmed { None } else { ctx.caller.server.unverified_login() };
     let holder = match answer.and_then(|answer| answer.holder_of(password)) {
         Some(name) => name.and_then(|name| acl.find(name)),
         None => tokens::holder(ctx, password)?,
     };
     // Client libraries that are given a password alone may add the default user's name.
     let holder = holder.filter(|it| user == DEFAULT || user == it.name());
+    let is_token_in_doubt = holder.is_some() && !ctx.caller.server.has_current_users();
     let account = match holder {
         Some(holder) => Some(holder),
         // A token that has ended must not pass for the password of a user that takes any.
@@ -102,6 +105,7 @@ fn authenticate(
         return Err(WRONG_PASSWORD);
     };
     ctx.caller.session.log_in(account);
+    ctx.caller.session.forward.unverified = unverified.map(|it| it.by_token(is_token_in_doubt));
     Ok(())
 }
 

@@ -32,6 +32,10 @@ pub(crate) fn check_slots(
         return multi.queue().try_for_each(|(entry, args)| add_slots(&mut slot, entry, &args));
     }
     let (inner, inner_args) = table::wrapped(entry, args).unwrap_or((entry, args));
+    if !inner.accepts(inner_args.len()) {
+        // ONCE replies with the error.
+        return Ok(());
+    }
     check_database(inner, inner_args)?;
     let mut slot = None;
     add_slots(&mut slot, inner, inner_args)?;

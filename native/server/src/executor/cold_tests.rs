@@ -269,6 +269,21 @@ fn a_full_disk_refuses_writes_until_there_is_room() {
 }
 
 #[test]
+fn a_full_disk_accepts_once_whenever_it_accepts_its_command() {
+    let mut fixture = with_full_disk(&["RPUSH q 1 2", "ONCE a 600 INCR n"]);
+    let value = "v".repeat(10_000);
+    let (set, pop) = (["ONCE", "b", "600", "SET", "k", &value], ["ONCE", "c", "600", "LPOP", "q"]);
+    let mut send = |words: &[&str]| send_after_sync(&mut fixture, words);
+    assert_eq!(send(&["ONCE", "a", "600", "INCR", "n"]), ":1\r\n");
+    assert_eq!(send(&set), FULL);
+    assert_eq!([send(&pop), send(&pop)], ["$1\r\n1\r\n"; 2]);
+    assert_eq!(send(&["LLEN", "q"]), ":1\r\n");
+    fixture.disk.disk_full_after(1 << 30);
+    wait_until_paused(&fixture, false);
+    assert_eq!(send_after_sync(&mut fixture, &set), "+OK\r\n", "a refusal is not stored");
+}
+
+#[test]
 fn a_full_disk_accepts_what_redis_accepts_at_maxmemory() {
     let mut fixture = with_full_disk(&["RPUSH list 1 2 3 4 5 6 7", "MSET a 1 b 2 c 3"]);
     let mut send = |words: &[&str]| send_after_sync(&mut fixture, words);

@@ -258,3 +258,15 @@ fn a_leader_without_its_read_lease_waits_for_a_confirmation() {
     engine.grant_barrier(0);
     assert_eq!(feed(&mut pair.leader, ""), ":0 1");
 }
+
+#[test]
+fn the_keys_of_a_slot_are_read_under_the_read_lease() {
+    let mut pair = Pair::new();
+    let engine = Arc::clone(pair.leader.server.engine());
+    pair.leader.session.service = crate::discovery::Service::Cluster;
+    pair.node.has_lapsed.store(true, SeqCst);
+    assert_eq!(feed(&mut pair.leader, "CLUSTER GETKEYSINSLOT 15495 9\n"), WAITING);
+    engine.take_barrier().expect("a request");
+    engine.grant_barrier(0);
+    assert_eq!(feed(&mut pair.leader, ""), "a");
+}

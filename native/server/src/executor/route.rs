@@ -77,6 +77,13 @@ impl Batch<'_> {
     /// Runs an admitted command here, sends it to the leader, or has it wait for one.
     pub(super) fn route(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         let runs = self.runs(entry, args);
+        if self.session.has_outdated_login(self.server) {
+            if runs != Runs::Login {
+                return self.end_outdated_login();
+            }
+            // A new login that fails must not leave the old one in place.
+            self.session.log_out(self.server.acl());
+        }
         if self.leads {
             return self.lead(entry, args, runs);
         }
@@ -93,9 +100,17 @@ impl Batch<'_> {
         }
     }
 
+    fn end_outdated_login(&self) -> Ran {
+        self.session.client().log_disconnect("it logged in while this node had outdated users");
+        Ran::Control(Control::Close)
+    }
+
     /// What the table says, but for calls that turn out to need no leader.
     fn runs(&self, entry: &CommandEntry, args: Args<'_>) -> Runs {
         let session = &*self.session;
+        if self.leads && entry.command.runs == Runs::Node && reads_slot(entry) {
+            return Runs::Leader;
+        }
         let is_local = match entry.command.runs {
             _ if session.service.is_sentinel() => true,
             Runs::Leader if entry.is(Trait::RunsTransaction) => {
@@ -129,13 +144,10 @@ impl Batch<'_> {
         {
             return stopped;
         }
-        if runs == Runs::Login {
-            self.session.forward.unverified = None;
-        }
         if runs != Runs::Node {
             self.session.forward.unbind();
             self.session.forward.generation = self.server.generation();
-            if let Some(ran) = self.check_leader(entry, self.server.reign()) {
+            if let Some(ran) = self.check_leader(entry, self.server.leadership()) {
                 return ran;
             }
             self.needs_lease |= runs != Runs::Announced;
@@ -152,21 +164,18 @@ impl Batch<'_> {
         self.execute(entry, args)
     }
 
-    /// Ends or refuses what cannot go on under the leader of this reign.
-    fn check_leader(&mut self, entry: &CommandEntry, reign: u64) -> Option<Ran> {
+    /// Ends or refuses what cannot go on under this leadership.
+    fn check_leader(&mut self, entry: &CommandEntry, leadership: u64) -> Option<Ran> {
         let (server, session) = (self.server, &mut *self.session);
         if session.forward.is_remote {
             return None;
         }
-        if let Some(revision) = session.forward.unverified.take()
-            && revision != server.catalog_revision()
-            && (server.acl().is_closed() || !Arc::ptr_eq(session.account(), server.acl().default()))
-        {
-            session.client().log_disconnect("it logged in while this node had outdated users");
-            return Some(Ran::Control(Control::Close));
+        // The leader may have become known since the command was routed.
+        if session.has_outdated_login(server) {
+            return Some(self.end_outdated_login());
         }
-        let before = std::mem::replace(&mut session.forward.reign, reign);
-        if before != reign && before != 0 {
+        let before = std::mem::replace(&mut session.forward.leadership, leadership);
+        if before != leadership && before != 0 {
             if session.is_replaying() {
                 session.client().log_disconnect("the leader has changed during its replay");
                 return Some(Ran::Control(Control::Close));
@@ -197,7 +206,7 @@ impl Batch<'_> {
         Ran::Done
     }
 
-    /// The link to the leader; else how the command waits for one, or `None` if it has in vain.
+    /// The link to the leader; else how the command waits for one, or `None` if that has timed out.
     fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
         match self.server.route() {
             Route::Link(link) => Ok(link),
@@ -219,7 +228,7 @@ impl Batch<'_> {
             Ok(link) => link,
             Err(held) => return held.unwrap_or_else(|| self.fail(entry, NO_LEADER.as_bytes())),
         };
-        if let Some(ran) = self.check_leader(entry, link.reign()) {
+        if let Some(ran) = self.check_leader(entry, link.leadership()) {
             return ran;
         }
         if self.is_for_nobody(entry, args) {
@@ -258,7 +267,8 @@ impl Batch<'_> {
     }
 
     /// Registers a tracking client under the keys that the leader may read for it.
-    fn register_reads(&self, entry: &CommandEntry, args: Args<'_>) {
+    fn register_reads(&self, entry: &'static CommandEntry, args: Args<'_>) {
+        let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
         if entry.has(Flag::Readonly) || entry.is(Trait::RunsScript) {
             for key in keys_of(entry, args).unwrap_or_default() {
                 self.server.tracking().register(self.session.id(), args[key.position]);
@@ -312,10 +322,7 @@ impl Batch<'_> {
         let Some(answer) = &self.session.running.answer else { return self.execute(entry, args) };
         let is_revoked = answer.is_revoked;
         let final_reply = match answer.question {
-            Question::Login => {
-                self.session.forward.unverified = None;
-                None
-            }
+            Question::Login => None,
             Question::Parameters => Some(&answer.replies[..]).filter(|it| it.starts_with(b"-")),
             Question::Transaction => {
                 let (reply, multi) = (answer.exec_reply(), self.session.multi());
@@ -355,7 +362,7 @@ impl Batch<'_> {
             _ if self.session.forward.unverified.is_some() => return self.announce_later(entry),
             _ => return self.execute(entry, args),
         };
-        if let Some(ran) = self.check_leader(entry, link.reign()) {
+        if let Some(ran) = self.check_leader(entry, link.leadership()) {
             return ran;
         }
         let mark = self.reply.len();
@@ -381,11 +388,8 @@ impl Batch<'_> {
         let link = match self.link() {
             Ok(link) => link,
             Err(Some(held)) => return held,
-            Err(None) => {
-                // An operator must be able to log in to a node that is cut off.
-                self.session.forward.unverified = Some(self.server.catalog_revision());
-                return self.execute(entry, args);
-            }
+            // See `forward::login`.
+            Err(None) => return self.execute(entry, args),
         };
         self.session.bind(link);
         // Tokens are data, which this node may not have yet.
@@ -409,6 +413,11 @@ impl Batch<'_> {
 /// Whether a command about the node works on its files.
 fn needs_store(entry: &CommandEntry) -> bool {
     entry.command.group == "server" && entry.has(Flag::Admin) && !entry.has(Flag::Loading)
+}
+
+/// Whether it is a command that a follower redirects, and a leader answers from its data.
+fn reads_slot(entry: &CommandEntry) -> bool {
+    matches!(entry.full_name.as_str(), "cluster|countkeysinslot" | "cluster|getkeysinslot")
 }
 
 /// The password or token of an AUTH or HELLO.

@@ -27,6 +27,8 @@ pub type Spawn = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 enum Event {
     Woken(u64),
     Returned(u64, Box<Returned>),
+    /// Whether a majority has confirmed that this node leads.
+    Confirmed(u64, bool),
     Synced,
 }
 
@@ -133,12 +135,12 @@ impl Inbound {
 
     /// Tells the peer if this node's role has changed.
     fn announce(&mut self) {
-        let (role, reign) = (self.server.role(), self.server.reign());
+        let (role, leadership) = (self.server.role(), self.server.leadership());
         if role == Role::Leads {
             self.send_catalog();
         }
-        if self.status.replace((role, reign)) != Some((role, reign)) {
-            self.outbox.push(Message::Status { role, reign });
+        if self.status.replace((role, leadership)) != Some((role, leadership)) {
+            self.outbox.push(Message::Status { role, leadership });
         }
     }
 
@@ -218,6 +220,7 @@ impl Endpoint for Inbound {
             match event {
                 Event::Woken(id) => self.wake(id),
                 Event::Returned(id, returned) => self.take_back(id, *returned),
+                Event::Confirmed(id, is_confirmed) => self.end_empty_round(id, is_confirmed),
                 Event::Synced => self.awaited = 0,
             }
         }

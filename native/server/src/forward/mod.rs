@@ -14,6 +14,7 @@
 
 pub(crate) mod drain;
 mod inbound;
+pub(crate) mod login;
 pub(crate) mod mesh;
 mod outbound;
 mod outbox;

@@ -60,8 +60,8 @@ impl Outbound {
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
                 });
             }
-            Message::Status { role, reign } => {
-                if server.router().note_status(&self.link, role, reign) {
+            Message::Status { role, leadership } => {
+                if server.router().note_status(&self.link, role, leadership) {
                     server.review_leader(self.now_ms);
                 }
             }

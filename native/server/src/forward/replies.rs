@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ferric_commands::table::{Flag, keys_of};
 use ferric_resp::Encoder;
 
 use super::round::{
@@ -14,6 +15,7 @@ use crate::control::Control;
 use crate::executor::Next;
 use crate::server::Server;
 use crate::session::Session;
+use crate::tracking::Sending;
 
 /// The buffers of a round that are larger than this are not kept for the next one.
 const KEPT_BYTES: usize = 4 << 10;
@@ -55,8 +57,8 @@ impl Server {
             _ => return Resumed::Ready,
         };
         let Update { stage, replies, left, took_ns, timeout_ms, extra } = update;
-        if !replies.is_empty() {
-            session.forward.round.blocked = None;
+        if !replies.is_empty() && session.forward.round.blocked.take().is_some() {
+            self.invalidate_awaited_keys(session);
         }
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
@@ -85,6 +87,21 @@ impl Server {
             take_mail(session, out);
         }
         resumed
+    }
+
+    /// The change that wakes a blocked read ends its client's registration before the reply, and
+    /// further changes may have followed unnoticed. So the reply is followed by an invalidation.
+    fn invalidate_awaited_keys(&self, session: &Session) {
+        let round = &session.forward.round;
+        let [(entry, _)] = round.commands[..] else { return };
+        if round.is_tracked && entry.has(Flag::Readonly) {
+            let (client, sending) = (session.client(), Sending::now(self.config()));
+            with_first(&round.bytes, |args| {
+                for key in keys_of(entry, args).unwrap_or_default() {
+                    self.tracking().invalidate_again(client, args[key.position], sending);
+                }
+            });
+        }
     }
 
     /// Counts the commands of a round but for its last `left` bytes, as if they had run here.

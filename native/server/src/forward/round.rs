@@ -7,6 +7,7 @@ use ferric_commands::table::CommandEntry;
 use ferric_resp::{Decoder, Encoder, Limits, Protocol};
 
 use super::has_effects;
+use super::login::Unverified;
 use super::router::Link;
 use super::slot::Slot;
 use super::wire::{Message, Stage};
@@ -84,13 +85,15 @@ pub(super) struct Round {
     pub is_silent: bool,
     /// CLIENT CACHING was called for the first command.
     pub is_chosen: bool,
+    /// The client's tracking was on for the first command, and wanted its keys.
+    pub is_tracked: bool,
     /// The leader has said that the command waits, and how to send it again if for a key.
     pub blocked: Option<Vec<u8>>,
     pub deadline_ms: Option<u64>,
 }
 
 impl Round {
-    /// Whether a command may have had an effect that the client has not been told of.
+    /// Whether an unanswered command may have had an effect.
     pub(super) fn is_in_doubt(&self) -> bool {
         // A transaction runs at its end, whichever of its commands are answered.
         let first = if self.purpose == Purpose::Commands { self.answered } else { 0 };
@@ -140,14 +143,14 @@ pub(crate) struct Forward {
     pub is_declined: bool,
     /// The opening of the store in which it has last run a data command.
     pub generation: u64,
-    /// The leader's reign at its last data command, or 0.
-    pub reign: u64,
-    /// With `async` durability: it has written in that reign.
+    /// The leadership ID at its last data command, or 0.
+    pub leadership: u64,
+    /// With `async` durability: it has written under that leadership.
     pub has_written: bool,
     /// A leader has failed since it wrote, which its next WAIT has to say.
     pub may_have_lost_writes: bool,
-    /// It has logged in while no leader was known, against this revision of the users.
-    pub unverified: Option<u64>,
+    /// It has logged in without the leader.
+    pub unverified: Option<Unverified>,
     pub watch: RemoteWatch,
     /// Says when to look for a leader again.
     pub held: Option<Arc<Slot>>,
@@ -243,11 +246,12 @@ impl Session {
 
     /// Begins a round on the stream, for the command that is being dispatched.
     pub(crate) fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
-        let is_chosen = self.client().tracking().is_chosen();
+        let tracking = self.client().tracking();
+        let (is_chosen, is_tracked) = (tracking.is_chosen(), tracking.registers());
         let round = &mut self.forward.round;
         round.phase = if purpose == Purpose::Commands { Phase::Open } else { Phase::Full };
         (round.purpose, round.index, round.is_chosen) = (purpose, entry.index, is_chosen);
-        round.is_silent = self.reply_mode != ReplyMode::On;
+        (round.is_tracked, round.is_silent) = (is_tracked, self.reply_mode != ReplyMode::On);
         round.deadline_ms = self.running.deadline_ms;
     }
 

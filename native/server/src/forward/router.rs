@@ -18,7 +18,7 @@ use crate::clients::Transport;
 use crate::server::Server;
 use crate::tracking::Sending;
 
-/// How many of the latest drained reigns are remembered.
+/// How many of the latest drained leaderships are remembered.
 const MAX_DRAINED: usize = 64;
 
 /// A link that this node has opened.
@@ -26,13 +26,13 @@ pub(crate) struct Link {
     pub(super) outbox: Arc<Outbox>,
     /// By client ID.
     pub(super) streams: Mutex<HashMap<u64, Arc<Slot>>>,
-    /// The reign that the peer has announced last.
-    reign: AtomicU64,
+    /// The leadership ID that the peer has announced last.
+    leadership: AtomicU64,
 }
 
 impl Link {
-    pub(crate) fn reign(&self) -> u64 {
-        self.reign.load(Ordering::Relaxed)
+    pub(crate) fn leadership(&self) -> u64 {
+        self.leadership.load(Ordering::Relaxed)
     }
 
     /// Ends a client's wait for a key. False if it does not wait.
@@ -71,8 +71,8 @@ pub(crate) struct Router {
 struct State {
     /// The peer that has last begun to lead comes last.
     peers: Vec<Peer>,
-    /// The leader's reign.
-    reign: Option<u64>,
+    /// The current leadership ID.
+    leadership: Option<u64>,
     leaderless_since: Option<u64>,
     /// Since when Raft knows a leader that no link confirms.
     elected_since: Option<u64>,
@@ -89,12 +89,12 @@ struct Peer {
 }
 
 impl State {
-    fn note_role(&mut self, role: Role, reign: u64) {
+    fn note_role(&mut self, role: Role, leadership: u64) {
         if role == Role::Leads {
-            self.drained.retain(|other| *other != reign);
-        } else if role == Role::Drained && !self.drained.contains(&reign) {
+            self.drained.retain(|other| *other != leadership);
+        } else if role == Role::Drained && !self.drained.contains(&leadership) {
             self.drained.truncate(MAX_DRAINED - 1);
-            self.drained.push_front(reign);
+            self.drained.push_front(leadership);
         }
     }
 
@@ -119,12 +119,13 @@ impl Router {
     }
 
     pub(super) fn add(&self, outbox: Arc<Outbox>) -> Arc<Link> {
-        let link = Arc::new(Link { outbox, streams: Mutex::default(), reign: AtomicU64::new(0) });
+        let link =
+            Arc::new(Link { outbox, streams: Mutex::default(), leadership: AtomicU64::new(0) });
         self.state.lock().peers.push(Peer { link: Arc::clone(&link), leads: false, catalog: None });
         link
     }
 
-    /// `silent_since` is when the peer was last heard, if that is why the link ends.
+    /// `silent_since` is the time of the peer's last message, if that is why the link ends.
     pub(super) fn remove(&self, link: &Arc<Link>, silent_since: Option<u64>) {
         let mut state = self.state.lock();
         let peer = state.position(link).map(|at| state.peers.remove(at));
@@ -134,11 +135,11 @@ impl Router {
     }
 
     /// Returns true if that changes anything.
-    pub(super) fn note_status(&self, link: &Arc<Link>, role: Role, reign: u64) -> bool {
+    pub(super) fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64) -> bool {
         let (mut state, leads) = (self.state.lock(), role == Role::Leads);
-        state.note_role(role, reign);
+        state.note_role(role, leadership);
         let Some(at) = state.position(link) else { return false };
-        let is_same = link.reign.swap(reign, Ordering::Relaxed) == reign;
+        let is_same = link.leadership.swap(leadership, Ordering::Relaxed) == leadership;
         if is_same && state.peers[at].leads == leads {
             return false;
         }
@@ -157,12 +158,13 @@ impl Router {
     /// Whether the leader is known, and is not the peer of this link.
     pub(super) fn has_other_leader(&self, link: &Arc<Link>) -> bool {
         let state = self.state.lock();
-        state.reign.is_some() && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
+        state.leadership.is_some()
+            && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
     }
 
-    /// Whether everything that was acknowledged in a reign is known to be committed.
-    pub(crate) fn was_drained(&self, reign: u64) -> bool {
-        self.state.lock().drained.contains(&reign)
+    /// Whether everything that was acknowledged under a leadership is known to be committed.
+    pub(crate) fn was_drained(&self, leadership: u64) -> bool {
+        self.state.lock().drained.contains(&leadership)
     }
 
     /// The link to the leader.
@@ -244,15 +246,16 @@ impl Server {
             return;
         }
         let serves = self.serves();
-        state.note_role(self.role(), self.reign());
+        state.note_role(self.role(), self.leadership());
         let leader = state.peers.iter().rev().find(|peer| peer.leads && !serves);
         if let Some(catalog) = leader.and_then(|peer| peer.catalog.as_ref()) {
             self.install_from_leader(catalog);
         }
         let link = leader.map(|peer| Arc::clone(&peer.link));
-        let reign = if serves { Some(self.reign()) } else { link.as_ref().map(|it| it.reign()) };
+        let leadership =
+            if serves { Some(self.leadership()) } else { link.as_ref().map(|it| it.leadership()) };
         let address = |link: &Option<Arc<Link>>| link.as_ref().map(Arc::as_ptr);
-        let has_changed = std::mem::replace(&mut state.reign, reign) != reign
+        let has_changed = std::mem::replace(&mut state.leadership, leadership) != leadership
             || address(&router.target.load()) != address(&link);
         if has_changed {
             // Invalidations may have been lost with the link or the leader.
@@ -260,7 +263,7 @@ impl Server {
             // Commands may still wait there for `flush_forwarded`.
             router.target.swap(link).inspect(|before| before.outbox.wake());
         }
-        let is_cut_off = if reign.is_some() {
+        let is_cut_off = if leadership.is_some() {
             (state.leaderless_since, state.elected_since, state.is_down) = (None, None, false);
             false
         } else {

@@ -158,8 +158,8 @@ messages! {
     /// The client is gone.
     7 Close { stream: u64 }
 
-    /// Also serves as the heartbeat. `reign` differs for every time that a node leads.
-    32 Status { role: Role, reign: u64 }
+    /// Also serves as the heartbeat. The leadership ID differs for every time that a node leads.
+    32 Status { role: Role, leadership: u64 }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     33 Reply {
         stream: u64, stage: Stage, left: u64, took_ns: u64, timeout_ms: u64, replies: &'a [u8],
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn messages_survive_being_split_anywhere() {
         let messages = [
-            Message::Status { role: Role::Drained, reign: u64::MAX },
+            Message::Status { role: Role::Drained, leadership: u64::MAX },
             Message::Heartbeat {},
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];

@@ -167,9 +167,10 @@ impl Attempt {
     fn write(&self, ctx: &mut Context<'_, '_>, recorded: &[u8]) -> Outcome {
         let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &self.key);
         let value = [&[VERSION][..], &self.fingerprint, recorded].concat();
-        let meta = string::meta(ctx.now_ms() + self.seconds * 1000);
+        let expires_ms = ctx.now_ms() + self.seconds * 1000;
+        let meta = string::meta(expires_ms);
         ctx.access.acquire(&key)?.write(&[Op::Put { key, meta, value: &value }])?;
-        count::add(ctx);
+        count::add(ctx, expires_ms);
         Ok(())
     }
 }

@@ -326,6 +326,35 @@ fn the_limit_refuses_only_new_ids_and_has_ways_out() {
 }
 
 #[test]
+fn one_user_cannot_take_all_ids() {
+    let mut fixture = Fixture::asynchronous();
+    fixture.run("CONFIG SET once-max-ids 100");
+    fixture.run("ACL SETUSER bob on nopass +@all ~*");
+    let is_run = |id: &u32| fixture.run(&format!("ONCE {id} 600 INCR n")).starts_with(':');
+    assert_eq!((0..100).filter(is_run).count(), 91);
+    let mut bob = connect(&fixture);
+    typed(&fixture, &mut bob, "AUTH bob x", 0);
+    assert_eq!(typed(&fixture, &mut bob, "ONCE a 60 INCR n", 0).0, ":92\r\n");
+    assert!(typed(&fixture, &mut bob, "ONCE b 60 INCR n", 0).0.starts_with("-OOM ONCE"));
+    assert_eq!(typed(&fixture, &mut bob, "ONCE b 60 INCR n", 61).0, ":93\r\n");
+}
+
+#[test]
+fn a_backup_has_the_records() {
+    let mut fixture = Fixture::new();
+    fixture.run("ONCE a 600 INCR n");
+    let (sender, done) = std::sync::mpsc::channel();
+    assert_eq!(fixture.feed(b"FERRICSTORE.BACKUP /copy\r\n").1.next, Next::Waiting);
+    if fixture.session.wait_for_job(Box::new(move || _ = sender.send(()))).is_none() {
+        done.recv().expect("it ends");
+    }
+    assert_eq!(fixture.feed(b"").0, b"+OK\r\n");
+    let (disk, options) = (fixture.disk.clone(), ServerOptions::default());
+    let mut restored = Fixture::over_with(disk, options, |engine| engine.dir = "/copy".into());
+    expect(&mut restored, &[("INCR n", ":2\r\n"), ("ONCE a 600 INCR n", ":1\r\n")]);
+}
+
+#[test]
 fn above_maxmemory_retries_are_answered_and_queues_can_be_drained() {
     let mut fixture = Fixture::new();
     let marked = ["ONCE t 60", "RPUSH q job"];

@@ -50,7 +50,7 @@ pub struct Tracking {
     items: AtomicUsize,
     /// Clients that are told of all keys with a prefix, whatever they have read.
     prefixes: RwLock<Prefixes>,
-    /// Other nodes keep their clients' keys themselves, and are told of all changes.
+    /// Other nodes keep their clients' keys themselves, and receive all changes.
     mesh: Arc<Mesh>,
 }
 
@@ -168,6 +168,15 @@ impl Tracking {
         };
         self.items.fetch_add(usize::from(is_new), Ordering::AcqRel);
         is_new
+    }
+
+    /// Invalidates a key for one client, if a change has ended its registration.
+    pub(crate) fn invalidate_again(&self, client: &Client, key: &[u8], sending: Sending) {
+        let is_registered =
+            self.part(key).lock().get(key).is_some_and(|it| it.contains(&client.id));
+        if !is_registered {
+            self.send(client, Stale::Keys(&[key]), sending);
+        }
     }
 
     /// Ends the registrations under this key, but for who knows the change; whose they were.

@@ -50,6 +50,21 @@ fn a_queue_larger_than_memory_keeps_little_in_its_root() {
 }
 
 #[test]
+fn once_changes_a_list_whose_pages_are_on_disk_once() {
+    let mut store = Store::new(0, LITTLE_MEMORY);
+    fill(&mut store, "RPUSH", "q", 600);
+    let mut store = store.reopened();
+    let remove = format!("ONCE c 600 LREM q 1 {}", element(300));
+    for _ in 0..2 {
+        assert_eq!(store.run("ONCE a 600 LMOVE q q LEFT RIGHT"), bulk(&element(1)));
+        assert!(store.run("ONCE b 600 LPOP q 100").ends_with(&bulk(&element(101))));
+        assert_eq!(store.number(&remove), 1);
+        assert_eq!(store.number("LLEN q"), 499);
+        store = store.crashed(1);
+    }
+}
+
+#[test]
 fn many_medium_queues_share_a_small_budget() {
     let mut store = Store::new(0, 8 << 20);
     let batch = vec![element(0); 10].join(" ");

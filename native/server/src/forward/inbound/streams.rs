@@ -179,15 +179,29 @@ impl Inbound {
         session.forward.is_recalled = false;
         session.running.deadline_ms = deadline_after(timeout_ms);
         (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);
-        if commands.is_empty() {
-            // The entry node only wants to be up to date with the leader.
-            session.forward.is_declined = !self.server.leads();
-            stream.next = Next::Read;
-            self.proceed(id);
-        } else {
+        if !commands.is_empty() {
             self.execute(id, commands);
+        } else if is_login && self.server.leads() && !self.server.is_sole_leader() {
+            // Another leader may have changed the password by now.
+            let events = self.events.clone();
+            let end =
+                move |outcome: Result<_, _>| events.push(Event::Confirmed(id, outcome.is_ok()));
+            if !self.server.engine().read_barrier(Some(Box::new(end))) {
+                self.end_empty_round(id, false);
+            }
+        } else {
+            self.end_empty_round(id, true);
         }
         Ok(())
+    }
+
+    /// Answers a round with which the entry node only wants to be up to date with the leader.
+    pub(super) fn end_empty_round(&mut self, id: u64, is_confirmed: bool) {
+        if let Some(Stream { session: Some(session), next, .. }) = self.streams.get_mut(&id) {
+            session.forward.is_declined = !is_confirmed || !self.server.leads();
+            *next = Next::Read;
+            self.proceed(id);
+        }
     }
 
     pub(super) fn execute(&mut self, id: u64, bytes: &[u8]) {

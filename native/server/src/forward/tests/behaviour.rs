@@ -1,5 +1,6 @@
 //! What clients of a follower see, case by case. Node 0 leads at first.
 
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ferric_engine::Durability;
@@ -8,7 +9,7 @@ use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
 use crate::clients::Transport;
 use crate::gate::UNKNOWN;
-use crate::tracking::Sending;
+use crate::tracking::{Sending, Written};
 
 const DOWN: &str = "CLUSTERDOWN This node cannot reach a leader";
 
@@ -96,17 +97,50 @@ fn users_and_tokens_work_on_a_follower_at_once() {
 
 #[test]
 fn a_login_with_outdated_users_does_not_outlast_the_partition() {
-    let (mut world, [mut admin]) = start([0]);
+    let (mut world, [mut admin, mut early]) = start([0, 1]);
     assert_eq!(admin.run(&mut world, "ACL SETUSER u on >old +@all ~*"), "OK");
     world.exchange();
     cut_off(&mut world, 1);
     assert_eq!(admin.run(&mut world, "ACL SETUSER u <old >new"), "OK");
     world.pass(TIMEOUT_MS + 200);
-    let mut late = Client::socket(&world, 1);
-    assert_eq!(late.run(&mut world, "AUTH u old; GET a"), format!("OK; {DOWN}"));
+    let mut late = [(); 3].map(|()| Client::socket(&world, 1));
+    for client in &mut late {
+        assert_eq!(client.run(&mut world, "AUTH u old; GET a"), format!("OK; {DOWN}"));
+    }
+    assert_eq!(early.run(&mut world, "MULTI; AUTH u old; EXEC"), "OK; QUEUED; [OK]");
     world.connect();
     world.exchange();
-    assert_eq!(late.run(&mut world, "GET a"), "(closed)");
+    assert_eq!(late[0].run(&mut world, "GET a"), "(closed)");
+    assert_eq!(late[1].run(&mut world, "CONFIG GET port"), "(closed)");
+    assert!(late[2].run(&mut world, "AUTH u wrong").starts_with("WRONGPASS"));
+    assert_eq!(late[2].run(&mut world, "ACL WHOAMI"), "default");
+    assert_eq!(early.run(&mut world, "GET a"), "(closed)");
+}
+
+#[test]
+fn a_login_on_a_node_that_was_cut_off_stays_if_the_users_were_current() {
+    let (mut world, [mut admin, mut user]) = start([0, 1]);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u on >secret +@all ~*"), "OK");
+    world.exchange();
+    cut_off(&mut world, 1);
+    world.pass(TIMEOUT_MS + 200);
+    assert_eq!(user.run(&mut world, "AUTH u secret"), "OK");
+    world.connect();
+    world.exchange();
+    assert_eq!(user.run(&mut world, "ACL WHOAMI"), "u");
+    assert_eq!(admin.run(&mut world, "ACL SETUSER other on"), "OK");
+    world.exchange();
+    assert_eq!(user.run(&mut world, "ACL WHOAMI; GET a"), "u; nil");
+}
+
+#[test]
+fn a_leader_without_its_read_lease_confirms_no_login() {
+    let (mut world, [mut admin, mut user]) = start([0, 1]);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u on >secret +@all ~*"), "OK");
+    world.has_read_lease.store(false, SeqCst);
+    assert_eq!(user.run(&mut world, "AUTH u secret"), "(waiting)");
+    world.has_read_lease.store(true, SeqCst);
+    assert_eq!(user.receive(&mut world, 1), "OK");
 }
 
 #[test]
@@ -195,6 +229,29 @@ fn an_invalidation_does_not_overtake_a_read_that_the_leader_has_paused() {
     assert_eq!(reader.receive(&mut world, 1), "(waiting)");
     assert_eq!(admin.run(&mut world, "CLIENT UNPAUSE"), "OK");
     assert_eq!(reader.receive(&mut world, 3), "OK; 1; [invalidate nil]");
+}
+
+#[test]
+fn the_reply_to_a_blocked_read_is_not_cached_for_good() {
+    let (mut world, [mut writer, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3");
+    let commands = "CLIENT TRACKING ON; XREAD BLOCK 0 STREAMS s $";
+    assert_eq!(reader.run(&mut world, commands), "OK; (waiting)");
+    // As when the invalidation of the XADD arrives while the reply still waits for the log.
+    let written = Written { key: b"s", by: None, known: false };
+    world.servers[1].tracking().invalidate(&[written], Sending::now(world.servers[1].config()));
+    assert_eq!(reader.receive(&mut world, 1), "[invalidate [s]]");
+    assert_eq!(writer.run(&mut world, "XADD s 1-1 f v"), "1-1");
+    assert_eq!(reader.receive(&mut world, 2), "s=[[1-1 [f v]]]; [invalidate [s]]");
+}
+
+#[test]
+fn a_read_within_once_is_tracked_on_a_follower() {
+    let (mut world, [mut writer, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3");
+    assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON; ONCE a 60 GET k"), "OK; nil");
+    assert_eq!(writer.run(&mut world, "SET k 1"), "OK");
+    assert_eq!(reader.receive(&mut world, 1), "[invalidate [k]]");
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl Client {
         }
     }
 
-    /// Commands are separated by semicolons, and their words by spaces.
+    /// Commands are separated by semicolons, and their arguments by spaces.
     pub(super) fn send(&mut self, commands: &str) {
         let words = |command: &str| command.trim().split(' ').map(Vec::from).collect();
         self.unsent.extend(commands.split(';').map(words));

@@ -1,7 +1,7 @@
 //! The nodes and their links. Replication is one simulated disk, which the leader opens.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -18,11 +18,15 @@ const NOBODY: usize = usize::MAX;
 /// Only a test that would hang waits this long.
 const HANG: Duration = Duration::from_secs(120);
 
-struct Lease(usize, Arc<AtomicUsize>);
+struct Lease(usize, Arc<AtomicUsize>, Arc<AtomicBool>);
 
 impl Gate for Lease {
     fn serves(&self) -> bool {
         self.1.load(SeqCst) == self.0
+    }
+
+    fn has_read_lease(&self) -> bool {
+        self.serves() && self.2.load(SeqCst)
     }
 
     fn leader(&self) -> Option<String> {
@@ -74,6 +78,7 @@ pub(super) struct World {
     /// The node whose store is open, whether or not it still has its lease.
     pub leader: Option<usize>,
     pub now_ms: u64,
+    pub has_read_lease: Arc<AtomicBool>,
     lease: Arc<AtomicUsize>,
     disk: SimIo,
     durability: Durability,
@@ -92,6 +97,7 @@ impl World {
             servers,
             leader: None,
             now_ms: 0,
+            has_read_lease: Arc::new(true.into()),
             lease,
             disk: SimIo::new(),
             durability,
@@ -99,7 +105,8 @@ impl World {
         for node in 0..NODES {
             let server = Server::open(world.options(&SimIo::new()), ServerOptions::default());
             let server = server.expect("it opens");
-            server.set_gate(Arc::new(Lease(node, Arc::clone(&world.lease))));
+            let lease = Lease(node, Arc::clone(&world.lease), Arc::clone(&world.has_read_lease));
+            server.set_gate(Arc::new(lease));
             server.enable_forwarding(TIMEOUT_MS);
             server.engine().close().expect("it closes");
             world.servers.push(server.retire().expect("a placeholder"));

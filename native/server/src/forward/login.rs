@@ -1,0 +1,56 @@
+//! Logins that a follower has accepted without asking the leader.
+//!
+//! An operator must be able to log in to a node that is cut off, although its users may be
+//! outdated. Such a login ends as soon as the node learns that it may have been wrong.
+
+use std::sync::Arc;
+
+use crate::server::Server;
+use crate::session::Session;
+
+/// What such a login was checked against.
+#[derive(Clone, Copy)]
+pub(crate) struct Unverified {
+    /// The revision of the users.
+    revision: u64,
+    /// Tokens are data, so revoking one does not change that revision.
+    is_by_token: bool,
+}
+
+impl Server {
+    /// To be called before this node's users decide about a login. `None` if they are the leader's.
+    pub(crate) fn unverified_login(&self) -> Option<Unverified> {
+        (self.forwards() && !self.serves())
+            .then(|| Unverified { revision: self.catalog_revision(), is_by_token: false })
+    }
+
+    /// Whether this node leads or has a link to the leader, and so has the current users.
+    pub(crate) fn has_current_users(&self) -> bool {
+        self.serves() || self.router().target().is_some()
+    }
+}
+
+impl Unverified {
+    pub(crate) fn by_token(self, is_by_token: bool) -> Unverified {
+        Unverified { is_by_token, ..self }
+    }
+}
+
+impl Session {
+    /// Whether the session must not go on as the user that it is logged in as.
+    #[inline]
+    pub(crate) fn has_outdated_login(&mut self, server: &Server) -> bool {
+        let Some(login) = self.forward.unverified else { return false };
+        // First, because a leader's users are installed before it becomes known.
+        let is_current = server.has_current_users();
+        let needs_none =
+            !server.acl().is_closed() && Arc::ptr_eq(self.account(), server.acl().default());
+        let is_outdated = !needs_none
+            && self.is_authenticated()
+            && (login.revision != server.catalog_revision() || login.is_by_token && is_current);
+        if is_current && !is_outdated {
+            self.forward.unverified = None;
+        }
+        is_outdated
+    }
+}
