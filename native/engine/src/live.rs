@@ -62,15 +62,30 @@ pub(crate) const ENTRY: u64 = 16 * 4 / 3;
 /// the shard's lock, read by everybody. On a cache line of its own.
 #[derive(Default)]
 #[repr(align(64))]
-pub(crate) struct DataSize(AtomicU64);
+pub(crate) struct DataSize {
+    bytes: AtomicU64,
+    /// Bytes of pages that roots have stopped naming, since the store was opened.
+    released: AtomicU64,
+}
 
 impl DataSize {
     pub(crate) fn bytes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn released(&self) -> u64 {
+        self.released.load(Ordering::Acquire)
+    }
+
+    /// Notes that about so many bytes of pages have become garbage.
+    pub(crate) fn release(&self, bytes: u64) {
+        if bytes > 0 {
+            self.released.fetch_add(bytes, Ordering::Release);
+        }
     }
 
     fn set(&self, bytes: u64) {
-        self.0.store(bytes, Ordering::Relaxed);
+        self.bytes.store(bytes, Ordering::Relaxed);
     }
 }
 

@@ -54,6 +54,7 @@ impl Access<'_> {
         }
         if record.header.space == PAGES {
             self.core.pages.is_complete.store(false, Ordering::Release);
+            self.core.pages.note_dropped();
         }
         for attempts in 0.. {
             let mut locked = self.lock(&key);

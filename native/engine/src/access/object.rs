@@ -338,7 +338,6 @@ impl Locked<'_, '_> {
         }
         let Some(chain) = space.chains.get_mut(handle) else { return };
         (chain.changed, chain.meta) = (address, meta);
-        chain.count_size(live);
         let applied = match &mut chain.object {
             Some(object) => deltas
                 .into_iter()
@@ -346,6 +345,7 @@ impl Locked<'_, '_> {
                 .try_for_each(|delta| object.apply(delta)),
             None => Ok(()),
         };
+        chain.count_size(live);
         debug_assert!(applied.is_ok(), "a delta that does not fit its object");
         if applied.is_err() {
             chain.damaged = true;

@@ -261,7 +261,10 @@ impl<'e> Locked<'_, 'e> {
         });
         self.note_pages(reader);
         self.access.spills.clear();
-        Ok(len?.is_some())
+        let Some(len) = len? else { return Ok(false) };
+        // The value holds as much as before, so its root does not show what was replaced.
+        core.sizes[usize::from(key.shard)].release(len as u64);
+        Ok(true)
     }
 
     /// Writes the page that `make` makes of the key's object, if it makes one; returns its length.

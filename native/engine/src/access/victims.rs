@@ -48,12 +48,14 @@ pub struct Victim {
 
 impl Access<'_> {
     /// Whether the data take more than `limit` bytes, in memory or not. Returns false while the size is unknown, for a
-    /// moment after a flush, or after a value with pages was deleted.
+    /// moment after a flush, or until the collector has measured the values with pages.
     #[inline]
     pub fn exceeds(&self, limit: u64) -> bool {
-        self.core.data_bytes() > limit
+        self.core.record_bytes() > limit
+            // Garbage is known by its elements. Their pages are longer, but hardly twice as long.
+            && self.core.record_bytes().saturating_sub(2 * self.core.garbage_bytes()) > limit
             && self.core.spaces.uncounted.load(Relaxed) == 0
-            && !self.core.pages.awaits_collection()
+            && !self.core.awaits_collection()
     }
 
     /// The most urgent of about `samples` entries of each key space but the reserved one, all of one shard; with `expiring`,

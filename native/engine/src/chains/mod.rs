@@ -80,11 +80,22 @@ pub(crate) struct Chain {
     usage: Usage,
     /// What it counts for in the size of the data, in bytes.
     size: u64,
+    /// Set once its object has been seen with pages.
+    root: Option<Box<RootSize>>,
     /// Unix seconds.
     used_s: u32,
     /// Neighbours in the LRU list, which has the chains with an object.
     newer: u32,
     older: u32,
+}
+
+/// What was last measured of a root. It outlasts the object in memory.
+#[derive(Default)]
+struct RootSize {
+    /// Bytes in its pages.
+    paged: u64,
+    /// Bytes of its records that it no longer holds: most have moved to pages, and count there.
+    surplus: u64,
 }
 
 impl Chain {
@@ -121,6 +132,7 @@ impl Chain {
             object_bytes: 0,
             usage: Usage::default(),
             size: 0,
+            root: None,
             used_s: now_s,
             newer: table::NONE,
             older: table::NONE,
@@ -147,13 +159,30 @@ impl Chain {
         self.usage.used
     }
 
-    /// Brings the size of the data up to date after its records have changed.
+    /// Brings the size of the data up to date after its records or its object have changed.
     pub(crate) fn count_size(&mut self, live: &mut Live) {
         let records = &self.records;
         let headers = records.members.len() * (HEADER + self.key.len());
         let overhead = headers + records.deltas().len() * LEAD;
-        let size = align_up(records.value_len() + overhead as u64, ALIGN) + ENTRY;
+        let stored = records.value_len() + overhead as u64;
+        if let Some(object) = &self.object
+            && let Some(footprint) = object.paged().map(|paged| paged.footprint())
+            && (footprint.family != 0 || self.root.is_some())
+        {
+            let root = self.root.get_or_insert_default();
+            live.size().release(root.paged.saturating_sub(footprint.paged));
+            root.paged = footprint.paged;
+            let held = HEADER + self.key.len() + object.image_len();
+            root.surplus = stored.saturating_sub(held as u64);
+        }
+        let surplus = self.root.as_ref().map_or(0, |root| root.surplus);
+        let size = align_up(stored.saturating_sub(surplus), ALIGN) + ENTRY;
         live.resize(std::mem::replace(&mut self.size, size), size);
+    }
+
+    /// Bytes in its pages, as last measured.
+    pub(crate) fn paged_bytes(&self) -> u64 {
+        self.root.as_ref().map_or(0, |root| root.paged)
     }
 
     /// Whether its object is large and within 1/64 of its last measurement.

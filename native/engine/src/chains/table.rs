@@ -142,6 +142,7 @@ impl Chains {
         let mut chain = self.slots[handle as usize].take()?;
         self.vacant.push(handle);
         chain.records.count_out(live);
+        live.size().release(chain.paged_bytes());
         live.resize(chain.size, 0);
         self.sharing.remove(&handle);
         self.large.remove(&handle);
@@ -174,7 +175,10 @@ impl Chains {
         if self.get(handle)?.object.is_some() {
             self.unlink(handle);
         }
-        let object = self.get_mut(handle)?.object.take();
+        let chain = self.get_mut(handle)?;
+        // Its pages go with it, and are no garbage.
+        chain.root.iter_mut().for_each(|root| root.paged = 0);
+        let object = chain.object.take();
         self.measure(handle);
         object
     }
@@ -290,6 +294,7 @@ impl Chains {
         records.count_in(live);
         let old = std::mem::replace(&mut chain.records, records);
         old.count_out(live);
+        chain.root.iter_mut().for_each(|root| root.surplus = 0);
         chain.count_size(live);
         (chain.folding, chain.open, chain.fold_at) = (false, false, 0);
         (chain.ends_in_meta, chain.is_being_written) = (false, false);

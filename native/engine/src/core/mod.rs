@@ -156,6 +156,11 @@ impl Core {
     /// Bytes that the data take: live records, in memory or not, and their index entries. What has been
     /// flushed counts for a moment longer.
     pub(crate) fn data_bytes(&self) -> u64 {
+        self.record_bytes().saturating_sub(self.garbage_bytes())
+    }
+
+    /// The same with the pages that wait for the collector.
+    pub(crate) fn record_bytes(&self) -> u64 {
         self.sizes.iter().map(|size| size.bytes()).sum()
     }
 

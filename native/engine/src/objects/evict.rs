@@ -40,7 +40,8 @@ enum End {
 impl Chain {
     fn is_idle_and_small(&self) -> bool {
         let small = self.records.image_len <= SMALL_IMAGE;
-        self.object.is_none() && small && !self.damaged && !self.folding
+        let is_final = self.paged_bytes() > 0 && self.records.single_put().is_some();
+        self.object.is_none() && small && !is_final && !self.damaged && !self.folding
     }
 
     /// `save` says that chains without an object take too much memory already; `is_done_with`, that
@@ -198,6 +199,10 @@ impl Core {
         let Shard { spaces, live, .. } = shard;
         let space = &mut spaces[space];
         let chain = space.chains.get(handle)?;
+        if chain.paged_bytes() > 0 {
+            // Only the chain knows how much is freed when a root expires or is overwritten.
+            return space.chains.set_object(handle, None);
+        }
         let (put, end, hash) = (chain.records.single_put()?, chain.meta.end(), chain.hash);
         let len = total_len(chain.key.len(), chain.records.image_len as usize);
         let is_it = |slot: Slot| space.chains.of_slot(slot).is_some_and(|(it, _)| it == handle);

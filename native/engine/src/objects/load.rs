@@ -159,9 +159,10 @@ fn give(
             chain.note_load(now_s);
             // That of a record on disk was an estimate.
             chain.records.image_len = load.image_len();
-            chain.count_size(live);
             Counters::add(&core.log.counters.loaded, 1);
-            (None, space.chains.set_used_object(handle, object, now_s))
+            let old = space.chains.set_used_object(handle, object, now_s);
+            space.chains.get_mut(handle).into_iter().for_each(|chain| chain.count_size(live));
+            (None, old)
         }
         (Some(chain), Err(Malformed)) => {
             chain.damaged = true;

@@ -43,8 +43,14 @@ pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
     }
 }
 
-/// Deletes the garbage of a family. Adds the time that marking took to `marking`.
-pub(super) fn collect(core: &Core, id: u64, marking: &mut Duration) -> Result<(), Retry> {
+/// Deletes the garbage of a family. Adds the time that marking took to `marking`. `released` is
+/// what roots had released when the pass through the families began.
+pub(super) fn collect(
+    core: &Core,
+    id: u64,
+    released: u64,
+    marking: &mut Duration,
+) -> Result<(), Retry> {
     let known = core.pages.registry.lock().get(id).map(|it| (it.holders.clone(), it.clean_at));
     // Holders are deleted last. Pages without any have lost them to damage, and may well be needed.
     let Some((holders, clean_at)) = known.filter(|(holders, _)| !holders.is_empty()) else {
@@ -78,17 +84,22 @@ pub(super) fn collect(core: &Core, id: u64, marking: &mut Duration) -> Result<()
         core.expiry_marks.secure_deferred(&core.log, core.time.now_ms()).map_err(|_| Retry)?;
     }
     let mut deleted = 0;
+    let count = |_: &[u8], freed: u64| {
+        let collected = &core.pages.collected_bytes;
+        let sum = collected.load(Ordering::Acquire) + freed;
+        collected.fetch_max(sum.min(released), Ordering::AcqRel);
+    };
     let outcome = garbage.chunks(BATCH).try_for_each(|numbers| {
         let keys: Vec<_> =
             numbers.iter().map(|&number| keys::of_page(PageId { family: id, number })).collect();
-        delete(core, (id, version), &keys, |_| {}).map(|()| deleted += numbers.len())
+        delete(core, (id, version), &keys, count).map(|()| deleted += numbers.len())
     });
     core.pages.registry.lock().remove_pages(id, &garbage[..deleted]);
     outcome?;
     if is_read {
         return Ok(());
     }
-    let forget = |key: &[u8]| core.pages.registry.lock().remove_holder(id, key);
+    let forget = |key: &[u8], _| core.pages.registry.lock().remove_holder(id, key);
     delete(core, (id, version), &unused, forget)?;
     if let Some(family) = core.pages.registry.lock().get(id).filter(|it| it.version == version) {
         family.clean_at = state;
@@ -120,12 +131,12 @@ fn keep_unnamed<'r>(numbers: &mut Vec<u64>, roots: impl Iterator<Item = &'r dyn 
 }
 
 /// Deletes keys of the page key space, as long as the family still has this version. `deleted` is
-/// called for each under its shard's lock.
+/// called for each under its shard's lock, with the bytes that it took.
 fn delete(
     core: &Core,
     (family, version): (u64, u64),
     keys: &[impl AsRef<[u8]>],
-    deleted: impl Fn(&[u8]),
+    deleted: impl Fn(&[u8], u64),
 ) -> Result<(), Retry> {
     let mut left = keys.iter().map(AsRef::as_ref).peekable();
     let is_current = with_retries(core, |access| {
@@ -136,6 +147,8 @@ fn delete(
             if now != Some(version) || !core.pages.is_complete.load(Ordering::Acquire) {
                 return Ok(false);
             }
+            let size = &core.sizes[usize::from(key.shard)];
+            let before = size.bytes();
             if let Err(error) = locked.delete(&key) {
                 drop(locked);
                 // Their names are read together.
@@ -145,7 +158,7 @@ fn delete(
                 }
                 return Err(error);
             }
-            deleted(bytes);
+            deleted(bytes, before.saturating_sub(size.bytes()));
             left.next();
         }
         Ok(true)

@@ -4,6 +4,10 @@
 //! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that names it. Pages
 //! that no root names any more are found and deleted in the background (`collect.rs`). Popping,
 //! trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
+//!
+//! The size of the data counts a root by what it holds, and pages by their records. What roots have
+//! released is subtracted until the collector has deleted it. Where that amount is unknown, as after
+//! opening the store, nothing is evicted before the collector has looked at every root.
 
 mod collect;
 pub(crate) mod keys;
@@ -54,11 +58,14 @@ pub(crate) struct Pages {
     pub readers: Mutex<Vec<Arc<dyn Object>>>,
     /// Addresses of pages that could not be fetched.
     pub suspects: Mutex<HashSet<u64>>,
-    /// How often roots were deleted, and how many of those times the collector has dealt with.
+    /// How often an unknown amount of garbage arose, and how many of those times the collector has
+    /// dealt with.
     dropped: AtomicU64,
     collected: AtomicU64,
     /// Somebody waits for that.
     is_urgent: AtomicBool,
+    /// How many of the bytes that roots have released the collector has dealt with.
+    collected_bytes: AtomicU64,
     /// Pages that were written since the store was opened.
     pub written: AtomicU64,
     sleep: Mutex<()>,
@@ -66,19 +73,9 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Notes that roots were deleted.
+    /// Notes that there may be any amount of garbage.
     pub(crate) fn note_dropped(&self) {
         self.dropped.fetch_add(1, Ordering::AcqRel);
-    }
-
-    /// Whether the size of the data still includes pages of deleted roots. If so, they are
-    /// collected at once, since the caller cannot tell how much else has to go until then.
-    pub(crate) fn awaits_collection(&self) -> bool {
-        let awaits = self.dropped.load(Ordering::Acquire) != self.collected.load(Ordering::Acquire);
-        if awaits && !self.is_urgent.swap(true, Ordering::AcqRel) {
-            self.wake();
-        }
-        awaits
     }
 
     pub(crate) fn wake(&self) {
@@ -88,6 +85,29 @@ impl Pages {
 }
 
 impl Core {
+    /// Bytes of pages that roots have stopped naming, since the store was opened.
+    fn released_bytes(&self) -> u64 {
+        self.sizes.iter().map(|size| size.released()).sum()
+    }
+
+    /// About how many bytes of pages wait for the collector.
+    pub(crate) fn garbage_bytes(&self) -> u64 {
+        let collected = self.pages.collected_bytes.load(Ordering::Acquire);
+        self.released_bytes().saturating_sub(collected)
+    }
+
+    /// Whether the size of the data includes an unknown amount of garbage. If so, that is collected
+    /// at once, since the caller cannot tell how much else has to go until then.
+    pub(crate) fn awaits_collection(&self) -> bool {
+        let pages = &self.pages;
+        let awaits =
+            pages.dropped.load(Ordering::Acquire) != pages.collected.load(Ordering::Acquire);
+        if awaits && !self.log.follows() && !pages.is_urgent.swap(true, Ordering::AcqRel) {
+            pages.wake();
+        }
+        awaits
+    }
+
     /// The number of the key space of pages: the last one.
     pub(crate) fn page_space(&self) -> u16 {
         self.spaces.count - 1

@@ -23,6 +23,9 @@ const FAMILIES: usize = 1024;
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a step waits for the disk or a lock.
 const MAX_ATTEMPTS: u32 = 32;
+/// Passes in a row that may fail before their garbage counts as data, so that a damaged root does
+/// not suspend the limit on the size of the data.
+const MAX_FAILED_PASSES: u32 = 8;
 
 /// The work could not be done now. Nothing depends on it, and a later round tries again.
 pub(super) struct Retry;
@@ -64,13 +67,21 @@ pub(crate) struct Worker {
 struct Progress {
     /// The family that was looked at last.
     family: u64,
-    /// How often roots had been deleted when this pass through the families began.
+    /// The counts of unknown and of known garbage when this pass through the families began.
     dropped: u64,
+    released: u64,
+    /// Whether this pass has left a family out, and how many in a row did so before it.
+    has_failed: bool,
+    failed_passes: u32,
     chains: tidy::Cursor,
 }
 
 impl Worker {
     pub(crate) fn new(core: Arc<Core>) -> Worker {
+        let space = usize::from(core.page_space());
+        if core.shards.iter().any(|shard| shard.read().spaces[space].index.len() > 0) {
+            core.pages.note_dropped();
+        }
         Worker { core, progress: Mutex::default() }
     }
 
@@ -96,11 +107,13 @@ impl Worker {
         let (core, pages) = (&*self.core, &self.core.pages);
         let progress = &mut *self.progress.lock();
         let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
-        let works = core.knows_pages() && !core.log.follows();
+        let follows = core.log.follows();
+        let works = core.knows_pages() && !follows;
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all);
         let most = if all || is_urgent { usize::MAX } else { FAMILIES };
         if progress.family == 0 || most == usize::MAX {
             (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));
+            (progress.released, progress.has_failed) = (core.released_bytes(), false);
         }
         let mut marking = Duration::ZERO;
         if works && collect::complete_registry(core).is_ok() {
@@ -109,13 +122,26 @@ impl Worker {
                 if progress.family == 0 || core.stopped.load(Ordering::Relaxed) {
                     break;
                 }
-                let _ = collect::collect(core, progress.family, &mut marking);
+                let outcome =
+                    collect::collect(core, progress.family, progress.released, &mut marking);
+                progress.has_failed |= outcome.is_err();
             }
         } else {
-            progress.family = 0;
+            (progress.family, progress.has_failed) = (0, works);
+        }
+        if follows && !pages.registry.lock().is_empty() {
+            // It may become the leader before the present one has collected.
+            pages.note_dropped();
         }
         if progress.family == 0 {
-            pages.collected.store(progress.dropped, Ordering::Release);
+            progress.failed_passes =
+                if progress.has_failed { progress.failed_passes.saturating_add(1) } else { 0 };
+            if !(1..=MAX_FAILED_PASSES).contains(&progress.failed_passes) {
+                pages.collected_bytes.fetch_max(progress.released, Ordering::AcqRel);
+                if !follows {
+                    pages.collected.store(progress.dropped, Ordering::Release);
+                }
+            }
         }
         if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(ROUND, LONGEST_PAUSE) }
     }

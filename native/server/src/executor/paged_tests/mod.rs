@@ -1,6 +1,7 @@
 //! Lists and streams with pages.
 
 mod model;
+mod size;
 mod store;
 
 use std::time::{Duration, Instant};
