@@ -39,33 +39,33 @@ function ofNodeRedis(client, reader) {
   };
 }
 
-/** Each connects, subscribes `hear` to the channel `name`, and returns its operations. */
+/** Each connects, subscribes `onMessage` to the channel `name`, and returns its operations. */
 const CLIENTS = {
-  async "ioredis-cluster"(name, hear) {
+  async "ioredis-cluster"(name, onMessage) {
     const connect = (more) =>
       quiet(new Redis.Cluster(nodes, { redisOptions: { password }, ...more }));
     const [client, listener] = [connect(), connect({ shardedSubscribers: true })];
-    listener.on("smessage", (_channel, text) => hear(text));
+    listener.on("smessage", (_channel, text) => onMessage(text));
     await listener.ssubscribe(name);
     const reader = connect({ scaleReads: "slave" });
     return ofIoredis(client, reader, (text) => client.spublish(name, text));
   },
 
-  async "ioredis-sentinel"(name, hear) {
+  async "ioredis-sentinel"(name, onMessage) {
     const connect = (more) => quiet(new Redis({ sentinels, name: "mymaster", password, ...more }));
     const [client, listener] = [connect({ failoverDetector: true }), connect()];
-    listener.on("message", (_channel, text) => hear(text));
+    listener.on("message", (_channel, text) => onMessage(text));
     await listener.subscribe(name);
     const reader = connect({ role: nodes.length > 1 ? "slave" : "master" });
     return ofIoredis(client, reader, (text) => client.publish(name, text));
   },
 
-  async "node-redis-cluster"(name, hear) {
+  async "node-redis-cluster"(name, onMessage) {
     const rootNodes = nodes.map((socket) => ({ socket }));
     const connect = (more) =>
       quiet(createCluster({ rootNodes, defaults: { password }, ...more })).connect();
     const client = await connect();
-    await client.sSubscribe(name, hear);
+    await client.sSubscribe(name, onMessage);
     return {
       ...ofNodeRedis(client, await connect({ useReplicas: true })),
       call: (key, args) => client.sendCommand(key, false, args),
@@ -73,12 +73,12 @@ const CLIENTS = {
     };
   },
 
-  async "node-redis-sentinel"(name, hear) {
+  async "node-redis-sentinel"(name, onMessage) {
     const options = { name: "mymaster", sentinelRootNodes: sentinels };
     const connect = (more) =>
       quiet(createSentinel({ ...options, nodeClientOptions: { password }, ...more })).connect();
     const client = await connect();
-    await client.subscribe(name, hear);
+    await client.subscribe(name, onMessage);
     return {
       ...ofNodeRedis(client, await connect({ replicaPoolSize: nodes.length > 1 ? 1 : 0 })),
       call: (_key, args) => client.sendCommand(false, args),
@@ -86,7 +86,7 @@ const CLIENTS = {
     };
   },
 
-  async "glide-cluster"(name, hear) {
+  async "glide-cluster"(name, onMessage) {
     glide.Logger.setLoggerConfig("off");
     // Its default timeouts of 250 ms and 2 s are too short for a loaded test machine.
     const timeouts = { requestTimeout: 5000, advancedConfiguration: { connectionTimeout: 10000 } };
@@ -94,7 +94,7 @@ const CLIENTS = {
     const connect = (more) => glide.GlideClusterClient.createClient({ ...options, ...more });
     const { Sharded } = glide.GlideClusterClientConfiguration.PubSubChannelModes;
     const channelsAndPatterns = { [Sharded]: new Set([name]) };
-    const callback = ({ message }) => hear(message);
+    const callback = ({ message }) => onMessage(message);
     const client = await connect({ pubsubSubscriptions: { channelsAndPatterns, callback } });
     const reader = await connect({ readFrom: "preferReplica" });
     const script = new glide.Script(SCRIPT);
@@ -117,8 +117,8 @@ function fail(name, why) {
 async function work(name, connect) {
   const expect = (what, found, expected) =>
     found === expected || fail(name, `${what} is ${found}, not ${expected}`);
-  let [acknowledged, heard, done] = [0, 0, undefined];
-  const client = await connect(name, (text) => (heard = Number(text)));
+  let [acknowledged, received, done] = [0, 0, undefined];
+  const client = await connect(name, (text) => (received = Number(text)));
   const errors = {};
   for (let stage; (stage = fs.readFileSync(process.env.STAGE_FILE, "utf8")) !== "end"; ) {
     const number = acknowledged + 1;
@@ -136,7 +136,7 @@ async function work(name, connect) {
       errors[text] = (errors[text] ?? 0) + 1;
     }
     await sleep(50);
-    if (heard === number && done !== stage) console.log(`done ${name} ${(done = stage)}`);
+    if (received === number && done !== stage) console.log(`done ${name} ${(done = stage)}`);
   }
   for (let number = 1; number <= acknowledged; number++) {
     expect(`key ${number}`, await client.script(`${name}:${number}`), String(number));
