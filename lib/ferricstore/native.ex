@@ -387,18 +387,23 @@ defmodule FerricStore.Native do
   @spec notices(store()) :: [{boolean(), String.t()}]
   defnif notices(store)
 
-  @doc "Starts a scrub. It has ended when `finished` in `scrub_status/1` reaches the result."
-  @spec scrub(store()) :: pos_integer()
+  @doc """
+  Starts a scrub, unless the store is being reopened. It has ended when `finished` in
+  `scrub_status/1` reaches the ticket, and has been given up when `generation` differs.
+  """
+  @spec scrub(store()) :: {generation :: non_neg_integer(), ticket :: pos_integer()} | nil
   defnif scrub(store)
 
   @doc "The progress of the scrub in bytes, and a line for each corrupt file."
   @spec scrub_status(store()) :: %{
+          generation: non_neg_integer(),
           finished: non_neg_integer(),
           done: non_neg_integer(),
           total: non_neg_integer(),
           rewritten: non_neg_integer(),
           error: String.t() | nil,
-          corruption: [String.t()]
+          corruption: [String.t()],
+          earlier_corruption: [String.t()]
         }
   defnif scrub_status(store)
 

@@ -56,6 +56,12 @@ defmodule FerricStore.ClusterReopenTest do
     assert_receive {:ferric_message, "news", "still here"}
   end
 
+  test "a scrub ends when its store is reopened" do
+    {:ok, run} = Cluster.Repair.start(&Function.identity/1, FerricStore)
+    reopen()
+    assert {:error, "the store was closed during the scrub" <> _} = Cluster.Repair.await(run)
+  end
+
   test "a position of an earlier opening is not confirmed by the log of a later one" do
     handle = Store.handle(FerricStore)
     place = Session.connect(FerricStore, handle, 0)

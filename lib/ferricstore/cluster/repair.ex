@@ -10,6 +10,7 @@ defmodule FerricStore.Cluster.Repair do
   @poll_ms 100
   @polls_per_line 50
   @mebibyte 1024 * 1024
+  @closed "the store was closed during the scrub; run it again"
 
   @doc """
   Reads all files of the store from disk and verifies them, and waits for the result.
@@ -19,34 +20,44 @@ defmodule FerricStore.Cluster.Repair do
   """
   @spec scrub((String.t() -> any()), Store.name()) :: :ok | {:error, String.t()}
   def scrub(print, store \\ FerricStore) do
-    case Store.entry_or_nil(store) do
-      {handle, _owner, _parts} ->
-        before = Native.scrub_status(handle)
-        run = %{store: store, handle: handle, print: print, rewritten: before.rewritten}
-        await(run, Native.scrub(handle), 1)
+    with {:ok, run} <- start(print, store), do: await(run)
+  end
 
-      nil ->
-        {:error, "the store is not open; try again when the server is ready"}
+  @doc false
+  @spec start((String.t() -> any()), Store.name()) :: {:ok, map()} | {:error, String.t()}
+  def start(print, store) do
+    with {handle, _owner, _parts} <- Store.entry_or_nil(store),
+         %{rewritten: rewritten} = Native.scrub_status(handle),
+         {generation, ticket} <- Native.scrub(handle) do
+      run = %{store: store, handle: handle, print: print, rewritten: rewritten}
+      {:ok, Map.merge(run, %{generation: generation, ticket: ticket})}
+    else
+      nil -> {:error, "the store is not open; try again when the server is ready"}
     end
   end
 
-  defp await(%{handle: handle} = run, ticket, polls) do
+  @doc false
+  @spec await(map(), pos_integer()) :: :ok | {:error, String.t()}
+  def await(%{handle: handle} = run, polls \\ 1) do
     Process.sleep(@poll_ms)
     status = Native.scrub_status(handle)
 
     cond do
-      status.finished >= ticket ->
+      # A leader reopens its store when it steps down, which corruption makes it do.
+      status.generation != run.generation ->
+        conclude(run, %{status | corruption: status.earlier_corruption, error: @closed})
+
+      status.finished >= run.ticket ->
         conclude(run, status)
 
-      # A leader reopens its store when it steps down, which corruption makes it do.
       not match?({^handle, _owner, _parts}, Store.entry_or_nil(run.store)) ->
-        conclude(run, %{status | error: "the store was closed during the scrub; run it again"})
+        conclude(run, %{status | error: @closed})
 
       true ->
         if rem(polls, @polls_per_line) == 0,
           do: run.print.("verified #{mebibytes(status.done)} of #{mebibytes(status.total)} MiB")
 
-        await(run, ticket, polls + 1)
+        await(run, polls + 1)
     end
   end
 

@@ -191,19 +191,22 @@ fn notices(store: ResourceArc<Store>) -> Vec<(bool, String)> {
 }
 
 #[rustler::nif]
-fn scrub(store: ResourceArc<Store>) -> u64 {
-    store.server().engine().scrub_now()
+fn scrub(store: ResourceArc<Store>) -> Option<(u64, u64)> {
+    let server = store.server();
+    server.is_open().then(|| (server.generation(), server.engine().scrub_now()))
 }
 
 #[derive(rustler::NifMap)]
 #[rustler(encode)]
 struct Scrub {
+    generation: u64,
     finished: u64,
     done: u64,
     total: u64,
     rewritten: u64,
     error: Option<String>,
     corruption: Vec<String>,
+    earlier_corruption: Vec<String>,
 }
 
 #[rustler::nif]
@@ -213,7 +216,9 @@ fn scrub_status(store: ResourceArc<Store>) -> Scrub {
     let ferric_engine::ScrubStatus { finished, pass_done, pass_total, rewritten, error, .. } =
         engine.scrub_status();
     let corruption = engine.corruption().iter().map(ToString::to_string).collect();
-    Scrub { finished, done: pass_done, total: pass_total, rewritten, error, corruption }
+    let (generation, done, total) = (server.generation(), pass_done, pass_total);
+    let earlier_corruption = store.earlier_corruption.lock().clone();
+    Scrub { generation, finished, done, total, rewritten, error, corruption, earlier_corruption }
 }
 
 /// Name, calls, microseconds, failures.

@@ -37,6 +37,8 @@ pub(crate) struct Store {
     pub messenger: LocalPid,
     cluster: Option<Membership>,
     shares_memory: bool,
+    /// The corrupt files that the previous opening knew of: they may be why it was closed.
+    pub earlier_corruption: Mutex<Vec<String>>,
 }
 
 /// What the store of a cluster node has besides.
@@ -200,7 +202,8 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     if audit {
         server.audit().turn_on();
     }
-    Ok(Store { server: server.into(), messenger, cluster, shares_memory })
+    let earlier_corruption = Mutex::default();
+    Ok(Store { server: server.into(), messenger, cluster, shares_memory, earlier_corruption })
 }
 
 fn refusal_of_node(node: &ClusterNode, error: OpenError) -> Refusal {
@@ -217,6 +220,8 @@ fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> 
     let cluster = store.cluster.as_ref().ok_or(Error::BadArg)?;
     let server = store.server.load_full();
     cluster.node.close(&server);
+    let corruption = server.engine().corruption();
+    *store.earlier_corruption.lock() = corruption.iter().map(ToString::to_string).collect();
     let retired = server.retire().map(|next| store.replace(next));
     waiting::deliver_here(env);
     // Whoever lets go of the old engine last frees its memory, which should be this thread.
