@@ -55,6 +55,34 @@ fn a_hash_over_the_budget_stays_while_it_is_used_and_is_reported_once() {
 }
 
 #[test]
+fn a_value_whose_warning_has_to_wait_is_named_later() {
+    let _shared = meter::shared();
+    let (mut store, clock) = small_store();
+    for key in ["first", "second"] {
+        store.fill("HSET", key, 7_000, 1_000);
+        store.engine().sweep_now();
+    }
+    store.run("DEL second");
+    let is_named = |store: &Store| {
+        store.engine().notices().iter().any(|it| it.text.contains("key \"second\""))
+    };
+    assert!(!is_named(&store));
+    clock.set(clock.now_ms() + 10_000);
+    store.engine().sweep_now();
+    assert!(is_named(&store));
+}
+
+#[test]
+fn a_list_that_is_about_to_get_pages_is_not_reported() {
+    let _shared = meter::shared();
+    let (mut store, _clock) = small_store();
+    store.run(&format!("RPUSH q{}", format!(" {}", "x".repeat(100_000)).repeat(70)));
+    assert_eq!(store.run("LLEN q"), ":70");
+    store.engine().sweep_now();
+    assert!(!store.engine().notices().iter().any(|it| it.text.contains("key \"q\"")));
+}
+
+#[test]
 fn hashes_that_compete_with_other_keys_are_loaded_again_at_most_once() {
     let _shared = meter::shared();
     let (mut store, _clock) = small_store();

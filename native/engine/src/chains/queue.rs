@@ -74,6 +74,8 @@ pub(crate) struct Objects {
     pub oversized: AtomicU64,
     /// When the next of them may be named in the log, in seconds.
     pub next_warning_s: AtomicU32,
+    /// The warnings that wait for that.
+    pub warnings: Mutex<VecDeque<String>>,
     /// The log position at which the base was begun that is being written; `u64::MAX` while there is none.
     folding_from: AtomicU64,
     /// The thread has ended.
@@ -184,6 +186,7 @@ impl Objects {
             choosing: Mutex::default(),
             oversized: AtomicU64::new(0),
             next_warning_s: AtomicU32::new(0),
+            warnings: Mutex::default(),
             folding_from: AtomicU64::new(u64::MAX),
             ended: AtomicBool::new(false),
             waiters_called,

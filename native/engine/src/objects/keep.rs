@@ -29,6 +29,8 @@ const MAX_PAUSE_S: u32 = 300;
 /// Time between two warnings, and the bytes of a key that one shows.
 const WARNING_INTERVAL_S: u32 = 10;
 const SHOWN_KEY: usize = 128;
+/// Warnings that may wait for their turn.
+const MAX_WARNINGS: usize = 64;
 
 /// A large object in memory.
 struct Large {
@@ -83,9 +85,10 @@ impl Core {
         self.objects.set_kept(bytes);
         large.retain(|it| it.bytes > budget);
         self.objects.oversized.store(large.len() as u64, Ordering::Relaxed);
-        if let Some(object) = large.iter().find(|it| !it.is_reported) {
+        for object in large.iter().filter(|it| !it.is_reported) {
             self.report_oversized(object, budget);
         }
+        self.log_next_warning();
     }
 
     fn min_large(&self) -> u64 {
@@ -131,23 +134,34 @@ impl Core {
         }
     }
 
-    /// Names the key in the log, once. If another one was just named, a later round does it.
+    /// Queues a warning that names the key, once. The object may be gone when its turn comes.
     fn report_oversized(&self, object: &Large, budget: u64) {
-        let now_s = self.time.now_s();
-        if now_s < self.objects.next_warning_s.load(Ordering::Relaxed) {
-            return;
-        }
-        self.objects.next_warning_s.store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
         self.with_chain(object, |chain| {
+            let mut warnings = self.objects.warnings.lock();
+            // A list or stream that is about to get pages needs nothing from the operator.
+            let shrinks = chain.object.as_deref().is_some_and(|it| self.is_spill_due(it));
+            if shrinks || warnings.len() >= MAX_WARNINGS {
+                return;
+            }
             chain.is_reported = true;
             let key = chain.key[..chain.key.len().min(SHOWN_KEY)].escape_ascii();
-            let text = format!(
+            warnings.push_back(format!(
                 "the value of the key \"{key}\" takes {} bytes of memory, more than the budget of \
                  {budget} bytes, and stays in memory while it is in use. Split it into several \
                  keys or raise FERRICSTORE_MAX_MEMORY",
                 object.bytes
-            );
-            self.notices.push(true, text);
+            ));
         });
+    }
+
+    /// Logs the oldest warning, unless another one was just logged.
+    fn log_next_warning(&self) {
+        let now_s = self.time.now_s();
+        if now_s < self.objects.next_warning_s.load(Ordering::Relaxed) {
+            return;
+        }
+        let Some(text) = self.objects.warnings.lock().pop_front() else { return };
+        self.objects.next_warning_s.store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
+        self.notices.push(true, text);
     }
 }
