@@ -121,7 +121,11 @@ fn size_class(class: usize) -> String {
 }
 
 fn closed(clean: bool) -> &'static str {
-    if clean { "cleanly" } else { "not cleanly, or still open" }
+    if clean {
+        "cleanly"
+    } else {
+        "not recorded (a crash, a store that is still open, or a cluster node)"
+    }
 }
 
 fn damages(out: &mut String, report: &CheckReport) {
