@@ -110,6 +110,9 @@ impl From<PageFault> for Fault {
         match error {
             PageError::Cold => Fault::Rerun(Rerun::Cold),
             PageError::Long => Fault::Rerun(Rerun::Long),
+            PageError::Deleted => {
+                Fault::error("TRYAGAIN the leader changed the value while this node was reading it")
+            }
             PageError::Closed => Fault::Failed,
             PageError::Damaged => {
                 format!("ERR the page with {part} is damaged or lost; trim them to go on").into()

@@ -24,6 +24,9 @@ pub enum PageError {
     /// It is missing, unreadable or malformed.
     #[error("the page is damaged")]
     Damaged,
+    /// Another node, as the leader, has deleted it since the read began.
+    #[error("the page was deleted during the read")]
+    Deleted,
     /// It is not in memory, and the store is closed.
     #[error("the store is closed")]
     Closed,
@@ -82,6 +85,11 @@ pub trait Paged {
 
     /// Appends the numbers of the pages that it names.
     fn page_numbers(&self, out: &mut Vec<u64>);
+
+    /// The page with its first or its last element, if a consumer would take that from a page.
+    fn end_page(&self, _is_last: bool) -> Option<PageId> {
+        None
+    }
 
     /// A page of resident contents, if there are enough in one place.
     fn spill(&self, request: PageRequest) -> Option<NewPage>;

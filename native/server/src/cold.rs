@@ -54,6 +54,7 @@ pub(crate) fn note_command(
     // What a script does with its keys is unknown. One that has stopped for a value probably
     // reads more, but a wrong guess must stay cheap.
     let guesses = entry.is(Trait::RunsScript).then(|| access.misses_values());
+    let mut end = end_read(entry, args);
     // Without keys, or with wrong arguments, there is nothing to fetch.
     for at in table::keys_of(entry, args).unwrap_or_default().iter().take(most) {
         if access.is_note_full() {
@@ -72,6 +73,28 @@ pub(crate) fn note_command(
             }
             None => access.look_for(&key, Part::Value),
         }
+        if let Some(is_last) = end {
+            access.look_for_end_page(&key, is_last);
+            // The second key of a move is only pushed to.
+            end = end.filter(|_| entry.full_name.ends_with("pop"));
+        }
+    }
+}
+
+/// Whether a command that reads an end of a list reads the right one; `None` for other commands.
+fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
+    let word = |at: usize| args.get(at).copied();
+    match entry.full_name.as_str() {
+        "lpop" | "blpop" => Some(false),
+        "rpop" | "brpop" | "rpoplpush" | "brpoplpush" => Some(true),
+        "lmove" | "blmove" => Some(is_option(word(3)?, "RIGHT")),
+        "lmpop" | "blmpop" => Some(args.iter().any(|word| is_option(word, "RIGHT"))),
+        "lindex" | "lrange" => match word(2)? {
+            b"0" => Some(false),
+            b"-1" => Some(true),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

@@ -137,5 +137,5 @@ fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
         view.visit::<PageFault>(0..100, End::Left, pages, |_| Ok(ControlFlow::Continue(())))
     });
     // An error sends a follower's read to the leader.
-    assert_eq!(read.expect("a root").map_err(|fault| fault.error), Err(PageError::Damaged));
+    assert_eq!(read.expect("a root").map_err(|fault| fault.error), Err(PageError::Deleted));
 }

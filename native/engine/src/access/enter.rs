@@ -55,6 +55,7 @@ impl Access<'_> {
         if record.header.space == PAGES {
             self.core.pages.is_complete.store(false, Ordering::Release);
             self.core.pages.note_dropped();
+            self.core.pages.entered.fetch_add(1, Ordering::AcqRel);
         }
         for attempts in 0.. {
             let mut locked = self.lock(&key);

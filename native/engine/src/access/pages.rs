@@ -70,6 +70,26 @@ impl<'e> Access<'e> {
         }
     }
 
+    /// Notes as missing the page at one end of a value, if its root is in memory. Only a hint.
+    pub fn look_for_end_page(&mut self, key: &Key<'_>, is_last: bool) {
+        if self.is_in_transaction() {
+            return;
+        }
+        let Ok(shard) = self.wait_to_look(key.shard) else { return };
+        let space = &shard.spaces[usize::from(key.space)];
+        let mut page = None;
+        space.index.find(key.hash, |slot| {
+            let chain = space.chains.of_slot(slot).filter(|(_, chain)| *chain.key == *key.bytes);
+            page = chain.and_then(|(_, chain)| chain.object.as_ref()?.paged()?.end_page(is_last));
+            chain.is_some()
+        });
+        if let Some(page) = page {
+            let mut reader = self.page_reader();
+            reader.look_for(page);
+            self.note_pages(reader);
+        }
+    }
+
     /// Has a value spilled when the running command or transaction is done with its locks.
     pub(super) fn note_spill(&mut self, key: &Key<'_>, space: u32) {
         let is_noted = |due: &Due| due.space == space && *due.name == *key.bytes;
@@ -255,7 +275,7 @@ impl<'e> Locked<'_, 'e> {
             }
             paged.merge(request, &mut reader).map_err(|error| match error {
                 PageError::Cold => WriteError::Cold,
-                PageError::Long | PageError::Damaged => WriteError::Damaged,
+                PageError::Long | PageError::Damaged | PageError::Deleted => WriteError::Damaged,
                 PageError::Closed => WriteError::Closed,
             })
         });

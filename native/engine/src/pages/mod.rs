@@ -66,6 +66,8 @@ pub(crate) struct Pages {
     is_urgent: AtomicBool,
     /// How many of the bytes that roots have released the collector has dealt with.
     collected_bytes: AtomicU64,
+    /// Records of the page key space that came from another node.
+    pub entered: AtomicU64,
     /// Pages that were written since the store was opened.
     pub written: AtomicU64,
     sleep: Mutex<()>,

@@ -38,6 +38,8 @@ pub struct PageReader<'e> {
     /// Whether it reads from disk itself.
     blocks: bool,
     pages_read: u32,
+    /// For a reader that blocks, and so holds no lock: [`super::Pages::entered`] when it was made.
+    entered: Option<u64>,
     pub(crate) loaded: Option<LoadedPage>,
     /// The entries, with their shards, that a cold page may have.
     pub(crate) missing: Vec<(u16, Slot)>,
@@ -59,6 +61,7 @@ impl<'e> PageReader<'e> {
             current: None,
             blocks,
             pages_read: 0,
+            entered: blocks.then(|| core.pages.entered.load(Ordering::Acquire)),
             loaded: None,
             missing,
         }
@@ -87,6 +90,13 @@ impl<'e> PageReader<'e> {
         Place::Memory(record)
     }
 
+    /// Notes the page as missing if it is on disk only.
+    pub(crate) fn look_for(&mut self, id: PageId) {
+        if let Place::Disk(shard, cold) = self.find(&keys::of_page(id), true) {
+            self.miss(shard, cold);
+        }
+    }
+
     /// Makes the page the current or the loaded one.
     fn open(&mut self, id: PageId) -> Result<(), PageError> {
         self.pages_read += 1;
@@ -105,6 +115,10 @@ impl<'e> PageReader<'e> {
                 Place::Disk(shard, cold) => (shard, cold),
             };
             self.guard = None;
+            let entered = self.core.pages.entered.load(Ordering::Acquire);
+            if cold.is_empty() && self.entered.is_some_and(|before| before != entered) {
+                return Err(PageError::Deleted);
+            }
             if cold.iter().all(|slot| tried.contains(&slot.address())) {
                 break;
             }

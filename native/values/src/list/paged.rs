@@ -172,6 +172,11 @@ impl Paged for List {
         out.extend(self.directory.nodes(End::Left).filter_map(Node::slice).map(|it| it.page));
     }
 
+    fn end_page(&self, is_last: bool) -> Option<PageId> {
+        let end = if is_last { End::Right } else { End::Left };
+        Some(self.page(self.directory.nodes(end).next()?.slice()?))
+    }
+
     fn spill(&self, request: PageRequest) -> Option<NewPage> {
         let at = self.run_to_spill(request.len)?;
         let nodes = self.directory.nodes_from(self.directory.locate(at)?, End::Left);

@@ -96,6 +96,23 @@ fn a_consumer_finds_its_pages_read_ahead() {
 }
 
 #[test]
+fn pipelined_pops_from_many_cold_queues_fetch_their_pages_together() {
+    let mut store = Store::new(2000, u64::MAX);
+    (0..40).for_each(|queue| fill(&mut store, "RPUSH", &format!("q{queue}"), 4));
+    store.memory = 8 << 20;
+    let filler = "x".repeat(50_000);
+    (0..200).for_each(|key| _ = store.run(&format!("SET {key} {filler}")));
+    let mut store = store.reopened();
+    store.page_records();
+    for (pop, expected) in [("LPOP", 1), ("RPOP", 4)] {
+        let pops: String = (0..40).map(|queue| format!("{pop} q{queue}\r\n")).collect();
+        store.cold_stops = 0;
+        assert_eq!(store.send(pops.as_bytes()), bulk(&element(expected)).repeat(40).as_bytes());
+        assert!((1..10).contains(&store.cold_stops), "{pop}: {} stops", store.cold_stops);
+    }
+}
+
+#[test]
 fn a_value_without_pages_is_converted_in_the_background() {
     let mut store = Store::new(0, u64::MAX);
     fill(&mut store, "RPUSH", "list", 100);
