@@ -7,6 +7,8 @@
 //! A mark never affects later records and never changes the store's clock, so a clock that was far
 //! ahead costs only the keys that existed then. It is a tombstone in the reserved key space, which
 //! compaction keeps for as long as older dead records exist. `recovery/expired.rs` applies marks.
+//!
+//! Marks also tell a cluster's next leader which keys have been reported as expired.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -48,6 +48,12 @@ pub trait Observer: Send + Sync {
 
     /// These keys have gone by themselves, and were removed in the background. Called while nothing is locked.
     fn expired(&self, keys: Vec<Changed>);
+
+    /// False while [`Observer::expired`] would reach nobody, as just after an election. A leader's
+    /// sweep leaves expired keys in place for that long.
+    fn can_report(&self) -> bool {
+        true
+    }
 }
 
 /// Nobody.

@@ -92,6 +92,10 @@ impl Observer for KeyspaceObserver {
         is_told(self.config.events(), change) || self.tracking.is_wanted()
     }
 
+    fn can_report(&self) -> bool {
+        self.gates.serves()
+    }
+
     fn expired(&self, keys: Vec<Changed>) {
         self.tell(&Events::new(self.config.events()), &keys);
     }

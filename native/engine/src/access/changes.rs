@@ -25,13 +25,20 @@ impl Access<'_> {
         }
     }
 
+    /// Reports that a key has expired, unless an earlier leader has.
+    pub(super) fn note_expired(&mut self, key: &Key<'_>, end: End) {
+        if !self.core.time.is_reported(end.at_ms) {
+            self.note_change(key, end.change());
+        }
+    }
+
     /// Reports that a key was given a value. `old` is the expiry of the entry that it replaced, if there was one;
     /// `update` is how replacing a live value is reported.
     #[inline]
     pub(super) fn note_put(&mut self, key: &Key<'_>, old: Option<End>, update: Change) {
         let expired = old.filter(|end| end.is_over(self.now_ms));
         if let Some(end) = expired {
-            self.note_change(key, end.change());
+            self.note_expired(key, end);
         }
         let is_new = expired.is_some() || old.is_none();
         self.note_change(key, if is_new { Change::Created } else { update });

@@ -164,7 +164,7 @@ impl Locked<'_, '_> {
             self.access.wrote |= mark != 0;
             self.remove(key, found.place, found.slot);
             core.count_expired(end);
-            self.access.note_change(key, end.change());
+            self.access.note_expired(key, end);
             return Ok(None);
         }
         Ok(Some(found))

@@ -238,7 +238,7 @@ impl Core {
     pub(crate) fn note_expired(&self, space: usize, key: &[u8], end: End) {
         // There are at most 2^16 - 1.
         let (space, change) = (space as u16, end.change());
-        if self.observer.changed(space, key, change) {
+        if !self.time.is_reported(end.at_ms) && self.observer.changed(space, key, change) {
             self.expired.lock().push(Changed { space, key: key.into(), change });
         }
     }

@@ -15,6 +15,10 @@ pub(crate) struct Time {
     of_log: AtomicU64,
     /// The clock counts from this time on only: what expires for this store had expired for the one before.
     least_ms: AtomicU64,
+    /// The latest time of the expiry marks that earlier leaders have logged.
+    marked_ms: AtomicU64,
+    /// Once this store leads: earlier leaders have reported what expired before this time.
+    reported_ms: AtomicU64,
 }
 
 impl Time {
@@ -25,7 +29,8 @@ impl Time {
 
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Time {
         let ahead_s = AtomicU32::new(ahead_s(&*clock));
-        Time { clock, ahead_s, of_log: AtomicU64::new(0), least_ms: AtomicU64::new(0) }
+        let [of_log, least_ms, marked_ms, reported_ms] = Default::default();
+        Time { clock, ahead_s, of_log, least_ms, marked_ms, reported_ms }
     }
 
     /// Unix milliseconds, for expiry.
@@ -52,10 +57,23 @@ impl Time {
         self.of_log.fetch_max(written_ms, Ordering::Relaxed);
     }
 
+    /// The log has an expiry mark with this time.
+    pub(crate) fn note_mark(&self, before_ms: u64) {
+        self.marked_ms.fetch_max(before_ms, Ordering::Relaxed);
+    }
+
+    /// Whether an earlier leader has reported the keys that expired at this time. A follower still
+    /// has some of them, because it knows its leader's time only to the second.
+    pub(crate) fn is_reported(&self, expiry_ms: u64) -> bool {
+        expiry_ms < self.reported_ms.load(Ordering::Relaxed)
+    }
+
     /// This store takes the writes from now on.
     pub(crate) fn lead(&self) {
         let last = self.of_log.swap(0, Ordering::Relaxed);
         self.least_ms.fetch_max(last, Ordering::Relaxed);
+        let marked_ms = self.marked_ms.load(Ordering::Relaxed);
+        self.reported_ms.store(marked_ms.min(self.now_ms()), Ordering::Relaxed);
     }
 
     /// The second that uses of keys are noted with at this time of the clock: how long ago they were does not depend on
@@ -73,6 +91,8 @@ impl Time {
     /// Notes whether somebody has set the clock. To be called often.
     pub(crate) fn follow_clock(&self) {
         self.ahead_s.store(ahead_s(&*self.clock), Ordering::Relaxed);
+        // Keys that are written after the clock was set back have yet to be reported.
+        self.reported_ms.fetch_min(self.now_ms(), Ordering::Relaxed);
     }
 }
 

@@ -420,6 +420,12 @@ impl Engine {
         self.sweeper.run_round();
     }
 
+    /// Removes and reports the keys that have expired, as far as one round does by `deadline`, and
+    /// then suspends expiry. The log's marks then tell the next leader what is left to report.
+    pub fn finish_expiry(&self, deadline: std::time::Instant) -> crate::ExpiryHold {
+        self.sweeper.after_round(deadline, || self.hold_expiry())
+    }
+
     /// Does the background work on pages now, as far as it can be done: spills and merges for the
     /// values in memory, and deletes the pages that no value needs.
     pub fn tidy_pages(&self) {

@@ -126,7 +126,9 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     };
     let unfinished: Vec<u64> = unagreed.full.iter().map(|(number, _)| *number).collect();
     log.await_agreement(unagreed);
+    let marked_ms = index.state.expiry_marks.horizon(0);
     let core = Arc::new(make_core(options, &manifest, Arc::clone(&log), index.state)?);
+    core.time.note_mark(marked_ms);
     if expired > 0 {
         let text = format!(
             "the system clock is behind the time at which this store last expired keys; \

@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 
 use crate::access::{Hint, Key};
 use crate::engine::Engine;
+use crate::expiry_mark;
 use crate::log::Received;
 use crate::record::frame;
 
@@ -73,6 +74,9 @@ impl Engine {
                 }
                 for key in keys {
                     let Some((address, record)) = records.next() else { break };
+                    if let Some(before_ms) = expiry_mark::time_of(&record.header, record.key) {
+                        core.time.note_mark(before_ms);
+                    }
                     access.keep_locked(true);
                     let entered = access.enter_record((address, &record), key, &records);
                     entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;

@@ -76,7 +76,8 @@ impl Expiry {
         core.time.follow_clock();
         let now_ms = core.time.now_ms();
         let mut round = Round::default();
-        if core.sweeping.load(Ordering::Relaxed) {
+        let may_remove = core.log.follows() || core.observer.can_report();
+        if core.sweeping.load(Ordering::Relaxed) && may_remove {
             let mut unnamed = Unnamed::new();
             self.expire(core, now_ms, &mut round, &mut unnamed);
             round.removed += unnamed.resolve(core, now_ms);

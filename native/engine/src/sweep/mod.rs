@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -102,6 +102,21 @@ impl Sweeper {
         while *rounds == before && !*self.stopping.lock() {
             self.round_ended.wait_for(&mut rounds, ROUND);
         }
+    }
+
+    /// Has a round run, and calls `act` before the next one begins, or else at `deadline`.
+    pub(crate) fn after_round<T>(&self, deadline: Instant, act: impl FnOnce() -> T) -> T {
+        let Some(mut rounds) = self.rounds.try_lock_until(deadline) else { return act() };
+        let before = *rounds;
+        self.wake();
+        while *rounds == before && Instant::now() < deadline && !*self.stopping.lock() {
+            // Not a condition variable: that would wait for the lock beyond the deadline.
+            drop(rounds);
+            std::thread::sleep(Duration::from_micros(200));
+            let Some(again) = self.rounds.try_lock_until(deadline) else { return act() };
+            rounds = again;
+        }
+        act()
     }
 
     pub(crate) fn stop(&self) {

@@ -60,14 +60,14 @@ pub(crate) fn sweep_table(
         if follows[usize::from(of_contents)] {
             let record = core.record(slot.address(), &guard);
             match (chain, record) {
-                (Some(chain), _) => core.note_expired(number, &chain.key, slot.end()),
+                (Some(chain), _) => core.note_expired(number, &chain.key, chain.meta.end()),
                 (None, Some(record)) => {
                     // SAFETY: the shard is locked, and the guard keeps the record's memory.
                     let (key, _) = unsafe { record.content(&record.header()) };
-                    core.note_expired(number, key, slot.end());
+                    core.note_expired(number, key, record.header().end());
                 }
                 (None, None) => match name() {
-                    Some(name) => core.note_expired(number, &name.key, slot.end()),
+                    Some(name) => core.note_expired(number, &name.key, name.meta.end()),
                     // Damaged, and without a key there is nothing to report.
                     None if lost.is_some() => {}
                     None => {

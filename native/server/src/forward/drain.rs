@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
+use ferric_engine::ExpiryHold;
+
 use super::router::Router;
 use super::wire::Role;
 use crate::clock::steady_ms;
@@ -10,6 +12,8 @@ use crate::server::Server;
 use crate::session::Session;
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
+/// How long a drain waits for the last expired keys to be reported.
+const MAX_SWEEP: Duration = Duration::from_millis(500);
 
 /// What one call of the executor may do.
 pub(crate) struct Permit<'s> {
@@ -31,7 +35,11 @@ impl Drop for Permit<'_> {
 }
 
 /// While this exists, data commands wait or go to another leader.
-pub struct Drain<'s>(&'s Server);
+pub struct Drain<'s> {
+    server: &'s Server,
+    /// The next leader would not learn of keys that expire here from now on, and report them again.
+    expiry: Option<ExpiryHold>,
+}
 
 /// A command was still running when the time was up.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,12 +47,13 @@ pub struct Busy;
 
 impl Drop for Drain<'_> {
     fn drop(&mut self) {
-        if self.0.serves() {
-            self.0.opening().is_drained.store(false, Relaxed);
+        self.expiry = None;
+        if self.server.serves() {
+            self.server.opening().is_drained.store(false, Relaxed);
         }
-        self.0.router().drains.fetch_sub(1, SeqCst);
-        self.0.mesh().wake_inbound();
-        self.0.review_leader(steady_ms());
+        self.server.router().drains.fetch_sub(1, SeqCst);
+        self.server.mesh().wake_inbound();
+        self.server.review_leader(steady_ms());
     }
 }
 
@@ -87,7 +96,7 @@ impl Server {
     /// See [`Busy`]. The node then goes on as before.
     pub fn drain(&self, timeout: Duration) -> Result<Drain<'_>, Busy> {
         self.router().drains.fetch_add(1, SeqCst);
-        let drain = Drain(self);
+        let mut drain = Drain { server: self, expiry: None };
         if !self.forwards() || !self.serves() {
             return Ok(drain);
         }
@@ -103,6 +112,7 @@ impl Server {
             return Err(Busy);
         }
         let engine = self.engine();
+        drain.expiry = Some(engine.finish_expiry(deadline.min(Instant::now() + MAX_SWEEP)));
         let last = engine.hold_reply(engine.written());
         engine.sync_soon();
         wait_until(&|| engine.is_durable(last) || engine.wait_failure().is_some());
