@@ -7,6 +7,8 @@ use parking_lot::Mutex;
 pub struct Replica {
     /// Its address for clients, `host:port`.
     pub address: String,
+    /// See [`crate::Settings::announced`].
+    pub announced: String,
     /// It has synced the log up to this position.
     pub synced: u64,
     /// Milliseconds since its last message.

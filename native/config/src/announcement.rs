@@ -13,6 +13,8 @@ pub struct Announcement {
     pub cluster_port: u16,
     /// Of the Sentinel.
     pub sentinel_port: u16,
+    /// For ordinary clients with TLS.
+    pub tls_port: u16,
 }
 
 impl Announcement {
@@ -27,6 +29,7 @@ impl Announcement {
             port: sentinel_port.and(port("sentinel-data-port")).unwrap_or(0),
             cluster_port: port("redis-cluster-port").unwrap_or(0),
             sentinel_port: sentinel_port.unwrap_or(0),
+            tls_port: number("tls-port").unwrap_or(0),
         }
     }
 
@@ -35,13 +38,21 @@ impl Announcement {
         let mut fields = text.split(' ');
         let host = fields.next()?.to_owned();
         let mut next = || fields.next()?.parse().ok();
-        Some(Announcement { host, port: next()?, cluster_port: next()?, sentinel_port: next()? })
+        let (port, cluster_port, sentinel_port) = (next()?, next()?, next()?);
+        Some(Announcement {
+            host,
+            port,
+            cluster_port,
+            sentinel_port,
+            tls_port: next().unwrap_or(0),
+        })
     }
 }
 
 impl fmt::Display for Announcement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {} {}", self.host, self.port, self.cluster_port, self.sentinel_port)
+        let Announcement { host, port, cluster_port, sentinel_port, tls_port } = self;
+        write!(f, "{host} {port} {cluster_port} {sentinel_port} {tls_port}")
     }
 }
 
@@ -61,12 +72,15 @@ mod tests {
     #[test]
     fn announced_addresses_follow_the_ports_unless_they_are_mapped() {
         for (variables, expected) in [
-            ("", " 0 0 0"),
-            ("CLUSTER_NODES=a@localhost NODE_NAME=a REDIS_CLUSTER_PORT=7", "localhost 0 7 0"),
-            ("SENTINEL_PORT=8", " 6383 0 8"),
-            ("SENTINEL_PORT=8 ANNOUNCE_SENTINEL_PORT=2 ANNOUNCE_SENTINEL_DATA_PORT=1", " 1 0 2"),
-            ("ANNOUNCE_HOST=[::1] REDIS_CLUSTER_PORT=7 ANNOUNCE_REDIS_CLUSTER_PORT=3", "::1 0 3 0"),
-            ("PORT=6383", " 0 0 0"),
+            ("", " 0 0 0 0"),
+            ("CLUSTER_NODES=a@localhost NODE_NAME=a REDIS_CLUSTER_PORT=7", "localhost 0 7 0 0"),
+            ("SENTINEL_PORT=8", " 6383 0 8 0"),
+            ("SENTINEL_PORT=8 ANNOUNCE_SENTINEL_PORT=2 ANNOUNCE_SENTINEL_DATA_PORT=1", " 1 0 2 0"),
+            (
+                "ANNOUNCE_HOST=[::1] REDIS_CLUSTER_PORT=7 ANNOUNCE_REDIS_CLUSTER_PORT=3",
+                "::1 0 3 0 0",
+            ),
+            ("PORT=6383", " 0 0 0 0"),
         ] {
             assert_eq!(announced(variables).as_deref(), Ok(expected), "{variables}");
             let parsed = super::Announcement::parse(expected).expect("its own text");

@@ -151,10 +151,8 @@ impl Gate for Leads {
     }
 
     fn replicas(&self) -> Vec<gate::Replica> {
-        let convert = |ferric_cluster::Replica { address, synced, idle_ms }| gate::Replica {
-            address,
-            synced,
-            idle_ms,
+        let convert = |ferric_cluster::Replica { address, announced, synced, idle_ms }| {
+            gate::Replica { address, announced, synced, idle_ms }
         };
         self.0.replicas().into_iter().map(convert).collect()
     }

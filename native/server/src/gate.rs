@@ -60,6 +60,8 @@ pub type ReplicaWatcher = Box<dyn FnMut(usize) -> bool + Send>;
 pub struct Replica {
     /// Its address for clients, `host:port`.
     pub address: String,
+    /// The text of its [`ferric_config::Announcement`].
+    pub announced: String,
     /// It has synced the log up to this position.
     pub synced: Lsn,
     /// Milliseconds since its last message.

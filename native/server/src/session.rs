@@ -12,7 +12,7 @@ use ferric_resp::{ArgSlices, Decoder, Protocol};
 
 use crate::acl::Acl;
 use crate::acl::account::Account;
-use crate::blocked::{Blocked, Waiter, Waiting, WakeReason};
+use crate::blocked::{Blocked, Ticket, Waiter, Waiting, WakeReason};
 use crate::clients::pause::{Pause, Turn};
 use crate::clients::{Client, Clients, Identity, Peer, Transport};
 use crate::clock::steady_ms;
@@ -124,6 +124,8 @@ pub(crate) struct Running {
     pub(crate) answer: Option<Box<Answer>>,
     /// When its wait ends, if it has begun to wait under another leader.
     pub(crate) deadline_ms: Option<u64>,
+    /// When it began to, which is its place among those that wait; else 0.
+    pub(crate) since_us: u64,
     /// Set by a command that needs whoever serves the connection to act.
     pub(crate) control: Option<Control>,
     /// Set by a command whose reply waits for the disk even when replies usually do not.
@@ -245,6 +247,7 @@ impl Session {
             seed: self.seed(),
             silent,
             before: self.resumed(),
+            since_us: self.running.since_us,
         };
         let (waiter, wait_ms) = self.waiters.begin(waiting, entry, request);
         self.blocked = Some(waiter);
@@ -271,7 +274,7 @@ impl Session {
     }
 
     /// Place and end of the wait that is begun again.
-    pub(crate) fn resumed(&self) -> Option<(u64, Option<u64>)> {
+    pub(crate) fn resumed(&self) -> Option<(Ticket, Option<u64>)> {
         self.resumed.as_ref().map(|waiter| (waiter.ticket, waiter.deadline_ms))
     }
 

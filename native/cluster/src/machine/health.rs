@@ -135,7 +135,8 @@ impl<E: Environment> Machine<E> {
         // After the last frame of a segment, the log's position is already in the next segment.
         let committed = if matched >= set.agreed() { store.committed_position() } else { 0 };
         let synced = end.next_multiple_of(FRAME_ALIGNMENT).max(committed);
-        Some(Replica { address: greeting.clients.clone(), synced, idle_ms })
+        let (address, announced) = (greeting.clients.clone(), greeting.announced.clone());
+        Some(Replica { address, announced, synced, idle_ms })
     }
 
     fn peer_status(&self, peer: &Peer, now: u64) -> PeerStatus {

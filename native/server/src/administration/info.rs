@@ -269,10 +269,9 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
         text.field("master_sync_in_progress", 0);
         text.field("slave_repl_offset", ctx.caller.server.replication_offset());
     }
-    let replicas = ctx.caller.server.replicas();
+    let replicas = roles::replicas_of(ctx);
     text.field("connected_slaves", replicas.len());
-    for (n, replica) in replicas.iter().enumerate() {
-        let (ip, port) = replica.host_and_port();
+    for (n, (ip, port, replica)) in replicas.iter().enumerate() {
         let (offset, lag) = (replica.synced, replica.idle_ms / 1000);
         text.line(format_args!(
             "slave{n}:ip={ip},port={port},state=online,offset={offset},lag={lag}"

@@ -15,16 +15,15 @@ pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ctx.reply.integer(ctx.caller.server.replication_offset() as i64);
         return Ok(());
     }
-    let replicas = ctx.caller.server.replicas();
+    let replicas = crate::discovery::roles::replicas_of(ctx);
     ctx.reply.array(3);
     ctx.reply.bulk_str("master");
     ctx.reply.integer(ctx.caller.server.replication_offset() as i64);
     ctx.reply.array(replicas.len());
-    for replica in &replicas {
-        let (host, port) = replica.host_and_port();
+    for (host, port, replica) in &replicas {
         ctx.reply.array(3);
         ctx.reply.bulk_str(host);
-        ctx.reply.bulk_str(port);
+        ctx.reply.bulk_str(&port.to_string());
         ctx.reply.bulk_str(&replica.synced.to_string());
     }
     Ok(())

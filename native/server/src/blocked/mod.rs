@@ -10,6 +10,7 @@ pub(crate) mod acknowledge;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -22,7 +23,7 @@ use ferric_values::Kind;
 use parking_lot::Mutex;
 
 use crate::clients::Client;
-use crate::clock::steady_ms;
+use crate::clock::{steady_ms, wall_clock_us};
 use crate::job::Waker;
 use crate::transactions::Queued;
 
@@ -39,10 +40,18 @@ pub(crate) enum WakeReason {
     Again,
 }
 
+/// A waiter's place among all: lower ones came earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ticket {
+    /// When it began to wait, in Unix microseconds, so that the next leader can keep the order.
+    pub(crate) since_us: u64,
+    /// Two leaders may have given out the same time.
+    client: u64,
+}
+
 /// A client that waits, and the command it waits with.
 pub(crate) struct Waiter {
-    /// Its place among all: lower ones came earlier.
-    pub(crate) ticket: u64,
+    pub(crate) ticket: Ticket,
     pub(crate) client: Arc<Client>,
     pub(crate) db: u16,
     pub(crate) protocol: Protocol,
@@ -163,7 +172,9 @@ pub(crate) struct Waiting {
     pub(crate) seed: u64,
     pub(crate) silent: bool,
     /// Place and end of the wait that is begun again.
-    pub(crate) before: Option<(u64, Option<u64>)>,
+    pub(crate) before: Option<(Ticket, Option<u64>)>,
+    /// See [`Ticket::since_us`], if it has begun to wait under another leader; else 0.
+    pub(crate) since_us: u64,
 }
 
 /// The earlier one of two times, of which there may be none.
@@ -181,14 +192,15 @@ impl State {
 }
 
 /// The waiting clients of one key, by their tickets.
-type Queue = BTreeMap<u64, Arc<Waiter>>;
+type Queue = BTreeMap<Ticket, Arc<Waiter>>;
 
 /// All clients that wait.
 #[derive(Default)]
 pub(crate) struct Blocked {
     /// How many; while it is 0 changes cost nothing.
     active: AtomicUsize,
-    tickets: AtomicU64,
+    /// The time of the latest ticket. It only rises, whatever the clock does.
+    latest_us: AtomicU64,
     registered: Mutex<Registered>,
 }
 
@@ -235,11 +247,11 @@ impl Blocked {
     }
 
     /// The first client after `ticket` that waits for a key.
-    pub(crate) fn next(&self, db: u16, key: &[u8], ticket: Option<u64>) -> Option<Arc<Waiter>> {
+    pub(crate) fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
         let registered = self.registered.lock();
         let queue = registered.by_key.get(&db)?.get(key)?;
-        let from = ticket.map_or(0, |ticket| ticket + 1);
-        queue.range(from..).next().map(|(_, waiter)| Arc::clone(waiter))
+        let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
+        queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
     }
 
     /// Begins a wait; the time after which its client has to be told, in milliseconds.
@@ -250,9 +262,9 @@ impl Blocked {
         request: BlockRequest<'_>,
     ) -> (Arc<Waiter>, Option<u64>) {
         let steady_ms = steady_ms();
-        let Waiting { client, db, protocol, seed, silent, before } = waiting;
+        let Waiting { client, db, protocol, seed, silent, before, since_us } = waiting;
         let (ticket, deadline_ms) = before.unwrap_or_else(|| {
-            let ticket = self.tickets.fetch_add(1, Ordering::AcqRel);
+            let ticket = Ticket { since_us: self.place(since_us), client: client.id };
             let end = steady_ms.saturating_add(request.timeout_ms);
             (ticket, (request.timeout_ms > 0).then_some(end))
         });
@@ -275,6 +287,16 @@ impl Blocked {
         self.add(&waiter);
         let wait_ms = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms));
         (waiter, wait_ms)
+    }
+
+    /// The time for a ticket: `since_us` unless that is 0, else one after all others.
+    fn place(&self, since_us: u64) -> u64 {
+        if since_us != 0 {
+            self.latest_us.fetch_max(since_us, Ordering::AcqRel);
+            return since_us;
+        }
+        self.latest_us.fetch_max(wall_clock_us(), Ordering::AcqRel);
+        self.latest_us.fetch_add(1, Ordering::AcqRel) + 1
     }
 
     fn add(&self, waiter: &Arc<Waiter>) {

@@ -296,7 +296,12 @@ impl Gate for Leader {
     fn replicas(&self) -> Vec<Replica> {
         let replicas = ["10.0.0.2:6379", "[::1]:7000"].into_iter().zip(*self.synced.lock());
         replicas
-            .map(|(address, synced)| Replica { address: address.into(), synced, idle_ms: 1500 })
+            .map(|(address, synced)| Replica {
+                address: address.into(),
+                announced: String::new(),
+                synced,
+                idle_ms: 1500,
+            })
             .collect()
     }
 

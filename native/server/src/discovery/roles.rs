@@ -1,8 +1,11 @@
 //! Whether a node calls itself a master or a replica, in HELLO, INFO and ROLE.
 
+use ferric_config::Announcement;
+
 use super::Service;
 use super::topology::Topology;
 use crate::context::Context;
+use crate::gate::Replica;
 
 /// The leader, as a replica describes it.
 pub(crate) struct Master {
@@ -17,7 +20,7 @@ pub(crate) struct Master {
 /// calls itself one only on the ports whose clients expect it.
 pub(crate) fn master_of(ctx: &Context<'_, '_>) -> Option<Master> {
     let (server, session) = (ctx.caller.server, &*ctx.caller.session);
-    let port: fn(&ferric_config::Announcement) -> u16 = match session.service {
+    let port: fn(&Announcement) -> u16 = match session.service {
         Service::Cluster => |it| it.cluster_port,
         Service::Monitored => |it| it.port,
         _ => return None,
@@ -29,4 +32,23 @@ pub(crate) fn master_of(ctx: &Context<'_, '_>) -> Option<Master> {
         host: master.announced.host,
         is_up: master.is_up,
     })
+}
+
+/// The followers, each with the host and port at which it serves clients like the calling one.
+pub(crate) fn replicas_of(ctx: &Context<'_, '_>) -> Vec<(String, u16, Replica)> {
+    let locate = |replica: Replica| {
+        let announced = Announcement::parse(&replica.announced).unwrap_or_default();
+        let (host, port) = match ctx.caller.session.service {
+            Service::Cluster => (announced.host, announced.cluster_port),
+            Service::Monitored => (announced.host, announced.port),
+            _ => {
+                let (host, port) = replica.host_and_port();
+                let port = port.parse().ok().filter(|port| *port != 0);
+                // One without any port still counts as a replica.
+                return Some((host.to_owned(), port.unwrap_or(announced.tls_port), replica));
+            }
+        };
+        (port != 0).then_some((host, port, replica))
+    };
+    ctx.caller.server.replicas().into_iter().filter_map(locate).collect()
 }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::{Member, Members};
 use crate::clients::Peer;
-use crate::gate::Gate;
+use crate::gate::{Gate, Replica};
 use crate::options::ServerOptions;
 use crate::session::Session;
 use crate::testing::{Fixture, local_peer};
@@ -85,6 +85,17 @@ impl Gate for Nodes {
 
     fn is_finalized(&self) -> bool {
         self.is_finalized
+    }
+
+    fn replicas(&self) -> Vec<Replica> {
+        let replica = |(address, announced): (&str, &str)| Replica {
+            address: address.into(),
+            announced: announced.into(),
+            synced: 8,
+            idle_ms: 0,
+        };
+        let replicas = [("b:0", "pub 6379 7379 26379 6380"), ("c:1234", "c 0 0 0 6380")];
+        replicas.into_iter().filter(|_| self.serves()).map(replica).collect()
     }
 
     fn members(&self) -> Option<Members> {
@@ -287,4 +298,17 @@ fn a_cluster_that_is_not_finalized_refuses_these_ports() {
     let refused =
         [PLAIN, CLUSTER, SENTINEL, DATA].map(|it| fixture.server.check_service(&peer(it)).is_err());
     assert_eq!(refused, [false, true, true, true]);
+}
+
+#[test]
+fn replicas_are_listed_with_a_port_that_the_client_can_use() {
+    let fixture = server(None, &[]);
+    Nodes::join(&fixture, 0, true);
+    for (port, role, info) in [
+        (PLAIN, "*2 *3 $1 b $4 6380 $1 8 *3 $1 c $4 1234 ", "slave0:ip=b,port=6380,"),
+        (DATA, "*1 *3 $3 pub $4 6379 ", "connected_slaves:1 slave0:ip=pub,port=6379,"),
+        (CLUSTER, "*1 *3 $3 pub $4 7379 ", "connected_slaves:1 slave0:ip=pub,port=7379,"),
+    ] {
+        Client::of(&fixture, port).expect(&[("ROLE", role), ("INFO replication", info)]);
+    }
 }

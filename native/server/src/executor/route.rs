@@ -13,9 +13,8 @@ use crate::control::Control;
 use crate::discovery::{Service, check_slots};
 use crate::forward::round::{Purpose, Question, RemoteWatch};
 use crate::forward::router::{Link, Route};
-use crate::forward::{
-    has_effects, is_cluster_wide, is_for_leader, is_solitary, waits_for_replicas,
-};
+use crate::forward::transaction::{check_divisible, cluster_wide_part, leaders_part};
+use crate::forward::{has_effects, is_for_leader, is_solitary, waits_for_replicas};
 use crate::gate::UNKNOWN;
 use crate::once;
 use crate::refusal::Refusal;
@@ -240,8 +239,7 @@ impl Batch<'_> {
             return self.forward_transaction(entry, args);
         }
         if entry.command.runs == Runs::ByParameter {
-            let shared = args[2..].chunks_exact(2).filter(|pair| is_cluster_wide(pair[0]));
-            let words: Vec<_> = args[..2].iter().chain(shared.flatten()).copied().collect();
+            let words = cluster_wide_part(args);
             return self.ask(entry, Question::Parameters, [(entry, &words[..])]);
         }
         self.session.begin_round(Purpose::Commands, entry);
@@ -292,6 +290,9 @@ impl Batch<'_> {
     }
 
     fn forward_transaction(&mut self, exec: &'static CommandEntry, args: Args<'_>) -> Ran {
+        if let Some(Err(text)) = self.session.multi().map(check_divisible) {
+            return self.fail(exec, text.as_bytes());
+        }
         if self.session.watching().is_some() {
             // The keys were watched while this node led.
             self.session.forward.watch = RemoteWatch::Lost;
@@ -306,6 +307,7 @@ impl Batch<'_> {
         for (entry, words) in
             multi.queue().filter(|(it, words)| is_whole || is_for_leader(it, words))
         {
+            let words = leaders_part(entry, words, self.server.config());
             self.session.forward.add(entry, &words);
             if registers {
                 self.register_reads(entry, &words);

@@ -24,6 +24,7 @@ pub(crate) mod router;
 mod slot;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transaction;
 mod wire;
 
 use std::sync::Arc;
@@ -41,8 +42,8 @@ pub use outbound::Outbound;
 ///
 /// [`Server::review_leader`]: crate::Server::review_leader
 pub const HEARTBEAT_MS: u64 = 100;
-/// After this much silence, a peer's blocked clients are given nothing, and a former leader's
-/// replies are no longer awaited.
+/// After this much silence, a peer's blocked clients are given nothing, a former leader's
+/// replies are no longer awaited, and a follower's tracking clients drop what they have cached.
 const SUSPECT_MS: u64 = 1000;
 
 /// Asks for a call of [`Endpoint::poll`]. It is called while locks are held, so it must not wait.

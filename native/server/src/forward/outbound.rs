@@ -23,6 +23,8 @@ pub struct Outbound {
     now_ms: u64,
     received_ms: u64,
     heartbeat_ms: u64,
+    /// The peer has been silent for [`SUSPECT_MS`].
+    is_suspect: bool,
     is_silent: bool,
 }
 
@@ -39,6 +41,7 @@ impl Outbound {
             now_ms,
             received_ms: now_ms,
             heartbeat_ms: now_ms,
+            is_suspect: false,
             is_silent: false,
         }
     }
@@ -46,7 +49,16 @@ impl Outbound {
     fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), Broken> {
         let sending = || Sending::now(server.config());
         match message {
-            Message::Reply { stream, stage, left, took_ns, timeout_ms, replies, extra } => {
+            Message::Reply {
+                stream,
+                stage,
+                left,
+                took_ns,
+                timeout_ms,
+                since_us,
+                replies,
+                extra,
+            } => {
                 // The client may be gone.
                 let Some(slot) = self.link.streams.lock().get(&stream).cloned() else {
                     return Ok(());
@@ -57,6 +69,7 @@ impl Outbound {
                         update.left = left as usize;
                     }
                     update.took_ns += took_ns;
+                    update.since_us = update.since_us.max(since_us);
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
                 });
             }
@@ -109,6 +122,7 @@ impl Outbound {
 impl Endpoint for Outbound {
     fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken> {
         (self.now_ms, self.received_ms) = (now_ms, now_ms);
+        self.is_suspect = false;
         let server = self.server.get().ok_or(Broken::Ended)?;
         let mut frames = std::mem::take(&mut self.frames);
         let handled = frames.receive(bytes, |message| self.handle(&server, message));
@@ -123,7 +137,13 @@ impl Endpoint for Outbound {
             self.link.outbox.push(Message::Heartbeat {});
             let server = self.server.get().ok_or(Broken::Ended)?;
             let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
-            let is_superseded = silence > SUSPECT_MS
+            let was_suspect = std::mem::replace(&mut self.is_suspect, silence > SUSPECT_MS);
+            let leads = || router.target().is_some_and(|it| Arc::ptr_eq(&it, &self.link));
+            if self.is_suspect && !was_suspect && leads() {
+                // Other clients may be changing keys. Nothing is cached again without a reply.
+                server.tracking().invalidate_all_here(Sending::now(server.config()));
+            }
+            let is_superseded = self.is_suspect
                 && router.has_other_leader(&self.link)
                 && !self.link.streams.lock().is_empty();
             self.is_silent = is_superseded || silence > router.timeout_ms();

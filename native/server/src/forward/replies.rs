@@ -6,7 +6,7 @@ use ferric_commands::table::{Flag, keys_of};
 use ferric_resp::Encoder;
 
 use super::round::{
-    Answer, Phase, Purpose, Question, RemoteWatch, Round, deadline_after, encode, with_first,
+    Answer, Phase, Purpose, Question, RemoteWatch, Round, Wait, deadline_after, encode, with_first,
 };
 use super::slot::Update;
 use super::wire::{Message, Stage};
@@ -50,13 +50,13 @@ impl Server {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.words());
             session.resume(None);
-            session.give_back(command, waiter.silent, waiter.deadline_ms);
+            session.give_back(command, waiter.silent, Wait::of(&waiter));
         }
         let (update, unblock) = match &session.forward.stream {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
             _ => return Resumed::Ready,
         };
-        let Update { stage, replies, left, took_ns, timeout_ms, extra } = update;
+        let Update { stage, replies, left, took_ns, timeout_ms, since_us, extra } = update;
         if !replies.is_empty() && session.forward.round.blocked.take().is_some() {
             self.invalidate_awaited_keys(session);
         }
@@ -74,7 +74,8 @@ impl Server {
             }
         }
         let round = &mut session.forward.round;
-        round.deadline_ms = deadline_after(timeout_ms).or(round.deadline_ms);
+        round.wait.deadline_ms = deadline_after(timeout_ms).or(round.wait.deadline_ms);
+        round.wait.since_us = round.wait.since_us.max(since_us);
         let resumed = match stage {
             Some(stage @ (Stage::Done | Stage::Declined | Stage::Closed | Stage::Lost)) => {
                 let unblock = unblock.or(session.forward.unblock);
@@ -148,7 +149,7 @@ impl Session {
         let reads = std::mem::take(&mut self.forward.reads);
         let repeats = !reads.is_empty();
         if repeats {
-            self.give_back(reads, false, None);
+            self.give_back(reads, false, Wait::default());
         }
         repeats
     }
@@ -228,7 +229,7 @@ fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<
             if round.is_chosen && round.answered == 0 {
                 session.client().tracking().choose();
             }
-            session.give_back(commands, round.is_silent, round.deadline_ms);
+            session.give_back(commands, round.is_silent, round.wait);
             Resumed::Ready
         }
     };

@@ -12,6 +12,7 @@ use super::router::Link;
 use super::slot::Slot;
 use super::wire::{Message, Stage};
 use crate::acl::Account;
+use crate::blocked::Waiter;
 use crate::clients::Transport;
 use crate::clock::steady_ms;
 use crate::server::Server;
@@ -89,7 +90,21 @@ pub(super) struct Round {
     pub is_tracked: bool,
     /// The leader has said that the command waits, and how to send it again if for a key.
     pub blocked: Option<Vec<u8>>,
+    pub wait: Wait,
+}
+
+/// What a blocked command keeps when it is sent to another leader.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wait {
     pub deadline_ms: Option<u64>,
+    /// See [`crate::blocked::Ticket`]; 0 if it has not been blocked.
+    pub since_us: u64,
+}
+
+impl Wait {
+    pub(super) fn of(waiter: &Waiter) -> Wait {
+        Wait { deadline_ms: waiter.deadline_ms, since_us: waiter.ticket.since_us }
+    }
 }
 
 impl Round {
@@ -252,7 +267,8 @@ impl Session {
         round.phase = if purpose == Purpose::Commands { Phase::Open } else { Phase::Full };
         (round.purpose, round.index, round.is_chosen) = (purpose, entry.index, is_chosen);
         (round.is_tracked, round.is_silent) = (is_tracked, self.reply_mode != ReplyMode::On);
-        round.deadline_ms = self.running.deadline_ms;
+        round.wait =
+            Wait { deadline_ms: self.running.deadline_ms, since_us: self.running.since_us };
     }
 
     /// Sends the round that has begun. Unless `wakes`, it waits for [`Server::flush_forwarded`].
@@ -267,7 +283,8 @@ impl Session {
             is_transaction: round.purpose == Purpose::Question(Question::Transaction),
             is_login: round.purpose == Purpose::Question(Question::Login),
             watch: self.forward.watch,
-            timeout_ms: time_until(round.deadline_ms),
+            timeout_ms: time_until(round.wait.deadline_ms),
+            since_us: round.wait.since_us,
             commands: &round.bytes,
         });
         if !is_sent {
@@ -321,9 +338,9 @@ impl Session {
     }
 
     /// Has commands that did not run dispatched again.
-    pub(crate) fn give_back(&mut self, commands: Vec<u8>, is_silent: bool, deadline: Option<u64>) {
+    pub(super) fn give_back(&mut self, commands: Vec<u8>, is_silent: bool, wait: Wait) {
         self.command_done();
-        self.running.deadline_ms = deadline;
+        (self.running.deadline_ms, self.running.since_us) = (wait.deadline_ms, wait.since_us);
         if is_silent && self.reply_mode == ReplyMode::On {
             self.reply_mode = ReplyMode::Skip;
         }

@@ -15,6 +15,7 @@ pub(super) struct Update {
     pub left: usize,
     pub took_ns: u64,
     pub timeout_ms: u64,
+    pub since_us: u64,
     pub extra: Vec<u8>,
 }
 

@@ -104,7 +104,8 @@ choice!(Interest: Interest::Channel, Interest::Pattern, Interest::Shard, Interes
 macro_rules! messages {
     ($($(#[$doc:meta])* $tag:literal $name:ident { $($field:ident: $type:ty),* })*) => {
         /// A stream is one client of the entry node, and has that client's ID. A `timeout_ms` is
-        /// what is left for a command that has been blocked before, or 0.
+        /// what is left for a command that has been blocked before, and `since_us` its place
+        /// among the blocked ones. Both are 0 otherwise.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(super) enum Message<'a> {
             $($(#[$doc])* $name { $($field: $type),* }),*
@@ -149,7 +150,7 @@ messages! {
     /// Begins a round. A transaction comes without its MULTI.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
-        commands: &'a [u8]
+        since_us: u64, commands: &'a [u8]
     }
     /// The client has taken its replies.
     5 Resume { stream: u64 }
@@ -162,8 +163,8 @@ messages! {
     32 Status { role: Role, leadership: u64 }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     33 Reply {
-        stream: u64, stage: Stage, left: u64, took_ns: u64, timeout_ms: u64, replies: &'a [u8],
-        extra: &'a [u8]
+        stream: u64, stage: Stage, left: u64, took_ns: u64, timeout_ms: u64, since_us: u64,
+        replies: &'a [u8], extra: &'a [u8]
     }
     /// The users and cluster-wide settings.
     34 Catalog { encoded: &'a [u8] }

@@ -14,7 +14,7 @@ use crate::control::Control;
 use crate::executor::{Next, Progress};
 use crate::forward::Broken;
 use crate::forward::mesh::client_id;
-use crate::forward::round::{RemoteWatch, deadline_after, encode, time_until};
+use crate::forward::round::{RemoteWatch, Wait, deadline_after, encode, time_until};
 use crate::forward::wire::{Message, Stage};
 use crate::server::Server;
 use crate::session::Session;
@@ -158,8 +158,15 @@ impl Inbound {
     }
 
     pub(super) fn begin_round(&mut self, message: Message<'_>) -> Result<(), Broken> {
-        let Message::Run { stream: id, is_transaction, is_login, watch, timeout_ms, commands } =
-            message
+        let Message::Run {
+            stream: id,
+            is_transaction,
+            is_login,
+            watch,
+            timeout_ms,
+            since_us,
+            commands,
+        } = message
         else {
             return Err(Broken::Malformed);
         };
@@ -178,6 +185,7 @@ impl Inbound {
         }
         session.forward.is_recalled = false;
         session.running.deadline_ms = deadline_after(timeout_ms);
+        session.running.since_us = since_us;
         (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);
         if !commands.is_empty() {
             self.execute(id, commands);
@@ -248,12 +256,12 @@ impl Inbound {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(session) = &mut stream.session else { return };
         if std::mem::take(&mut session.forward.is_declined) {
-            let (rest, deadline) = (session.input.decoder.pending(), session.running.deadline_ms);
-            let rest = rest.to_vec();
+            let (rest, running) = (session.input.decoder.pending().to_vec(), &session.running);
+            let wait = Wait { deadline_ms: running.deadline_ms, since_us: running.since_us };
             stream.state = State::Idle;
             // First, so that the entry node does not send them straight back.
             self.announce();
-            self.reply(id, Stage::Declined, &rest, deadline);
+            self.reply(id, Stage::Declined, &rest, Some(wait));
             if let Some(Stream { session: Some(session), .. }) = self.streams.get_mut(&id) {
                 session.input.decoder = Decoder::new();
                 session.set_multi(None);
@@ -285,15 +293,24 @@ impl Inbound {
         }
     }
 
-    fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], deadline_ms: Option<u64>) {
+    fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], wait: Option<Wait>) {
         let (mut replies, mut left, mut took) = (&mut Vec::new(), 0, Duration::ZERO);
         if let Some(stream) = self.streams.get_mut(&id) {
             left = stream.session.as_ref().map_or(0, |it| it.input.decoder.buffered() as u64);
             (replies, took) = (&mut stream.replies, std::mem::take(&mut stream.took));
         }
+        let Wait { deadline_ms, since_us } = wait.unwrap_or_default();
         let (took_ns, timeout_ms) = (took.as_nanos() as u64, time_until(deadline_ms));
-        let message =
-            Message::Reply { stream: id, stage, left, took_ns, timeout_ms, replies, extra };
+        let message = Message::Reply {
+            stream: id,
+            stage,
+            left,
+            took_ns,
+            timeout_ms,
+            since_us,
+            replies,
+            extra,
+        };
         self.outbox.push(message);
         replies.clear();
         replies.shrink_to(KEPT_REPLIES);
@@ -324,7 +341,7 @@ impl Inbound {
                 let mut command = Vec::new();
                 let waiter = session.blocked();
                 waiter.inspect(|waiter| encode(&mut command, &waiter.command.words()));
-                blocked = Some((command, waiter.and_then(|waiter| waiter.deadline_ms)));
+                blocked = Some((command, waiter.map(|waiter| Wait::of(waiter))));
                 (stream.state, timeout_ms) = (State::Blocked, ms);
                 session.on_unblocked(Box::new(wake)).is_some()
             }
@@ -336,8 +353,8 @@ impl Inbound {
         // The clock is in whole milliseconds, and a wait must not end early.
         stream.timer = timeout_ms.map(|ms| self.now_ms.saturating_add(ms).saturating_add(1));
         self.timers.extend(stream.timer.map(|at| (at, id)));
-        if let Some((command, deadline_ms)) = blocked {
-            self.reply(id, Stage::Blocked, &command, deadline_ms);
+        if let Some((command, wait)) = blocked {
+            self.reply(id, Stage::Blocked, &command, wait);
         }
     }
 

@@ -319,3 +319,79 @@ fn wait_does_not_vouch_for_writes_that_a_failed_leader_may_have_lost() {
     world.change_leader(0, false);
     assert!(client.run(&mut world, "WAIT 0 0").contains("may have been lost"));
 }
+
+#[test]
+fn a_follower_refuses_a_transaction_that_changes_the_connection_before_a_data_command() {
+    let (mut world, [mut leader, mut client]) = start([0, 1]);
+    assert_eq!(leader.run(&mut world, "ACL SETUSER u on >p +@all ~u:*"), "OK");
+    for (command, name) in [
+        ("AUTH u p", "AUTH"),
+        ("HELLO 3", "HELLO"),
+        ("CLIENT TRACKING ON", "CLIENT TRACKING"),
+        ("SUBSCRIBE c", "SUBSCRIBE"),
+    ] {
+        let replies = client.run(&mut world, &format!("MULTI; {command}; SET a 1; EXEC"));
+        let refusal = "OK; QUEUED; QUEUED; EXECABORT Transaction discarded because a follower";
+        assert!(replies.starts_with(&format!("{refusal} cannot run {name} before")), "{replies}");
+        assert_eq!(client.run(&mut world, "GET a; ACL WHOAMI"), "nil; default");
+    }
+    let replies = client.run(&mut world, "MULTI; SET a 1; AUTH u p; EXEC; ACL WHOAMI");
+    assert_eq!(replies, "OK; QUEUED; QUEUED; [OK OK]; u");
+}
+
+#[test]
+fn a_config_set_in_a_transaction_sets_local_parameters_on_its_own_node() {
+    let (mut world, [mut leader, mut client]) = start([0, 1]);
+    let set = |events: &str, bytes: u32| {
+        format!("MULTI; CONFIG SET notify-keyspace-events {events} maxmemory-clients {bytes}; EXEC")
+    };
+    assert_eq!(client.run(&mut world, &set("Kl", 77_000_000)), "OK; QUEUED; [OK]");
+    assert!(client.run(&mut world, &set("?", 88_000_000)).contains("[ERR"));
+    let get = "CONFIG GET notify-keyspace-events; CONFIG GET maxmemory-clients";
+    let expected = |bytes| format!("[notify-keyspace-events lK]; [maxmemory-clients {bytes}]");
+    assert_eq!(client.run(&mut world, get), expected(77_000_000));
+    assert_eq!(leader.run(&mut world, get), expected(0));
+}
+
+#[test]
+fn blocked_clients_keep_their_order_through_transfers() {
+    let (mut world, mut workers) = start([2, 0, 1, 2, 1, 0]);
+    for worker in &mut workers {
+        assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");
+    }
+    for leader in [1, 2] {
+        world.change_leader(leader, true);
+        for worker in workers.iter_mut().rev() {
+            assert_eq!(worker.receive(&mut world, 1), "(waiting)");
+        }
+    }
+    assert_eq!(Client::socket(&world, 0).run(&mut world, "RPUSH jobs 0 1 2 3 4 5"), "6");
+    for (number, worker) in workers.iter_mut().enumerate() {
+        assert_eq!(worker.receive(&mut world, 1), format!("[jobs {number}]"));
+    }
+}
+
+#[test]
+fn tracking_clients_drop_their_cache_after_a_second_without_the_leader() {
+    let (mut world, [mut reader]) = start([1]);
+    reader.run(&mut world, "HELLO 3");
+    assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON; GET k"), "OK; nil");
+    world.pipe(1, 2).is_stalled = true;
+    world.pass(1200);
+    assert_eq!(reader.receive(&mut world, 1), "(waiting)", "only another follower is silent");
+    cut_off(&mut world, 1);
+    world.pass(1200);
+    assert_eq!(reader.receive(&mut world, 1), "[invalidate nil]");
+    world.pass(1000);
+    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+}
+
+#[test]
+fn a_leader_suspends_expiry_while_it_is_drained() {
+    let world = World::new();
+    let server = &world.servers[0];
+    let drain = server.drain(Duration::from_secs(120)).expect("no command is running");
+    assert_eq!(server.engine().expiry_holds(), 1);
+    drop(drain);
+    assert_eq!(server.engine().expiry_holds(), 0);
+}

@@ -168,7 +168,9 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         let Some((entry, words)) = queue.next() else { break };
         if let Some(replies) = answered.as_mut().filter(|_| is_for_leader(entry, &words)) {
             let reply = replies.next().unwrap_or(b"-ERR internal error\r\n");
-            if entry.command.runs != Runs::Node {
+            // This node has yet to set its own parameters of a CONFIG SET.
+            let has_rest = entry.command.runs == Runs::ByParameter && reply.starts_with(b"+");
+            if entry.command.runs != Runs::Node && !has_rest {
                 ctx.reply.raw(reply);
                 continue;
             }
