@@ -323,7 +323,10 @@ impl Batch<'_> {
     fn finish_answered(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         let Some(answer) = &self.session.running.answer else { return self.execute(entry, args) };
         let is_revoked = answer.is_revoked;
+        let is_transaction = answer.question == Question::Transaction;
+        let refusal = is_transaction.then(|| answer.exec_refusal()).flatten();
         let final_reply = match answer.question {
+            _ if refusal.is_some() => refusal.as_deref(),
             Question::Login => None,
             Question::Parameters => Some(&answer.replies[..]).filter(|it| it.starts_with(b"-")),
             Question::Transaction => {

@@ -401,6 +401,15 @@ impl Answer {
         rest
     }
 
+    /// The reply to EXEC if the leader has refused one of the transaction's commands. The client
+    /// was told that all were queued, so it names the cause, as for a refusal of EXEC itself.
+    pub(crate) fn exec_refusal(&self) -> Option<Vec<u8>> {
+        let queued = &self.replies[..self.replies.len() - self.exec_reply().len()];
+        let mut lines = queued.split_inclusive(|byte| *byte == b'\n');
+        let cause = lines.find_map(|line| line.strip_prefix(b"-"))?;
+        Some([b"-EXECABORT Transaction discarded because of: ", cause].concat())
+    }
+
     /// If the leader was asked about this token: the name of its user, if it is valid.
     pub(crate) fn holder_of(&self, token: &[u8]) -> Option<Option<&[u8]>> {
         let is_asked = self.question == Question::Login

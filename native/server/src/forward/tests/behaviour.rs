@@ -395,3 +395,13 @@ fn a_leader_suspends_expiry_while_it_is_drained() {
     drop(drain);
     assert_eq!(server.engine().expiry_holds(), 0);
 }
+
+#[test]
+fn a_transaction_that_the_leader_refuses_names_the_cause() {
+    let (mut world, [mut leader, mut client]) = start([0, 1]);
+    assert_eq!(client.run(&mut world, "SET a 1; MULTI; SET b 2"), "OK; OK; QUEUED");
+    assert_eq!(leader.run(&mut world, "CONFIG SET maxmemory 1"), "OK");
+    let reply = client.run(&mut world, "EXEC");
+    assert!(reply.starts_with("EXECABORT Transaction discarded because of: OOM"), "{reply}");
+    assert_eq!(client.run(&mut world, "GET b"), "nil");
+}
