@@ -225,7 +225,8 @@ impl Engine for Real {
     }
 
     fn end_of(&self, frame: &FrameAt) -> u64 {
-        frame.address + frame.len
+        // A command that flushes depends on the whole open frame, with its padding.
+        (frame.address + frame.len).next_multiple_of(4096)
     }
 
     fn written_position(&self) -> u64 {
