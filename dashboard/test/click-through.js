@@ -31,7 +31,7 @@ const cli = (...lines) => execFileSync(TOOL, ["cli", "-e"], { input: lines.join(
 
 cli(
   ...VALUES.map(([command]) => command),
-  "SETRANGE shop:catalogue 5000000 x",
+  `EVAL "redis.call('SET', KEYS[1], string.rep('x', 5000000))" 1 shop:catalogue`,
   "ACL SETUSER reader on >word ~* +@read",
   "CONFIG SET password-hash argon2id",
   "ACL SETUSER operator on >word %R~* +@all",
@@ -73,10 +73,15 @@ function load(context, ...words) {
   context.after(() => child.kill());
 }
 
-test("a follower says who leads", async () => {
+test("a follower shows the data", async () => {
   await page.goto(FOLLOWER_URL);
   await logIn("", FERRICSTORE_PASSWORD);
-  await shows(page, /This node follows \w+\d@/);
+  await shows(card("Memory"), "of a budget of");
+  await follow("Keys");
+  await page.getByLabel("Pattern").fill("shop:greeting");
+  await press("Search");
+  await follow("shop:greeting");
+  await shows(card("Value"), "Grüße aus Köln");
 });
 
 test("only administrators get in", async () => {

@@ -408,7 +408,7 @@ fn a_version_from_the_future_is_refused_by_name() {
             other => panic!("{:?}", other.err()),
         }
     };
-    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 5"));
+    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 6"));
     assert!(reason(&disk::segments(&sample.io)[1], 12, 12..64).contains("version 2"));
 }
 

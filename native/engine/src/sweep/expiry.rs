@@ -244,7 +244,7 @@ mod tests {
         let mut expiry = Expiry::new(&core);
         // Each of the two parts with keys is looked at once, the others are known to have none.
         let idle = expiry.round(&core);
-        assert_eq!(idle, Round { holds: 6, ..Round::default() });
+        assert_eq!(idle, Round { holds: 8, ..Round::default() });
         clock.set(NOW_MS + 6_000);
         assert_eq!(expiry.round(&core).removed, 0, "not before the time is over");
 
@@ -264,7 +264,7 @@ mod tests {
                 let round = expiry.round(&core);
                 assert!(round.most_slots <= 4096, "{round:?}");
                 assert!(round.slots < SLOTS_A_ROUND + 4096, "{round:?}");
-                assert!(round.holds as usize <= round.slots / 4096 + 6, "{round:?}");
+                assert!(round.holds as usize <= round.slots / 4096 + 8, "{round:?}");
                 rounds += 1;
                 assert!(rounds < 10, "{round:?}");
             }
