@@ -1,7 +1,8 @@
 //! Measuring one workload on one server.
 
+use std::io::Write;
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ferric_harness::machine::cpu_seconds;
@@ -107,7 +108,13 @@ fn redis_benchmark(
     words: &[&str],
     requests: u64,
 ) -> Result<[f64; 2], Failure> {
-    let output = Command::new("redis-benchmark")
+    // It ignores -d in a command of ours. The last argument is read from standard input, because a
+    // large one exceeds the system's limit.
+    let value = "x".repeat(load.value as usize);
+    let mut words: Vec<&str> =
+        words.iter().map(|&word| if word == "__data__" { &value } else { word }).collect();
+    let piped = words.pop_if(|last| *last == value);
+    let mut child = Command::new("redis-benchmark")
         .args([
             "-h",
             "127.0.0.1",
@@ -118,9 +125,16 @@ fn redis_benchmark(
         .args(if load.tls_port.is_some() { &["--tls", "--insecure"][..] } else { &[] })
         .args(["-P", &load.pipeline.to_string(), "-c", &load.clients.to_string()])
         .args(["-n", &requests.to_string(), "-r", &load.keys().to_string()])
-        .args(["-d", &load.value.to_string()])
+        .args(piped.map(|_| "-x"))
         .args(words)
-        .output()?;
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    if let Some((mut stdin, piped)) = child.stdin.take().zip(piped) {
+        stdin.write_all(piped.as_bytes())?;
+    }
+    let output = child.wait_with_output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() || text.contains("rror from server") {
