@@ -2,7 +2,7 @@ defmodule FerricStore.ClusterReopenTest do
   # The cluster process and its store have global names.
   use ExUnit.Case, async: false
   import FerricStore.Test.Stores
-  alias FerricStore.{Cluster, Server, Store}
+  alias FerricStore.{Cluster, Native, Server, Store}
   alias FerricStore.Embedded.Session
   alias FerricStore.Test.Client
 
@@ -29,10 +29,14 @@ defmodule FerricStore.ClusterReopenTest do
   end
 
   defp reopen do
-    %{term: term} = Cluster.status()
+    handle = Store.handle(FerricStore)
+    generation = fn -> Native.scrub_status(handle).generation end
+    before = generation.()
     send(Cluster, :ferric_reopen)
 
-    wait_until(fn -> match?(%{standing: :leader, term: new} when new > term, Cluster.status()) end)
+    # Closing is a generation, too. The published term can lag, so it does not show a reopening.
+    wait_until(fn -> generation.() >= before + 2 end)
+    wait_until(fn -> Cluster.standing() == :leader end)
   end
 
   test "connections, waits and subscriptions outlive the engine", %{port: port} do
