@@ -529,7 +529,7 @@ impl<'c> Batch<'c> {
     ) -> Next {
         let offered = feed.remaining();
         loop {
-            ahead.step(&mut self.access, self.session.db(), self.server.shards());
+            ahead.step(&mut self.access, self.session.db(), self.server.shards(), feed.remaining());
             match feed.next() {
                 Step::Command => {}
                 Step::Incomplete { .. } => return Next::Read,

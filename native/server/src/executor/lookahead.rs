@@ -28,37 +28,26 @@ const MAX_KEY: usize = 256;
 pub(super) struct Lookahead<'d, 'b> {
     feed: Feed<'d, 'b>,
     input: &'b [u8],
-    /// Commands that the executor has begun, and those that `feed` has handed out.
+    /// Commands that the executor has begun.
     begun: usize,
-    decoded: usize,
     /// The value of `begun` at which there is something to do.
     next_look: usize,
-    /// The key space fits the processor's caches.
-    is_small: bool,
-    /// The commands of the current window.
-    upcoming: SmallVec<[Upcoming<'b>; WINDOW]>,
+    /// There are no further keys, or the key space fits the processor's caches.
+    skips_keys: bool,
 }
 
 impl<'d, 'b> Lookahead<'d, 'b> {
     /// Through `input`, which `feed` hands out.
     pub(super) fn new(feed: Feed<'d, 'b>, input: &'b [u8]) -> Lookahead<'d, 'b> {
         let next_look = if input.len() < MIN_INPUT { NEVER } else { 0 };
-        Lookahead {
-            feed,
-            input,
-            begun: 0,
-            decoded: 0,
-            next_look,
-            is_small: false,
-            upcoming: SmallVec::new(),
-        }
+        Lookahead { feed, input, begun: 0, next_look, skips_keys: false }
     }
 
-    /// To be called before each command.
+    /// To be called before each command, with the bytes of input that are left.
     #[inline]
-    pub(super) fn step(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
+    pub(super) fn step(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
         if self.begun == self.next_look {
-            self.look(access, db, shards);
+            self.look(access, db, shards, left);
         }
         self.begun += 1;
     }
@@ -70,42 +59,51 @@ impl<'d, 'b> Lookahead<'d, 'b> {
 
     /// Prefetches keys before the first command of a window, and elements after it: only then is
     /// it known whether the pipeline works on a large collection, and is that locked.
-    fn look(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
-        if !self.begun.is_multiple_of(WINDOW) {
+    fn look(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
+        if self.begun.is_multiple_of(WINDOW) {
+            self.next_look = self.begun + 1;
+            self.skips_keys = self.skips_keys || !access.is_large(db);
+            if !self.skips_keys {
+                self.prefetch_keys(access, db, shards);
+            }
+        } else {
             self.next_look = self.begun.next_multiple_of(WINDOW);
             if access.has_large_object() {
-                self.decode_window();
-                access.prefetch_elements(&self.upcoming);
+                prefetch_elements(access, &self.input[self.input.len().saturating_sub(left)..]);
             }
-            return;
         }
-        self.next_look = self.begun + 1;
-        self.upcoming.clear();
-        self.is_small = self.is_small || !access.is_large(db);
-        if self.is_small {
-            return;
+    }
+
+    fn prefetch_keys(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
+        let mut hints: SmallVec<[Hint; WINDOW]> = SmallVec::new();
+        for _ in 0..WINDOW {
+            if !matches!(self.feed.next(), Step::Command) {
+                self.skips_keys = true;
+                break;
+            }
+            if let Some(key) = self.feed.args().get(1).filter(|key| key.len() <= MAX_KEY) {
+                hints.push(access.key(db, slot::shard_of(key, shards), key).into());
+            }
         }
-        self.decode_window();
-        let runs = self.upcoming.chunk_by(|one, other| one.key == other.key);
-        let keys = runs.map(|run| access.key(db, slot::shard_of(run[0].key, shards), run[0].key));
-        let hints: SmallVec<[Hint; WINDOW]> = keys.map(Hint::from).collect();
         access.warm_up(&hints);
         // What is on disk is noted when a command stops for it: then in the order of need.
         drop(access.take_missing());
     }
+}
 
-    /// Adds the commands of the current window that have not begun to `upcoming`.
-    fn decode_window(&mut self) {
-        let end = (self.begun + 1).next_multiple_of(WINDOW);
-        while self.decoded < end && matches!(self.feed.next(), Step::Command) {
-            self.decoded += 1;
-            if self.decoded > self.begun {
-                self.upcoming.extend(upcoming(self.feed.args(), self.input));
-            }
+/// Decodes the commands once more, so that pipelines on plain keys pay nothing for this.
+fn prefetch_elements(access: &Access<'_>, input: &[u8]) {
+    let mut decoder = Decoder::new();
+    let mut feed = decoder.feed(input, &Limits::authenticated());
+    let mut commands: SmallVec<[Upcoming<'_>; WINDOW]> = SmallVec::new();
+    for _ in 1..WINDOW {
+        if !matches!(feed.next(), Step::Command) {
+            break;
         }
-        // What follows is incomplete or invalid. The executor stops there too.
-        self.decoded = self.decoded.max(end);
+        commands.extend(upcoming(feed.args(), input));
     }
+    feed.discard();
+    access.prefetch_elements(&commands);
 }
 
 /// The arguments that may be a key and elements. An inline command has none: they are copies.
