@@ -23,7 +23,7 @@ defmodule FerricStore.Application do
     children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
 
     # If one of them dies, those that were started after it hold its sessions and have to go with it. Until its cluster
-    # is finalized, the store of a node ends whenever another one takes the lead.
+    # is finalized, the store of a node ends whenever the leader changes.
     often = if clustered?(), do: [max_restarts: 60, max_seconds: 60], else: []
     options = [strategy: :rest_for_one, name: FerricStore.Supervisor] ++ often
 
