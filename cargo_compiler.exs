@@ -192,6 +192,7 @@ defmodule Mix.Tasks.Compile.Cargo do
       `.sha256` file beside it. `scripts/package` makes both
     * `FERRIC_PROFILE=quick` - builds a slower library in less than half the time
     * `FERRIC_PORTABLE=1` - on Linux, selects the code that other systems use
+    * `FERRIC_S3=1` - adds the S3 client, which `s3://` locations need
   """
 
   use Mix.Task.Compiler
@@ -228,7 +229,7 @@ defmodule Mix.Tasks.Compile.Cargo do
     c = ~r/^((HOST_|TARGET_)?(CC|CFLAGS|AR)(_|$)|MACOSX_DEPLOYMENT_TARGET$|SDKROOT$)/
 
     for {name, value} <- Enum.sort(environment),
-        name in ~w(FERRIC_PROFILE FERRIC_PORTABLE) or name =~ rust or name =~ c,
+        name in ~w(FERRIC_PROFILE FERRIC_PORTABLE FERRIC_S3) or name =~ rust or name =~ c,
         into: "",
         do: "#{name}=#{value}\n"
   end
@@ -355,10 +356,16 @@ defmodule Mix.Tasks.Compile.Cargo do
   end
 
   defp features do
-    case System.get_env("FERRIC_PORTABLE", "") do
-      "1" -> {:ok, ~w(--features portable)}
+    with {:ok, portable} <- feature("FERRIC_PORTABLE", "portable"),
+         {:ok, s3} <- feature("FERRIC_S3", "s3"),
+         do: {:ok, portable ++ s3}
+  end
+
+  defp feature(variable, name) do
+    case System.get_env(variable, "") do
+      "1" -> {:ok, ["--features", name]}
       off when off in ["", "0"] -> {:ok, []}
-      other -> {:error, "FERRIC_PORTABLE must be 1 or 0, not #{inspect(other)}"}
+      other -> {:error, "#{variable} must be 1 or 0, not #{inspect(other)}"}
     end
   end
 

@@ -8,7 +8,7 @@ defmodule FerricStore.MixProject do
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all.
   @crates ~w(bucket cluster commands config consensus engine load lua net nif rdb resp
-             server tools values volumes)
+             s3 server tools values volumes)
 
   # Serving HTTP needs the first two. The others have adapters in lib/ferricstore/adapters, which
   # check the version themselves: a requirement here would also bind applications that use the

@@ -50,6 +50,7 @@ defmodule FerricStore.Store do
     port: 0,
     unix_socket: nil,
     parameters: [],
+    s3: [],
     segment_size: 64 * 1024 * 1024,
     databases: 16,
     max_memory: 0,
@@ -100,6 +101,9 @@ defmodule FerricStore.Store do
     * `:parameters` - initial `CONFIG SET` parameters as pairs of strings, such as
       `{"maxmemory", "1gb"}` and `{"maxmemory-policy", "allkeys-lru"}`. For listener parameters such
       as `tls-port`, this only sets what `CONFIG GET` reports
+    * `:s3` - how to reach `s3://` locations: the `FERRICSTORE_S3_*` settings as a keyword list, such
+      as `[region: "eu-west-1", access_key_id: id, secret_access_key: key]`. Needs a build with
+      `FERRIC_S3=1`
     * `:cluster` - makes the store a node of a cluster. See `FerricStore.Cluster.Member`
     * `:clustered` - whether the store belongs to this server's `FerricStore.Cluster`
     * `:background` - whether to return before recovery finishes. The store is usable once `await/2`
@@ -567,6 +571,7 @@ defmodule FerricStore.Store do
     data_dir = options[:data_dir] || raise ArgumentError, "FerricStore needs a data_dir: option"
     if data_dir in ["", []], do: raise(ArgumentError, "data_dir: must not be empty")
     options = options |> Map.new() |> Map.update!(:max_memory, &memory_budget/1)
+    options = Map.update!(options, :s3, &s3_settings/1)
 
     place =
       if data_dir == :memory,
@@ -575,6 +580,16 @@ defmodule FerricStore.Store do
 
     version = to_string(Application.spec(:ferricstore, :vsn))
     options |> Map.merge(place) |> Map.put(:version, version)
+  end
+
+  # The message must not show the options, since they include the credentials.
+  defp s3_settings(options) do
+    plain? = fn {_name, value} -> is_binary(value) or is_atom(value) end
+
+    unless Keyword.keyword?(options) and Enum.all?(options, plain?),
+      do: raise(ArgumentError, "s3: must be a keyword list of strings, atoms and booleans")
+
+    for {name, value} <- options, value != nil, do: {to_string(name), to_string(value)}
   end
 
   defp memory_budget(bytes) when is_integer(bytes) and bytes >= 0, do: bytes

@@ -101,6 +101,13 @@ defmodule FerricStore.Config.Environment do
     ]
   end
 
+  defp s3(values) do
+    for {key, value} <- Enum.sort(values),
+        "s3_" <> name <- [Atom.to_string(key)],
+        value != nil,
+        do: {String.to_atom(name), value}
+  end
+
   defp unix_socket_access(%{unix_socket_perm: octal, unix_socket_group: group}) do
     access = [unix_socket_mode: octal && String.to_integer(octal, 8), unix_socket_group: group]
     Enum.reject(access, &is_nil(elem(&1, 1)))
@@ -118,6 +125,7 @@ defmodule FerricStore.Config.Environment do
         compression: values.compression,
         merge_rate: values.merge_rate,
         scrub_interval: values.scrub_interval,
+        s3: s3(values),
         password: values.password,
         acl_file: values.acl_file,
         disabled_commands: values.disabled_commands || [],

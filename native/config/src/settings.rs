@@ -1,5 +1,7 @@
 //! The validated settings of one server.
 
+use ferric_bucket::S3Options;
+
 use crate::announcement::Announcement;
 use crate::cluster::{Cluster, PUBLIC_COOKIE};
 use crate::environment::Environment;
@@ -44,6 +46,7 @@ impl Settings {
             Settings { values, parameters: Vec::new(), cluster: None, warnings: Vec::new() };
         settings.cluster = Cluster::of(&settings, env)?;
         settings.check_ports(env)?;
+        settings.s3_options()?;
         settings.parameters = settings.collect_parameters(env);
         settings.warnings = settings.collect_warnings(env);
         Ok(settings)
@@ -73,6 +76,18 @@ impl Settings {
             value => table::get(name).kind.show(value),
         };
         Announcement::of(text, self.cluster.as_ref().map_or("", |cluster| &cluster.own.host))
+    }
+
+    /// How to reach `s3://` locations.
+    ///
+    /// # Errors
+    /// A sentence about settings that contradict each other, which [`Settings::load`] refuses.
+    pub fn s3_options(&self) -> Result<S3Options, String> {
+        let given = self.values.iter().filter(|(_, value)| *value != Value::None);
+        let pairs: Vec<_> = given
+            .filter_map(|(it, value)| Some((it.name.strip_prefix("s3-")?, it.kind.show(value))))
+            .collect();
+        S3Options::from_pairs(pairs.iter().map(|(name, value)| (*name, value.as_str())))
     }
 
     fn is_distributed(&self) -> bool {

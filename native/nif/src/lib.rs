@@ -22,4 +22,10 @@ mod tls;
 mod waiting;
 
 // A module that code reloading leaves alone: see lib/ferricstore/native/library.ex.
-rustler::init!("ferricstore_nif");
+fn load(_env: rustler::Env<'_>, _info: rustler::Term<'_>) -> bool {
+    #[cfg(feature = "s3")]
+    ferric_s3::register();
+    true
+}
+
+rustler::init!("ferricstore_nif", load = load);

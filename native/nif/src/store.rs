@@ -110,6 +110,7 @@ struct OpenOptions {
     port: u16,
     unix_socket: Option<String>,
     parameters: Vec<(String, String)>,
+    s3: Vec<(String, String)>,
     segment_size: u64,
     max_memory: u64,
     compression: Atom,
@@ -283,6 +284,8 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
         mode if mode == atoms::r#async() => Durability::Async { interval: ASYNC_INTERVAL },
         _ => return Err((atoms::config(), "durability must be :quorum or :async".into())),
     };
+    let s3 = options.s3.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let s3 = ferric_bucket::S3Options::from_pairs(s3).map_err(|why| (atoms::config(), why))?;
     let mut engine = Options::new(&options.data_dir, disk(options.io)?);
     engine.shards = shards(options.shards);
     engine.durability = durability;
@@ -304,6 +307,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
         port: options.port,
         unix_socket: options.unix_socket,
         parameters: options.parameters,
+        s3,
         data_dir: options.data_dir,
         durability,
         version: options.version,

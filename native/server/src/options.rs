@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ferric_bucket::S3Options;
 use ferric_engine::Durability;
 
 /// The Redis version whose command set this is; what clients look at to know what they may use.
@@ -32,6 +33,8 @@ pub struct ServerOptions {
     /// more of, for CONFIG GET: the ones of TLS. Each `user` is a line as in the file of users, without that word: it
     /// holds whatever the file says.
     pub parameters: Vec<(String, String)>,
+    /// How to reach `s3://` locations.
+    pub s3: S3Options,
     /// The data directory.
     pub data_dir: String,
     /// When replies are sent; [`crate::Server::open`] takes it from the engine, whatever is given here.
@@ -53,6 +56,7 @@ impl Default for ServerOptions {
             port: 0,
             unix_socket: None,
             parameters: Vec::new(),
+            s3: S3Options::default(),
             data_dir: String::new(),
             durability: Durability::Quorum,
             version: env!("CARGO_PKG_VERSION").to_owned(),

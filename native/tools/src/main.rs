@@ -42,6 +42,8 @@ const FAILED: u8 = 2;
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {
+    #[cfg(feature = "s3")]
+    ferric_s3::register();
     let words: Vec<_> = std::env::args_os().skip(1).collect();
     let name = words.first().and_then(|name| name.to_str()).unwrap_or_default();
     let outcome = match name {

@@ -70,6 +70,12 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :lz4,
              merge_rate: 134_217_728,
              scrub_interval: 86_400,
+             s3: [
+               addressing: :auto,
+               encryption: :bucket,
+               instance_credentials: false,
+               region: "us-east-1"
+             ],
              password: nil,
              acl_file: nil,
              disabled_commands: [],
@@ -159,6 +165,7 @@ defmodule FerricStore.Config.EnvironmentTest do
                "FERRICSTORE_COMPRESSION" => "zstd",
                "FERRICSTORE_MERGE_RATE" => "5M",
                "FERRICSTORE_SCRUB_INTERVAL" => "3600",
+               "FERRICSTORE_S3_REGION" => "eu-west-1",
                "FERRICSTORE_NODE_NAME" => "store-0@10.0.0.1",
                "FERRICSTORE_COOKIE" => "crumbs"
              })
@@ -173,6 +180,12 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :zstd,
              merge_rate: 5_000_000,
              scrub_interval: 3600,
+             s3: [
+               addressing: :auto,
+               encryption: :bucket,
+               instance_credentials: false,
+               region: "eu-west-1"
+             ],
              password: "secret word",
              acl_file: "/run/users.acl",
              disabled_commands: ["keys", "config|set"],

@@ -10,6 +10,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Network", settings: NETWORK },
     Section { title: "Clients", settings: CLIENTS },
     Section { title: "Storage", settings: STORAGE },
+    Section { title: "S3", settings: S3 },
     Section { title: "Memory and eviction", settings: MEMORY },
     Section { title: "Security", settings: SECURITY },
     Section { title: "TLS", settings: TLS },
@@ -175,6 +176,30 @@ const POLICIES: Kind = Choice(&[
     "allkeys-random",
     "noeviction",
 ]);
+
+const S3: &[Setting] = &[
+    setting("s3-endpoint", Text, "")
+        .doc("URL of the object store, such as `https://minio.internal:9000`. Unset, it is AWS."),
+    setting("s3-region", Text, "us-east-1").doc("Region of the bucket."),
+    setting("s3-addressing", Choice(&["auto", "path", "host"]), "auto").doc(
+        "Whether the bucket's name goes into the path or the host name of a request. `auto` uses \
+         the host name on AWS and the path elsewhere.",
+    ),
+    setting("s3-access-key-id", Text, "").doc("ID of the access key.").secret(),
+    setting("s3-secret-access-key", Text, "").doc("The access key.").secret(),
+    setting("s3-session-token", Text, "")
+        .doc("Token of a temporary access key. It is not renewed.")
+        .secret(),
+    setting("s3-instance-credentials", Bool, "false").doc(
+        "Uses the role of the EC2 instance, ECS task or EKS pod in place of an access key. These \
+         credentials are renewed.",
+    ),
+    setting("s3-ca-file", File, "")
+        .doc("Certificates to trust for the endpoint, beside the system's."),
+    setting("s3-encryption", Choice(&["bucket", "s3", "kms"]), "bucket")
+        .doc("Server-side encryption of new objects: the bucket's default, SSE-S3 or SSE-KMS."),
+    setting("s3-kms-key-id", Text, "").doc("Key for `s3-encryption kms`."),
+];
 
 const MEMORY: &[Setting] = &[
     setting("max-memory", SizeOrZero { min: 16 * MB }, "0").doc(

@@ -1,0 +1,64 @@
+//! Classifies the library's errors.
+//!
+//! Their text includes the response body, in which S3 repeats the access key ID and the session
+//! token of a request that it refuses. Only the status and the error code are passed on.
+
+use ferric_bucket::Error;
+
+const STATUS_MARK: &str = "status code: ";
+
+/// The error for a request about `name` in the bucket at `location`.
+pub(crate) fn classify(error: &object_store::Error, location: &str, name: &str) -> Error {
+    let text = error.to_string();
+    let status = text.split_once(STATUS_MARK).and_then(|(_, rest)| rest.get(..3)?.parse().ok());
+    let code = between(&text, "<Code>", "</Code>")
+        .filter(|code| code.len() < 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+    let status: u16 = match (status, code) {
+        (Some(status), _) => status,
+        // A copy can fail after its status line.
+        (None, Some(_)) => 500,
+        (None, None) if text.contains("redirect") => 301,
+        (None, None) => return Error::Unavailable(format!("{location}: {}", root_cause(error))),
+    };
+    let code = code.unwrap_or_default();
+    let message = format!("{location}: HTTP {status} {code}").trim_end().to_owned();
+    match (status, code) {
+        // Not every 404: that of a proxy, or for a missing bucket, says nothing about the object.
+        (_, "NoSuchKey") => Error::NotFound(name.into()),
+        (304 | 412, _) => Error::AlreadyExists(name.into()),
+        (416, _) => Error::Truncated(name.into()),
+        // 409 is a race with a create that may still fail.
+        (408 | 409 | 429 | 500 | 502.., _) | (404, "") | (_, "RequestTimeout") => {
+            Error::Unavailable(message)
+        }
+        _ => Error::Refused(message + advice(status, code)),
+    }
+}
+
+fn advice(status: u16, code: &str) -> &'static str {
+    match (status, code) {
+        (_, "NoSuchBucket") => "; create the bucket first",
+        (301 | 307, _) | (_, "AuthorizationHeaderMalformed" | "InvalidRegion") => {
+            "; check FERRICSTORE_S3_REGION and FERRICSTORE_S3_ENDPOINT"
+        }
+        (_, "InvalidAccessKeyId") => "; check FERRICSTORE_S3_ACCESS_KEY_ID",
+        (_, "SignatureDoesNotMatch") => "; check FERRICSTORE_S3_SECRET_ACCESS_KEY",
+        (_, "RequestTimeTooSkewed") => "; this machine's clock is wrong",
+        (401 | 403, _) => "; check the credentials and their permissions",
+        (501, _) => "; the object store must support conditional writes and the chosen encryption",
+        _ => "; check FERRICSTORE_S3_ENDPOINT",
+    }
+}
+
+fn between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
+    Some(text.split_once(start)?.1.split_once(end)?.0)
+}
+
+/// The innermost error, such as "Connection refused", which names neither a URL nor a header.
+fn root_cause(error: &object_store::Error) -> String {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string().chars().take_while(|it| *it != '<').take(200).collect()
+}

@@ -1,0 +1,187 @@
+//! Against MinIO, and against listeners on loopback for what MinIO does not do.
+
+#![allow(clippy::unwrap_used)]
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ferric_bucket::{Bucket, Error, S3Location, S3Options, contract};
+
+use crate::{client, connect, requests::S3Bucket};
+
+const KEY_ID: &str = "made-up-id";
+const KEY: &str = "made-up-key";
+const SKIPPED: i32 = 77;
+
+/// `scripts/lib/minio`, which ends when its input does.
+struct Minio {
+    process: Child,
+    variables: Vec<(String, String)>,
+}
+
+impl Minio {
+    fn start(arguments: &[&str]) -> Option<Minio> {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/lib/minio");
+        let mut command = Command::new(script);
+        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = command.spawn().unwrap();
+        let lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let pair = |line: String| line.split_once('=').map(|(a, b)| (a.into(), b.into()));
+        let variables: Vec<_> = lines.map_while(pair).collect();
+        if variables.is_empty() {
+            assert_eq!(process.wait().unwrap().code(), Some(SKIPPED));
+            return None;
+        }
+        Some(Minio { process, variables })
+    }
+
+    fn options(&self, changes: &[(&str, &str)]) -> S3Options {
+        let lower = |(name, value): &(String, String)| {
+            Some((name.strip_prefix("FERRICSTORE_S3_")?.to_lowercase(), value.clone()))
+        };
+        let own: Vec<_> = self.variables.iter().filter_map(lower).collect();
+        let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        S3Options::from_pairs(own.chain(changes.iter().copied())).unwrap()
+    }
+}
+
+impl Drop for Minio {
+    fn drop(&mut self) {
+        self.process.wait().unwrap();
+    }
+}
+
+fn location(bucket: &str, prefix: &str) -> S3Location {
+    S3Location { bucket: bucket.into(), prefix: prefix.into() }
+}
+
+fn refusal(bucket: &str, options: &S3Options) -> String {
+    match connect(&location(bucket, ""), options).unwrap().get("a") {
+        Err(Error::Refused(message)) => message,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn minio_keeps_the_contract_and_its_refusals_name_the_setting() {
+    let Some(minio) = Minio::start(&[]) else { return };
+    for prefix in ["", "a prefix/with ü+%"] {
+        contract::check(&*connect(&location("test", prefix), &minio.options(&[])).unwrap())
+            .unwrap();
+    }
+    assert!(refusal("absent", &minio.options(&[])).contains("NoSuchBucket"));
+    for (name, variable) in [
+        ("access_key_id", "FERRICSTORE_S3_ACCESS_KEY_ID"),
+        ("secret_access_key", "FERRICSTORE_S3_SECRET_ACCESS_KEY"),
+    ] {
+        let message = refusal("test", &minio.options(&[(name, "hunter2")]));
+        assert!(message.contains(variable) && !message.contains("hunter2"), "{message}");
+    }
+}
+
+#[test]
+fn https_needs_a_trusted_certificate() {
+    let Some(minio) = Minio::start(&["--tls"]) else { return };
+    let open = |changes| connect(&location("test", ""), &minio.options(changes)).unwrap();
+    open(&[]).create("a", Arc::new(*b"1")).unwrap();
+    let message = open(&[("ca_file", "")]).get("a").unwrap_err().to_string();
+    assert!(message.contains("UnknownIssuer"), "{message}");
+}
+
+/// Answers every request alike, and reports the requests' heads.
+fn serve(status: &'static str, body: &'static str) -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let (sender, heads) = mpsc::channel();
+    let answer = move |mut stream: TcpStream| {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let _ = sender.send(head.join("\n").to_lowercase());
+        let length = body.len();
+        let fields = format!("Content-Length: {length}\r\nETag: \"1\"\r\nConnection: close");
+        let _ = write!(stream, "HTTP/1.1 {status}\r\n{fields}\r\n\r\n{body}");
+    };
+    std::thread::spawn(move || listener.incoming().map_while(Result::ok).for_each(answer));
+    (endpoint, heads)
+}
+
+fn open_at(endpoint: &str, more: &[(&str, &str)]) -> Arc<dyn Bucket> {
+    let pairs = [("endpoint", endpoint), ("access-key-id", KEY_ID), ("secret-access-key", KEY)];
+    let options = S3Options::from_pairs(pairs.iter().chain(more).copied()).unwrap();
+    connect(&location("test", ""), &options).unwrap()
+}
+
+#[test]
+fn credentials_that_the_server_repeats_are_not_shown() {
+    let body =
+        "<Error><Code>SignatureDoesNotMatch</Code><AWSAccessKeyId>made-up-id</AWSAccessKeyId>";
+    let bucket = open_at(&serve("403 Forbidden", body).0, &[]);
+    let shown = format!("{:?} {bucket:?}", bucket.get("a"));
+    assert!(shown.contains("SignatureDoesNotMatch") && !shown.contains("made-up"), "{shown}");
+}
+
+#[test]
+fn a_404_from_a_proxy_is_not_a_missing_object() {
+    let bucket = open_at(&serve("404 Not Found", "no healthy upstream").0, &[]);
+    assert!(matches!(bucket.get("a"), Err(Error::Unavailable(_))));
+    assert!(matches!(bucket.head("a"), Err(Error::Unavailable(_))));
+    assert!(matches!(bucket.delete("a"), Err(Error::Unavailable(_))));
+}
+
+#[test]
+fn a_conflict_with_an_unfinished_create_is_not_an_existing_object() {
+    let (endpoint, _) = serve("409 Conflict", "<Code>ConditionalRequestConflict</Code>");
+    let created = open_at(&endpoint, &[]).create("a", Arc::new(*b""));
+    assert!(matches!(created, Err(Error::Unavailable(_))), "{created:?}");
+}
+
+#[test]
+fn a_redirect_suggests_the_region() {
+    let message = open_at(&serve("301 Moved Permanently", "").0, &[]).get("a").unwrap_err();
+    assert!(message.to_string().contains("FERRICSTORE_S3_REGION"), "{message}");
+}
+
+#[test]
+fn a_read_from_a_silent_server_ends_at_its_deadline() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let bucket = open_at(&format!("http://{}", listener.local_addr().unwrap()), &[]);
+    let error = bucket.get_range("a", 0..1, Duration::from_millis(100)).unwrap_err();
+    assert_eq!(error, Error::Unavailable("s3://test: no response within 0.1 s".into()));
+}
+
+#[test]
+fn uploads_ask_for_the_chosen_encryption() {
+    for (options, field) in [
+        (&[("encryption", "s3")][..], "x-amz-server-side-encryption: aes256"),
+        (&[("encryption", "kms"), ("kms-key-id", "k1")], "encryption-aws-kms-key-id: k1"),
+    ] {
+        let (endpoint, heads) = serve("200 OK", "");
+        open_at(&endpoint, options).create("a", Arc::new(*b"")).unwrap();
+        assert!(heads.recv().unwrap().contains(field), "{field}");
+    }
+}
+
+#[test]
+fn instance_credentials_are_used_only_on_request() {
+    let (endpoint, heads) = serve("200 OK", "");
+    let mut options = S3Options::from_pairs([("endpoint", endpoint.as_str())]).unwrap();
+    let refused = connect(&location("test", ""), &options).unwrap_err();
+    assert!(refused.to_string().contains("needs credentials"), "{refused}");
+
+    let role = r#"{"AccessKeyId": "role-id", "SecretAccessKey": "role-key", "Token": "role-token",
+                   "Expiration": "2100-01-01T00:00:00Z"}"#;
+    let (agent, _) = serve("200 OK", role);
+    let variable = |name: &str| match name {
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI" => Some(agent.clone()),
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE" => Some("/dev/null".into()),
+        _ => None,
+    };
+    options.instance_credentials = true;
+    let client = client::build("test", &options, variable).unwrap();
+    S3Bucket::new(client, &location("test", "")).unwrap().create("a", Arc::new(*b"")).unwrap();
+    assert!(heads.recv().unwrap().contains("credential=role-id/"));
+}
