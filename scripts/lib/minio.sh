@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Sourced, after environment.sh, by scripts that need an S3 server. Their builds include S3.
 
 export FERRIC_S3=1

@@ -15,9 +15,10 @@ image:
 imagePullSecrets: []
 
 # A Secret of yours, by default named as the objects. It needs FERRICSTORE_PASSWORD, and for several
-# nodes FERRICSTORE_COOKIE. FERRICSTORE_TLS_KEY_FILE_PASS and FERRICSTORE_OTLP_HEADERS belong
-# there, too.
+# nodes FERRICSTORE_COOKIE. Other secrets, such as the S3 access key, belong there, too.
 secretName: ""
+# A ServiceAccount of yours, for example one with a role for S3_INSTANCE_CREDENTIALS.
+serviceAccountName: ""
 # A Secret whose keys are files below /etc/ferricstore, for TLS_CERT_FILE, ACL_FILE and the like.
 filesSecretName: ""
 # A PersistentVolumeClaim of yours to mount at /backups. Several nodes need ReadWriteMany.

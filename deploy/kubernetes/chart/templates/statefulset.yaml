@@ -47,6 +47,9 @@ spec:
         {{- include "ferricstore.strings" (list "podAnnotations" .Values.podAnnotations) | fromJson | mergeOverwrite $scrape | toYaml | nindent 8 }}
     spec:
       automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: 100
       securityContext: {{- include "ferricstore.podSecurityContext" . | nindent 8 }}
