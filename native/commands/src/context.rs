@@ -52,7 +52,8 @@ pub struct BlockRequest<'a> {
     pub timeout_ms: u64,
     /// It waits for new entries for a group of a stream, whose end ends the wait.
     pub of_group: bool,
-    /// Milliseconds after which that group goes by itself.
+    /// Milliseconds after which the command is run again: that group goes by itself, or one of its
+    /// pending entries may be claimed.
     pub expires_in_ms: Option<u64>,
     /// The reply when the time has passed.
     pub in_vain: InVain,

@@ -28,7 +28,7 @@ mod skip;
 pub use error::Error;
 pub use id::Id;
 pub use kind::{Shape, ValueType};
-pub use sink::{Consumer, Discard, Group, Pending, Sink, StreamState};
+pub use sink::{Consumer, Discard, Group, Idempotence, Pending, Producer, Sink, StreamState};
 
 /// Newest version of Redis's format that is understood.
 pub const NEWEST_VERSION: u16 = 15;

@@ -117,6 +117,66 @@ pub trait Sink {
         let _ = pending;
         Ok(())
     }
+
+    /// Whether it has a method for [`Sink::released`]. If not, such entries are passed as those of
+    /// a consumer called `nobody`, so that they can still be claimed.
+    fn keeps_released(&self) -> bool {
+        false
+    }
+
+    /// An entry of the last group that no consumer has (XNACK), in the order of their release.
+    ///
+    /// # Errors
+    /// The sink's own.
+    fn released(&mut self, pending: &Pending) -> Result<(), Self::Error> {
+        let _ = pending;
+        Ok(())
+    }
+
+    /// How the stream recognises retries, after its groups, unless that is all at its default.
+    ///
+    /// # Errors
+    /// The sink's own.
+    fn idempotence(&mut self, idempotence: &Idempotence) -> Result<(), Self::Error> {
+        let _ = idempotence;
+        Ok(())
+    }
+}
+
+/// What a stream keeps to recognise entries that are sent again (Redis 8.6).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Idempotence {
+    /// How long a record is kept, in seconds.
+    pub duration_s: u64,
+    /// How many are kept for each producer.
+    pub max_size: u64,
+    /// The records.
+    pub producers: Vec<Producer>,
+    /// How many records were ever made.
+    pub added: u64,
+    /// How many retries were ever recognised.
+    pub duplicates: u64,
+}
+
+impl Default for Idempotence {
+    fn default() -> Idempotence {
+        Idempotence {
+            duration_s: 100,
+            max_size: 100,
+            producers: Vec::new(),
+            added: 0,
+            duplicates: 0,
+        }
+    }
+}
+
+/// A producer of idempotent entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// Its names for entries with their IDs, the oldest first.
+    pub records: Vec<(Vec<u8>, Id)>,
 }
 
 /// A stream besides its entries.

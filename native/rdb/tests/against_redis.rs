@@ -101,7 +101,7 @@ fn write_stream(stream: &Stream, writer: &mut Writer) {
             (consumer.clone(), pending.iter().map(|entry| entry.id).collect())
         };
         let consumers = consumers.iter().map(ids).collect();
-        GroupContents { group: group.clone(), pending: all, consumers }
+        GroupContents { group: group.clone(), pending: all, consumers, released: Vec::new() }
     });
     entries.finish(writer, &stream.state, groups);
 }

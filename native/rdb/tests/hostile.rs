@@ -38,7 +38,12 @@ fn seeds() -> Vec<Vec<u8>> {
         let pending = vec![Pending { id: id(3), delivered_ms: 9, deliveries: 2 }];
         let consumer = Consumer { name: b"bob".to_vec(), seen_ms: 1, active_ms: None };
         let group = Group { name: b"group".to_vec(), last: id(4), read: Some(4) };
-        let group = GroupContents { group, pending, consumers: vec![(consumer, vec![id(3)])] };
+        let group = GroupContents {
+            group,
+            pending,
+            consumers: vec![(consumer, vec![id(3)])],
+            released: Vec::new(),
+        };
         stream.finish(writer, &state, [group].into_iter());
     });
     let pairs = || words().zip(words().rev());

@@ -51,6 +51,10 @@ pub struct Thresholds {
     pub page_size: Arc<Limit>,
     /// Most members of a set that is an intset.
     pub set_max_intset: Limit,
+    /// How long a stream recognises a retried entry unless XCFGSET says otherwise, in seconds.
+    pub stream_idmp_duration: Limit,
+    /// How many entries of each producer it recognises.
+    pub stream_idmp_maxsize: Limit,
     /// Longest node of a stream, in bytes; 0 = no limit.
     pub stream_node_bytes: Limit,
     /// Most entries of a node of a stream; 0 = no limit.
@@ -71,6 +75,8 @@ impl Default for Thresholds {
             list_compress_depth: Limit::new(0),
             page_size: Arc::default(),
             set_max_intset: Limit::new(512),
+            stream_idmp_duration: Limit::new(100),
+            stream_idmp_maxsize: Limit::new(100),
             stream_node_bytes: Limit::new(4096),
             stream_node_entries: Limit::new(100),
             zset_max_entries: Limit::new(128),

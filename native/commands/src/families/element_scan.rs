@@ -39,19 +39,21 @@ pub fn parse_cursor(word: &[u8]) -> Result<u64, Fault> {
 }
 
 impl<'a> ElementScan<'a> {
-    /// Reads the options `[MATCH pattern] [COUNT count]`, and `[NOVALUES]` if `has_values`.
+    /// Reads the options `[MATCH pattern] [COUNT count]`, and `omit_values` if elements have
+    /// values: the name of the option that leaves them out.
     ///
     /// # Errors
     /// There is something else, or a number that cannot be used.
     pub fn parse(
         cursor: u64,
         mut words: Args<'a>,
-        has_values: bool,
+        omit_values: Option<&str>,
     ) -> Result<ElementScan<'a>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
-        let mut scan = ElementScan { cursor, count: 10, values: has_values, pattern: None };
+        let values = omit_values.is_some();
+        let mut scan = ElementScan { cursor, count: 10, values, pattern: None };
         while let [word, rest @ ..] = words {
-            if has_values && is_option(word, "NOVALUES") {
+            if omit_values.is_some_and(|name| is_option(word, name)) {
                 scan.values = false;
                 words = rest;
                 continue;
@@ -128,7 +130,7 @@ mod tests {
     fn options() {
         let words: &[&[u8]] = &[b"count", b"5", b"MATCH", b"a*", b"novalues"];
         let expected = ElementScan { cursor: 7, count: 5, values: false, pattern: Some(b"a*") };
-        assert_eq!(ElementScan::parse(7, words, true), Ok(expected));
+        assert_eq!(ElementScan::parse(7, words, Some("NOVALUES")), Ok(expected));
         for (words, has_values) in [
             (words, false),
             (&[&b"COUNT"[..], b"0"][..], true),
@@ -137,7 +139,11 @@ mod tests {
             (&[b"COUNT", b"-1"], false),
         ] {
             let fault = Fault::error("ERR syntax error");
-            assert_eq!(ElementScan::parse(0, words, has_values), Err(fault), "{words:?}");
+            assert_eq!(
+                ElementScan::parse(0, words, has_values.then_some("NOVALUES")),
+                Err(fault),
+                "{words:?}"
+            );
         }
         assert_eq!(parse_cursor(b"1x"), Err(Fault::error("ERR invalid cursor")));
     }

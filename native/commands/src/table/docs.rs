@@ -87,7 +87,11 @@ const SYNOPSES: &[(&str, &str)] = &[
          INCRBY~encoding_offset_increment=(encoding:string offset:integer increment:integer)>)>+]",
     ),
     ("bitfield_ro", "key:key [GET~encoding_offset=(encoding:string offset:integer)++]"),
-    ("bitop", "operation:string destkey:key key:key#1+"),
+    (
+        "bitop",
+        "operation=<AND | OR | XOR | NOT | DIFF@8.2.0 | DIFF1@8.2.0 | ANDOR@8.2.0 | ONE@8.2.0> \
+         destkey:key key:key#1+",
+    ),
     (
         "bitpos",
         "key:key bit:integer [index=(start:integer [end_index=(end:integer \
@@ -187,6 +191,13 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("decr", "key:key"),
     ("decrby", "key:key decrement:integer"),
     ("del", "key:key+"),
+    (
+        "delex",
+        "key:key [condition=<IFEQ~ifeq-value:string | IFNE~ifne-value:string | \
+         IFDEQ~ifdeq-digest:string | IFDNE~ifdne-digest:string>]",
+    ),
+    ("delifeq", "key:key value:string"),
+    ("digest", "key:key"),
     ("dump", "key:key"),
     ("echo", "message:string"),
     ("eval", "script:string numkeys:integer [key:key+] [arg:string+]"),
@@ -250,18 +261,21 @@ const SYNOPSES: &[(&str, &str)] = &[
     ),
     (
         "geosearch",
-        "key:key from=<FROMMEMBER~member:string | FROMLONLAT~longitude_latitude=(longitude:double \
-         latitude:double)> by=<circle=(BYRADIUS~radius:double unit=<M | KM | FT | MI>) | \
-         box=(BYBOX~width:double height:double unit=<M | KM | FT | MI>)> [order=<ASC | DESC>] \
+        "key:key [from=<FROMMEMBER~member:string | \
+         FROMLONLAT~longitude_latitude=(longitude:double latitude:double)>] \
+         by=<circle=(BYRADIUS~radius:double unit=<M | KM | FT | MI>) | box=(BYBOX~width:double \
+         height:double unit=<M | KM | FT | MI>) | polygon=(BYPOLYGON~num-vertices:integer \
+         vertices=(longitude:double latitude:double)+)@9.0.0> [order=<ASC | DESC>] \
          [count=(COUNT~count:integer [ANY])] [WITHCOORD] [WITHDIST] [WITHHASH]",
     ),
     (
         "geosearchstore",
-        "destination:key source:key#1 from=<FROMMEMBER~member:string | \
-         FROMLONLAT~longitude_latitude=(longitude:double latitude:double)> \
+        "destination:key source:key#1 [from=<FROMMEMBER~member:string | \
+         FROMLONLAT~longitude_latitude=(longitude:double latitude:double)>] \
          by=<circle=(BYRADIUS~radius:double unit=<M | KM | FT | MI>) | box=(BYBOX~width:double \
-         height:double unit=<M | KM | FT | MI>)> [order=<ASC | DESC>] [count=(COUNT~count:integer \
-         [ANY])] [STOREDIST]",
+         height:double unit=<M | KM | FT | MI>) | polygon=(BYPOLYGON~num-vertices:integer \
+         vertices=(longitude:double latitude:double)+)@9.0.0> [order=<ASC | DESC>] \
+         [count=(COUNT~count:integer [ANY])] [STOREDIST]",
     ),
     ("get", "key:key"),
     ("getbit", "key:key offset:integer"),
@@ -330,9 +344,9 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("hset", "key:key field_value=(field:string value:string)+"),
     (
         "hsetex",
-        "key:key [condition=<FNX | FXX>] [expiration=<EX~seconds:integer | \
-         PX~milliseconds:integer | EXAT~unix-time-seconds:unix-time | \
-         PXAT~unix-time-milliseconds:unix-time | KEEPTTL>] \
+        "key:key [key-condition=<NX | XX>]@9.0.0 [condition=<FNX | FXX>] \
+         [expiration=<EX~seconds:integer | PX~milliseconds:integer | \
+         EXAT~unix-time-seconds:unix-time | PXAT~unix-time-milliseconds:unix-time | KEEPTTL>] \
          fields=(FIELDS~numfields:integer data=(field:string value:string)+)",
     ),
     ("hsetnx", "key:key field:string value:string"),
@@ -342,6 +356,13 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("incr", "key:key"),
     ("incrby", "key:key increment:integer"),
     ("incrbyfloat", "key:key increment:double"),
+    (
+        "increx",
+        "key:key [increment=<BYFLOAT~float:double | BYINT~integer:integer>] [SATURATE] \
+         [LBOUND~lowerbound:string] [UBOUND~upperbound:string] [expiration=<EX~seconds:integer | \
+         PX~milliseconds:integer | EXAT~unix-time-seconds:unix-time | \
+         PXAT~unix-time-milliseconds:unix-time | PERSIST>] [ENX]",
+    ),
     ("info", "[section:string+]"),
     ("json.arrappend", "key:key path:string value:string+"),
     ("json.arrindex", "key:key path:string value:string [range=(start:integer [stop:integer])]"),
@@ -414,8 +435,14 @@ const SYNOPSES: &[(&str, &str)] = &[
         "path:string [CONFIG~configs=(name:string value:string)++] [ARGS~args=(arg:string)+]",
     ),
     ("module|unload", "name:string"),
-    ("move", "key:key db:integer"),
+    ("move", "key:key db:integer [REPLACE]@9.2.0"),
     ("mset", "key_value=(key:key value:string)+"),
+    (
+        "msetex",
+        "numkeys:integer data=(key:key value:string)+ [condition=<NX | XX>] \
+         [expiration=<EX~seconds:integer | PX~milliseconds:integer | \
+         EXAT~unix-time-seconds:unix-time | PXAT~unix-time-milliseconds:unix-time | KEEPTTL>]",
+    ),
     ("msetnx", "key_value=(key:key value:string)+"),
     ("object|encoding", "key:key"),
     ("object|freq", "key:key"),
@@ -470,10 +497,12 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("select", "index:integer"),
     (
         "set",
-        "key:key value:string [condition=<NX | XX>]@2.6.12 [GET]@6.2.0 \
+        "key:key value:string [condition=<NX | XX | IFEQ~ifeq-value:string@8.4.0 | \
+         IFNE~ifne-value:string@8.4.0 | IFDEQ~ifdeq-digest:string@8.4.0 | \
+         IFDNE~ifdne-digest:string@8.4.0>]@2.6.12 [GET]@6.2.0 \
          [expiration=<EX~seconds:integer@2.6.12 | PX~milliseconds:integer@2.6.12 | \
-         EXAT~unix-time-seconds:unix-time@6.2.0 | \
-         PXAT~unix-time-milliseconds:unix-time@6.2.0 | KEEPTTL@6.0.0>]",
+         EXAT~unix-time-seconds:unix-time@6.2.0 | PXAT~unix-time-milliseconds:unix-time@6.2.0 | \
+         KEEPTTL@6.0.0>]",
     ),
     ("setbit", "key:key offset:integer value:integer"),
     ("setex", "key:key seconds:integer value:string"),
@@ -547,16 +576,26 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("watch", "key:key+"),
     ("xack", "key:key group:string id:string+"),
     (
+        "xackdel",
+        "key:key group:string [condition=<KEEPREF | DELREF | ACKED>] IDS~ids=(numids:integer \
+         id:string+)",
+    ),
+    (
         "xadd",
-        "key:key [NOMKSTREAM]@6.2.0 [trim=(strategy=<MAXLEN | MINID@6.2.0> \
-         [operator=<'='~equal:pure-token | '~'~approximately:pure-token>] threshold:string \
-         [LIMIT~count:integer]@6.2.0)] id_or_auto=<*~auto_id:pure-token | id:string> \
-         field_value=(field:string value:string)+",
+        "key:key [NOMKSTREAM]@6.2.0 [condition=<KEEPREF | DELREF | ACKED>]@8.2.0 \
+         [idmp=<IDMPAUTO~pid:string | IDMP~idmp=(pid:string iid:string)>]@8.6.0 \
+         [trim=(strategy=<MAXLEN | MINID@6.2.0> [operator=<'='~equal:pure-token | \
+         '~'~approximately:pure-token>] threshold:string [LIMIT~count:integer]@6.2.0)] \
+         id_or_auto=<*~auto_id:pure-token | id:string> field_value=(field:string value:string)+",
     ),
     (
         "xautoclaim",
         "key:key group:string consumer:string min-idle-time:string start:string \
          [COUNT~count:integer] [JUSTID]",
+    ),
+    (
+        "xcfgset",
+        "key:key [IDMP-DURATION~idmp-duration:integer] [IDMP-MAXSIZE~idmp-maxsize:integer]",
     ),
     (
         "xclaim",
@@ -565,6 +604,10 @@ const SYNOPSES: &[(&str, &str)] = &[
          [FORCE] [JUSTID] [LASTID~id:string]",
     ),
     ("xdel", "key:key id:string+"),
+    (
+        "xdelex",
+        "key:key [condition=<KEEPREF | DELREF | ACKED>] IDS~ids=(numids:integer id:string+)",
+    ),
     (
         "xgroup|create",
         "key:key groupname:string id=<id:string | $~new_id:pure-token> [MKSTREAM] \
@@ -578,10 +621,16 @@ const SYNOPSES: &[(&str, &str)] = &[
         "key:key groupname:string id=<id:string | $~new_id:pure-token> \
          [ENTRIESREAD~entries_read:integer]",
     ),
+    ("xidmprecord", "key:key pid:string iid:string stream-id:string"),
     ("xinfo|consumers", "key:key groupname:string"),
     ("xinfo|groups", "key:key"),
     ("xinfo|stream", "key:key [FULL~full=([COUNT~count:integer])]"),
     ("xlen", "key:key"),
+    (
+        "xnack",
+        "key:key group:string mode=<SILENT | FAIL | FATAL> IDS~ids=(numids:integer id:string+) \
+         [RETRYCOUNT~count:integer] [FORCE]",
+    ),
     (
         "xpending",
         "key:key group:string [filters=([IDLE~min-idle-time:integer]@6.2.0 start:string \
@@ -590,12 +639,16 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("xrange", "key:key start:string end:string [COUNT~count:integer]"),
     (
         "xread",
-        "[COUNT~count:integer] [BLOCK~milliseconds:integer] STREAMS~streams=(key:key+ id:string+)",
+        "[COUNT~count:integer] [MAXCOUNT~maxcount:integer]@8.10.0 \
+         [MAXSIZE~maxsize:integer]@8.10.0 [BLOCK~milliseconds:integer] STREAMS~streams=(key:key+ \
+         id:string+)",
     ),
     (
         "xreadgroup",
         "GROUP~group_consumer=(group:string consumer:string) [COUNT~count:integer] \
-         [BLOCK~milliseconds:integer] [NOACK] STREAMS~streams=(key:key+ id:string+)",
+         [MAXCOUNT~maxcount:integer]@8.10.0 [MAXSIZE~maxsize:integer]@8.10.0 \
+         [BLOCK~milliseconds:integer] [CLAIM~min-idle-time:integer]@8.4.0 [NOACK] \
+         STREAMS~streams=(key:key+ id:string+)",
     ),
     ("xrevrange", "key:key end:string start:string [COUNT~count:integer]"),
     (
@@ -605,9 +658,9 @@ const SYNOPSES: &[(&str, &str)] = &[
     ),
     (
         "xtrim",
-        "key:key trim=(strategy=<MAXLEN | MINID@6.2.0> \
-         [operator=<'='~equal:pure-token | '~'~approximately:pure-token>] threshold:string \
-         [LIMIT~count:integer]@6.2.0)",
+        "key:key trim=(strategy=<MAXLEN | MINID@6.2.0> [operator=<'='~equal:pure-token | \
+         '~'~approximately:pure-token>] threshold:string [LIMIT~count:integer]@6.2.0 \
+         [condition=<KEEPREF | DELREF | ACKED>]@8.2.0)",
     ),
     (
         "zadd",
@@ -621,14 +674,14 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("zincrby", "key:key increment:integer member:string"),
     (
         "zinter",
-        "numkeys:integer key:key+ [WEIGHTS~weight:integer+] [AGGREGATE~aggregate=<SUM | MIN | \
-         MAX>] [WITHSCORES]",
+        "numkeys:integer key:key+ [WEIGHTS~weight:integer+] [AGGREGATE~aggregate=<SUM | MIN | MAX \
+         | COUNT@8.8.0>] [WITHSCORES]",
     ),
     ("zintercard", "numkeys:integer key:key+ [LIMIT~limit:integer]"),
     (
         "zinterstore",
         "destination:key numkeys:integer key:key#1+ [WEIGHTS~weight:integer+] \
-         [AGGREGATE~aggregate=<SUM | MIN | MAX>]",
+         [AGGREGATE~aggregate=<SUM | MIN | MAX | COUNT@8.8.0>]",
     ),
     ("zlexcount", "key:key min:string max:string"),
     ("zmpop", "numkeys:integer key:key+ where=<MIN | MAX> [COUNT~count:integer]"),
@@ -671,17 +724,20 @@ const SYNOPSES: &[(&str, &str)] = &[
          count:integer)]",
     ),
     ("zrevrank", "key:key member:string [WITHSCORE]@7.2.0"),
-    ("zscan", "key:key cursor:integer [MATCH~pattern:pattern] [COUNT~count:integer]"),
+    (
+        "zscan",
+        "key:key cursor:integer [MATCH~pattern:pattern] [COUNT~count:integer] [NOSCORES]@8.0.0",
+    ),
     ("zscore", "key:key member:string"),
     (
         "zunion",
-        "numkeys:integer key:key+ [WEIGHTS~weight:integer+] [AGGREGATE~aggregate=<SUM | MIN | \
-         MAX>] [WITHSCORES]",
+        "numkeys:integer key:key+ [WEIGHTS~weight:integer+] [AGGREGATE~aggregate=<SUM | MIN | MAX \
+         | COUNT@8.8.0>] [WITHSCORES]",
     ),
     (
         "zunionstore",
         "destination:key numkeys:integer key:key#1+ [WEIGHTS~weight:integer+] \
-         [AGGREGATE~aggregate=<SUM | MIN | MAX>]",
+         [AGGREGATE~aggregate=<SUM | MIN | MAX | COUNT@8.8.0>]",
     ),
 ];
 

@@ -227,7 +227,15 @@ fn flags_of(entry: &CommandEntry, spec: &KeySpec, args: Args<'_>) -> &'static [&
         return spec.flags;
     }
     let reads = match entry.command.name {
-        "set" => args.iter().skip(3).any(|a| a.eq_ignore_ascii_case(b"get")),
+        "set" => {
+            let has = |name: &str| args.iter().skip(3).any(|arg| is_option(arg, name));
+            if !has("GET") && ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].into_iter().any(has) {
+                return &["RW", "update"];
+            }
+            has("GET")
+        }
+        "delex" if args.len() > 2 => return &["RW", "delete"],
+        "delex" => return &["RM", "delete"],
         "bitfield" if !bitfield_writes(args.get(2..).unwrap_or_default()) => {
             return &["RO", "access"];
         }

@@ -406,6 +406,11 @@ const COMPATIBILITY: &[Setting] = &[
         .doc("List nodes that Redis leaves uncompressed. It has no effect."),
     parameter("hll-sparse-max-bytes", ANY_SIZE, "3000")
         .doc("Maximum size of a HyperLogLog in the sparse representation."),
+    parameter("stream-idmp-duration", integer(1, 86_400), "100").doc(
+        "Seconds for which a stream recognises a retried `XADD IDMP`, unless `XCFGSET` sets it.",
+    ),
+    parameter("stream-idmp-maxsize", integer(1, 10_000), "100")
+        .doc("Entries of each producer that a stream recognises, unless `XCFGSET` sets it."),
     parameter("stream-node-max-bytes", ANY_SIZE, "4096")
         .doc("Maximum size of a stream node. 0 means no limit."),
     parameter("stream-node-max-entries", COUNT, "100")

@@ -9,7 +9,7 @@ use std::io::Read;
 
 use super::Input;
 use crate::packed::{Element, listpack};
-use crate::{Consumer, Error, Group, Id, Pending, Shape, Sink, StreamState};
+use crate::{Consumer, Error, Group, Id, Idempotence, Pending, Producer, Shape, Sink, StreamState};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
@@ -39,27 +39,31 @@ pub(super) fn stream<S: Sink>(
         group(input, sink, &state, version)?;
     }
     if version >= 4 {
-        skip_idempotence(input)?;
+        let idempotence = idempotence(input)?;
+        if idempotence != Idempotence::default() {
+            sink.idempotence(&idempotence)?;
+        }
     }
     Ok(())
 }
 
 /// What is kept to recognise entries that a producer adds twice: how long and how many, then those of
 /// each producer, and two counts.
-fn skip_idempotence(input: &mut Input<impl Read>) -> Result<(), Error> {
-    let mut name = Vec::new();
-    input.count()?;
-    input.count()?;
-    for _ in 0..input.count()? {
-        input.string_into(&mut name)?;
-        for _ in 0..input.count()? {
-            input.string_into(&mut name)?;
-            id(input)?;
-        }
+fn idempotence(input: &mut Input<impl Read>) -> Result<Idempotence, Error> {
+    let (duration_s, max_size) = (input.count()?, input.count()?);
+    if !(1..=86_400).contains(&duration_s) || !(1..=10_000).contains(&max_size) {
+        return Err(MALFORMED);
     }
-    input.count()?;
-    input.count()?;
-    Ok(())
+    let mut producers = Vec::new();
+    for _ in 0..input.count()? {
+        let mut producer = Producer { name: input.string()?, records: Vec::new() };
+        for _ in 0..input.count()? {
+            producer.records.push((input.string()?, id(input)?));
+        }
+        producers.push(producer);
+    }
+    let (added, duplicates) = (input.count()?, input.count()?);
+    Ok(Idempotence { duration_s, max_size, producers, added, duplicates })
 }
 
 /// What has been seen of a stream's entries.
@@ -205,9 +209,12 @@ fn group<S: Sink>(
         }
     }
     if version >= 5 {
-        // Which entries are pending with nobody: those that are left.
+        // The entries that are pending with nobody, in the order of their release.
         for _ in 0..input.count()? {
-            raw_id(input)?;
+            let id = raw_id(input)?;
+            if sink.keeps_released() {
+                sink.released(&pending.take(id)?)?;
+            }
         }
     }
     if pending.free > 0 {

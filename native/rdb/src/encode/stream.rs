@@ -1,8 +1,9 @@
-//! Streams, in the form of Redis 7.0; `decode::stream` describes it.
+//! Streams, in the form of Redis 7.0 or 8.8; `decode::stream` describes it.
 
 use super::Writer;
+use crate::decode::stream::NOBODY;
 use crate::packed::listpack::Builder;
-use crate::{Consumer, Group, Id, Pending, StreamState, ValueType};
+use crate::{Consumer, Group, Id, Idempotence, Pending, StreamState, ValueType};
 
 const SAME_FIELDS: i64 = 2;
 
@@ -31,6 +32,8 @@ pub struct GroupContents {
     pub pending: Vec<Pending>,
     /// The consumers, each with the IDs of what it has pending.
     pub consumers: Vec<(Consumer, Vec<Id>)>,
+    /// The pending entries that no consumer has, in the order of their release.
+    pub released: Vec<Id>,
 }
 
 /// Writes a stream: first its entries, then its state, then the groups.
@@ -82,15 +85,50 @@ impl StreamWriter {
         self.nodes.put_string(&node.finish());
     }
 
-    /// What is known besides the entries, and the groups.
+    /// What is known besides the entries, and the groups, as Redis 7.0 has them. Released entries
+    /// are given to a consumer called `nobody`.
     pub fn finish(
-        mut self,
+        self,
         writer: &mut Writer,
         state: &StreamState,
         groups: impl ExactSizeIterator<Item = GroupContents>,
     ) {
+        self.put(writer, ValueType::StreamListpacks2, state, groups.map(adopt_released));
+    }
+
+    /// [`StreamWriter::finish`] in the form of Redis 8.8, which loses nothing.
+    pub fn finish_latest(
+        self,
+        writer: &mut Writer,
+        state: &StreamState,
+        groups: impl ExactSizeIterator<Item = GroupContents>,
+        idempotence: &Idempotence,
+    ) {
+        self.put(writer, ValueType::StreamListpacks5, state, groups);
+        writer.put_count(idempotence.duration_s);
+        writer.put_count(idempotence.max_size);
+        writer.put_count(idempotence.producers.len() as u64);
+        for producer in &idempotence.producers {
+            writer.put_string(&producer.name);
+            writer.put_count(producer.records.len() as u64);
+            for (name, id) in &producer.records {
+                writer.put_string(name);
+                writer.put_id(*id);
+            }
+        }
+        writer.put_count(idempotence.added);
+        writer.put_count(idempotence.duplicates);
+    }
+
+    fn put(
+        mut self,
+        writer: &mut Writer,
+        value_type: ValueType,
+        state: &StreamState,
+        groups: impl ExactSizeIterator<Item = GroupContents>,
+    ) {
         self.end_node();
-        writer.begin(ValueType::StreamListpacks2);
+        writer.begin(value_type);
         writer.put_count(self.count);
         writer.out.append(&mut self.nodes.out);
         writer.put_count(state.len);
@@ -100,9 +138,23 @@ impl StreamWriter {
         writer.put_count(state.added);
         writer.put_count(groups.len() as u64);
         for group in groups {
-            writer.put_group(&group);
+            writer.put_group(&group, value_type == ValueType::StreamListpacks5);
         }
     }
+}
+
+fn adopt_released(mut contents: GroupContents) -> GroupContents {
+    if contents.released.is_empty() {
+        return contents;
+    }
+    let mut name = NOBODY.to_vec();
+    while contents.consumers.iter().any(|(consumer, _)| consumer.name == name) {
+        name.push(b'_');
+    }
+    let mut ids = std::mem::take(&mut contents.released);
+    ids.sort_unstable();
+    contents.consumers.push((Consumer { name, seen_ms: 0, active_ms: None }, ids));
+    contents
 }
 
 impl Writer {
@@ -111,8 +163,8 @@ impl Writer {
         self.put_count(id.seq);
     }
 
-    fn put_group(&mut self, contents: &GroupContents) {
-        let GroupContents { group, pending, consumers } = contents;
+    fn put_group(&mut self, contents: &GroupContents, is_latest: bool) {
+        let GroupContents { group, pending, consumers, released } = contents;
         self.put_string(&group.name);
         self.put_id(group.last);
         // -1 stands for "not known".
@@ -127,10 +179,21 @@ impl Writer {
         for (consumer, ids) in consumers {
             self.put_string(&consumer.name);
             self.put_u64_le(consumer.seen_ms);
-            self.put_count(ids.len() as u64);
-            for id in ids {
-                self.out.extend_from_slice(&id.to_bytes());
+            if is_latest {
+                // -1 stands for "never".
+                self.put_u64_le(consumer.active_ms.unwrap_or(u64::MAX));
             }
+            self.put_raw_ids(ids);
+        }
+        if is_latest {
+            self.put_raw_ids(released);
+        }
+    }
+
+    fn put_raw_ids(&mut self, ids: &[Id]) {
+        self.put_count(ids.len() as u64);
+        for id in ids {
+            self.out.extend_from_slice(&id.to_bytes());
         }
     }
 }

@@ -88,6 +88,8 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "list-max-listpack-size" => limit!(thresholds.list_max_size),
         "page-size" => limit!(thresholds.page_size),
         "set-max-intset-entries" => limit!(thresholds.set_max_intset),
+        "stream-idmp-duration" => limit!(thresholds.stream_idmp_duration),
+        "stream-idmp-maxsize" => limit!(thresholds.stream_idmp_maxsize),
         "stream-node-max-bytes" => limit!(thresholds.stream_node_bytes),
         "stream-node-max-entries" => limit!(thresholds.stream_node_entries),
         "zset-max-listpack-entries" => limit!(thresholds.zset_max_entries),

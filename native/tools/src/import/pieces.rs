@@ -2,7 +2,7 @@
 
 use ferric_rdb::file::Key;
 use ferric_rdb::packed::Element;
-use ferric_rdb::{Consumer, Error, Group, Id, Pending, Shape, Sink, StreamState};
+use ferric_rdb::{Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState};
 use ferric_resp::Value;
 
 use super::Failure;
@@ -260,6 +260,37 @@ impl Sink for Pieces<'_> {
         let words = [&claim[..], &how[..], &[b"FORCE", b"JUSTID"]].concat();
         self.add_command("XCLAIM", encode(&words));
         self.send_if_large()
+    }
+
+    fn keeps_released(&self) -> bool {
+        true
+    }
+
+    fn released(&mut self, pending: &Pending) -> Result<(), Failure> {
+        let (id, count) = (text(pending.id), pending.deliveries.to_string());
+        let release =
+            [b"XNACK", &self.key.name[..], &self.stream.group, b"FAIL", b"IDS", b"1", &id];
+        let words = [&release[..], &[b"RETRYCOUNT", count.as_bytes(), b"FORCE"]].concat();
+        self.add_command("XNACK", encode(&words));
+        self.send_if_large()
+    }
+
+    fn idempotence(&mut self, known: &Idempotence) -> Result<(), Failure> {
+        let [duration, max_size, added, duplicates] =
+            [known.duration_s, known.max_size, known.added, known.duplicates]
+                .map(|number| number.to_string().into_bytes());
+        let mut configure = |options: &[&[u8]]| {
+            let words = [&[b"XCFGSET", &self.key.name[..]], options].concat();
+            self.add_command("XCFGSET", encode(&words));
+            self.send_if_large()
+        };
+        configure(&[b"IDMP-DURATION", &duration, b"IDMP-MAXSIZE", &max_size])?;
+        for producer in &known.producers {
+            for (name, id) in &producer.records {
+                configure(&[b"IDMP-RECORD", &producer.name, name, &text(*id)])?;
+            }
+        }
+        configure(&[b"IDMP-COUNTS", &added, &duplicates])
     }
 }
 

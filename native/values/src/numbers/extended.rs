@@ -4,6 +4,8 @@
 //! text on both sides, are computed here exactly and rounded once, so the replies are the same
 //! bytes on every machine.
 
+use std::cmp::Ordering;
+
 use super::binary::{Finite, Format, Number, shift_right_to_even};
 use super::natural::Natural;
 
@@ -21,13 +23,53 @@ const MAX_TEXT: usize = 5 * 1024 - 1;
 const GUARD: u32 = 62;
 
 /// An extended-precision number, finite or infinite.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct Extended(Number);
+
+impl PartialEq for Extended {
+    fn eq(&self, other: &Extended) -> bool {
+        self.rank() == other.rank()
+    }
+}
+
+impl PartialOrd for Extended {
+    fn partial_cmp(&self, other: &Extended) -> Option<Ordering> {
+        Some(self.rank().cmp(&other.rank()))
+    }
+}
 
 impl Extended {
     /// Zero.
     pub const ZERO: Extended =
         Extended(Number::Finite(Finite { negative: false, significand: 0, exponent: -16_445 }));
+
+    /// The greatest finite number.
+    pub const MAX: Extended = Extended(Number::Finite(Finite {
+        negative: false,
+        significand: u64::MAX,
+        exponent: FORMAT.max_exponent,
+    }));
+
+    /// The number with the other sign.
+    pub const fn negated(self) -> Extended {
+        Extended(match self.0 {
+            Number::Finite(it) => Number::Finite(Finite { negative: !it.negative, ..it }),
+            Number::Infinite { negative } => Number::Infinite { negative: !negative },
+        })
+    }
+
+    /// An integer that orders numbers by their value.
+    fn rank(self) -> i128 {
+        let (negative, magnitude) = match self.0 {
+            Number::Infinite { negative } => (negative, i128::MAX),
+            Number::Finite(Finite { significand: 0, .. }) => (false, 0),
+            Number::Finite(Finite { negative, significand, exponent }) => (
+                negative,
+                i128::from(exponent - FORMAT.min_exponent) << 64 | i128::from(significand),
+            ),
+        };
+        if negative { -magnitude } else { magnitude }
+    }
 
     /// The number a text spells, as Redis reads a `long double`. `None` when it is none, is NaN or
     /// is out of range.

@@ -15,13 +15,20 @@
 //!        | DELIVER time count ids
 //!        | ACKNOWLEDGE ids
 //!        | REPLACE id count count chunk*    so many chunks from this one on, by as many others
+//!        | RELEASE count ids                pending with nobody; this and the rest need format 5
+//!        | RETAIN duration max              settings of idempotence; removes all records
+//!        | RECORD text text id              a producer's name for an entry
+//!        | COUNT added duplicates
+//!        | FORGET time                      the oldest records up to this time
 //! ids   = count id*                         each as the difference to the one before
 //! ```
+
+use std::sync::Arc;
 
 use ferric_engine::Malformed;
 
 use super::chunk::{Chunk, Item};
-use super::{Collection, Group, Id, Pending, Stream, Word, image};
+use super::{Collection, Group, Id, Idempotence, Pending, Retention, Stream, Word, image};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
 const APPEND: u8 = 1;
@@ -36,6 +43,11 @@ const DROP: u8 = 9;
 const DELIVER: u8 = 10;
 const ACKNOWLEDGE: u8 = 11;
 const REPLACE: u8 = 12;
+const RELEASE: u8 = 13;
+const RETAIN: u8 = 14;
+const RECORD: u8 = 15;
+const COUNT: u8 = 16;
+const FORGET: u8 = 17;
 
 /// Changes that are made together.
 #[derive(Clone, Debug, Default)]
@@ -151,6 +163,42 @@ impl Delta {
         self.put_ids(ids);
     }
 
+    /// Entries are pending with nobody, in this order, and have been delivered so many times.
+    pub fn release(&mut self, deliveries: u64, ids: &[Id]) {
+        self.bytes.push(RELEASE);
+        put_number(&mut self.bytes, deliveries);
+        self.put_ids(ids);
+    }
+
+    /// The stream keeps idempotence records by these settings, and starts without any. The other
+    /// changes of idempotence need this one to have been made.
+    pub fn retain(&mut self, Retention { duration_s, max_size }: Retention) {
+        self.bytes.push(RETAIN);
+        put_number(&mut self.bytes, duration_s);
+        put_number(&mut self.bytes, max_size);
+    }
+
+    /// A producer has added an entry under this name. It is counted.
+    pub fn record(&mut self, producer: &[u8], name: &[u8], id: Id) {
+        self.bytes.push(RECORD);
+        put_bytes(&mut self.bytes, producer);
+        put_bytes(&mut self.bytes, name);
+        self.put_id(Id::MIN, id);
+    }
+
+    /// So many records were ever made, and so many retries recognised.
+    pub fn count_records(&mut self, added: u64, duplicates: u64) {
+        self.bytes.push(COUNT);
+        put_number(&mut self.bytes, added);
+        put_number(&mut self.bytes, duplicates);
+    }
+
+    /// A bounded number of the records of entries up to this time go.
+    pub fn forget(&mut self, horizon_ms: u64) {
+        self.bytes.push(FORGET);
+        put_number(&mut self.bytes, horizon_ms);
+    }
+
     fn put_ids(&mut self, ids: &[Id]) {
         put_number(&mut self.bytes, ids.len() as u64);
         let mut previous = Id::MIN;
@@ -210,6 +258,7 @@ pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> 
         match reader.byte()? {
             change @ APPEND..=STATE => change_stream(stream, change, &mut reader)?,
             REPLACE => replace(stream, &mut reader)?,
+            change @ RETAIN..=FORGET => change_idempotence(stream, change, &mut reader)?,
             GROUP => scope = Scope { group: Some(reader.bytes()?), consumer: None },
             change @ (PLACE | DESTROY) => {
                 change_groups(stream, change, scope.group.ok_or(Malformed)?, &mut reader)?;
@@ -275,6 +324,30 @@ fn change_stream(
     Ok(())
 }
 
+fn change_idempotence(
+    stream: &mut Stream,
+    change: u8,
+    reader: &mut Reader<'_>,
+) -> Result<(), Malformed> {
+    if change == RETAIN {
+        let retention = Retention { duration_s: reader.number()?, max_size: reader.number()? };
+        let shared =
+            stream.idempotence.get_or_insert_with(|| Arc::new(Idempotence::new(retention)));
+        Arc::make_mut(shared).reset(retention);
+        return Ok(());
+    }
+    let idempotence = Arc::make_mut(stream.idempotence.as_mut().ok_or(Malformed)?);
+    match change {
+        RECORD => {
+            idempotence.record(reader.bytes()?, reader.bytes()?, read_id(reader, Id::MIN)?);
+            idempotence.added = idempotence.added.wrapping_add(1);
+        }
+        COUNT => (idempotence.added, idempotence.duplicates) = (reader.number()?, reader.number()?),
+        _ => idempotence.forget(reader.number()?),
+    }
+    Ok(())
+}
+
 fn change_groups(
     stream: &mut Stream,
     change: u8,
@@ -327,6 +400,10 @@ fn change_one(
             let (delivered_ms, deliveries) = (reader.number()?, reader.number()?);
             let owner = scope.consumer.ok_or(Malformed)?;
             read_ids(reader, |id| group.deliver(Pending { id, delivered_ms, deliveries, owner }))
+        }
+        RELEASE => {
+            let deliveries = reader.number()?;
+            read_ids(reader, |id| group.release(id, deliveries))
         }
         ACKNOWLEDGE => read_ids(reader, |id| {
             group.acknowledge(id);

@@ -16,12 +16,28 @@ pub type Name = Arc<[u8]>;
 pub struct Pending {
     /// The entry, which may have been deleted since.
     pub id: Id,
-    /// When it was delivered last, Unix milliseconds.
+    /// When it was delivered last, Unix milliseconds. Of a released entry: its place in the order in
+    /// which they were released.
     pub delivered_ms: u64,
     /// How often it was delivered.
     pub deliveries: u64,
     /// Whose it is.
     pub owner: u32,
+}
+
+impl Pending {
+    /// The owner of entries that were released (XNACK).
+    pub const NO_OWNER: u32 = u32::MAX;
+
+    /// Whether no consumer has it, so that any can claim it at once.
+    pub fn is_released(&self) -> bool {
+        self.owner == Pending::NO_OWNER
+    }
+
+    /// When it was delivered last; 0 if it has been released since.
+    pub fn time_ms(&self) -> u64 {
+        if self.is_released() { 0 } else { self.delivered_ms }
+    }
 }
 
 impl Ordered for Pending {
@@ -57,6 +73,9 @@ pub struct Group {
     consumers: Vec<Option<Arc<Consumer>>>,
     /// Places that have been given up; some may be taken again, or gone.
     free: Vec<u32>,
+    /// How many pending entries are released, and the place of the next in their order.
+    released: usize,
+    next_release: u64,
 }
 
 /// The counter of a group that does not know it.
@@ -69,12 +88,26 @@ impl Group {
     /// A group without consumers.
     pub fn new(last: Id, read: i64) -> Group {
         let (pending, names) = (Runs::default(), BTreeMap::new());
-        Group { last, read, pending, names, consumers: Vec::new(), free: Vec::new() }
+        let (consumers, free) = (Vec::new(), Vec::new());
+        Group { last, read, pending, names, consumers, free, released: 0, next_release: 0 }
     }
 
     /// All pending entries.
     pub fn pending(&self) -> &Runs<Pending> {
         &self.pending
+    }
+
+    /// Number of pending entries that are released.
+    pub fn released_count(&self) -> usize {
+        self.released
+    }
+
+    /// The released entries, in the order in which they were released.
+    pub fn released(&self) -> Vec<Pending> {
+        let released = self.pending.iter().filter(|it| it.is_released()).take(self.released);
+        let mut released: Vec<Pending> = released.copied().collect();
+        released.sort_unstable_by_key(|it| it.delivered_ms);
+        released
     }
 
     /// The consumers in the order of their names.
@@ -169,22 +202,37 @@ impl Group {
     /// There is no such consumer.
     pub fn deliver(&mut self, pending: Pending) -> Result<(), Malformed> {
         let Pending { id, owner, .. } = pending;
-        self.consumer_mut(owner).ok_or(Malformed)?.pending.insert(id);
-        if let Some(before) = self.pending.insert(pending)
-            && before.owner != owner
-            && let Some(consumer) = self.consumer_mut(before.owner)
-        {
-            consumer.pending.remove(id);
+        if pending.is_released() {
+            self.released += 1;
+            self.next_release = self.next_release.max(pending.delivered_ms.saturating_add(1));
+        } else {
+            self.consumer_mut(owner).ok_or(Malformed)?.pending.insert(id);
+        }
+        let before = self.pending.insert(pending);
+        if let Some(before) = before.filter(|it| it.is_released() || it.owner != owner) {
+            self.disown(before);
         }
         Ok(())
     }
 
+    /// Makes an entry pending with nobody, behind those that already are.
+    pub(super) fn release(&mut self, id: Id, deliveries: u64) -> Result<(), Malformed> {
+        let (delivered_ms, owner) = (self.next_release, Pending::NO_OWNER);
+        self.deliver(Pending { id, delivered_ms, deliveries, owner })
+    }
+
     /// Removes a pending entry.
     pub fn acknowledge(&mut self, id: Id) {
-        if let Some(pending) = self.pending.remove(id)
-            && let Some(consumer) = self.consumer_mut(pending.owner)
-        {
-            consumer.pending.remove(id);
+        if let Some(pending) = self.pending.remove(id) {
+            self.disown(pending);
+        }
+    }
+
+    fn disown(&mut self, pending: Pending) {
+        if pending.is_released() {
+            self.released -= 1;
+        } else if let Some(consumer) = self.consumer_mut(pending.owner) {
+            consumer.pending.remove(pending.id);
         }
     }
 

@@ -1,13 +1,16 @@
 //! The image of a stream.
 //!
 //! ```text
-//! image    = length id added id count chunk{count} count group{count}
+//! image    = length id added id count chunk{count} count group{count} [idempotence]
 //!                                            the identifiers are the last and the greatest deleted
 //! chunk    = id id id live dead node names bytes         first, last and tail; see `chunk`
 //! group    = name id read count consumer{count} count pending{count}
 //! consumer = name seen active
 //! pending  = id time count consumer          the consumer by its number in the list
 //! ```
+//!
+//! Since format 5, a released entry has 2^32 - 1 for its consumer and its place among such entries
+//! for its time, and there may be an [`Idempotence`].
 //!
 //! A slice of a page is written as a chunk with 0 for `names`, whose bytes are the `slice`.
 
@@ -17,7 +20,7 @@ use ferric_engine::{Image, Malformed};
 
 use super::chunk::{self, Chunk, Head};
 use super::delta::{put_id, read_id};
-use super::{Group, Id, Name, Pending, Runs, State, Stream};
+use super::{Group, Id, Idempotence, Name, Pending, Runs, State, Stream};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
 /// Reads the state and the number of chunks.
@@ -90,6 +93,9 @@ pub(super) fn decode(image: &[u8]) -> Result<Stream, Malformed> {
         let (name, group) = read_group(&mut reader)?;
         stream.groups.insert(name, group);
     }
+    if !reader.is_empty() {
+        stream.idempotence = Some(Arc::new(Idempotence::read(&mut reader)?));
+    }
     if reader.is_empty() { Ok(stream) } else { Err(Malformed) }
 }
 
@@ -148,6 +154,9 @@ enum Stage {
     /// Of a group, the runs of pending entries before this one; the last entry written; and the
     /// numbers of consumers.
     Pending(usize, usize, Id, Vec<u64>),
+    /// The producers up to this one.
+    Producers(Option<Name>),
+    Done,
 }
 
 /// A stream as it was, for writing its image.
@@ -155,6 +164,7 @@ pub(super) struct Frozen {
     state: State,
     chunks: Runs<Arc<Chunk>>,
     groups: Vec<(Name, Arc<Group>)>,
+    idempotence: Option<Arc<Idempotence>>,
     stage: Stage,
 }
 
@@ -168,6 +178,7 @@ impl Frozen {
                 .iter()
                 .map(|(name, group)| (name.clone(), group.clone()))
                 .collect(),
+            idempotence: stream.idempotence.clone(),
             stage: Stage::Header,
         }
     }
@@ -191,10 +202,17 @@ impl Frozen {
                 }
             },
             Stage::Group(at) => {
-                let (name, group) = self.groups.get(at)?;
+                let Some((name, group)) = self.groups.get(at) else {
+                    self.idempotence.as_ref()?.put_head(out);
+                    return Some(Stage::Producers(None));
+                };
                 put_group(out, name, group);
                 Some(Stage::Pending(at, 0, Id::MIN, numbers(group)))
             }
+            Stage::Producers(previous) => {
+                Some(Stage::Producers(Some(self.idempotence.as_ref()?.put_next(out, previous)?)))
+            }
+            Stage::Done => None,
             Stage::Pending(at, run, previous, numbers) => {
                 let (_, group) = self.groups.get(at)?;
                 match group.pending().run(run) {
@@ -214,7 +232,8 @@ fn put_pending(out: &mut Vec<u8>, pending: &[Pending], mut previous: Id, numbers
         put_id(out, previous, entry.id);
         put_number(out, entry.delivered_ms);
         put_number(out, entry.deliveries);
-        put_number(out, numbers.get(entry.owner as usize).copied().unwrap_or(0));
+        let owner = numbers.get(entry.owner as usize).copied();
+        put_number(out, owner.unwrap_or(Pending::NO_OWNER.into()));
         previous = entry.id;
     }
     previous
@@ -228,7 +247,7 @@ impl Image for Frozen {
                 Some(stage) => self.stage = stage,
                 None => {
                     // Asked again, there is nothing more.
-                    self.stage = Stage::Group(self.groups.len());
+                    self.stage = Stage::Done;
                     return false;
                 }
             }

@@ -10,9 +10,11 @@ mod delta;
 mod group;
 mod groups;
 mod id;
+mod idempotence;
 mod image;
 mod paged;
 mod radix;
+mod references;
 mod runs;
 mod slice;
 #[cfg(test)]
@@ -32,6 +34,7 @@ pub use delta::Delta;
 pub use group::{Consumer, Group, Name, Pending, UNKNOWN};
 use groups::Groups;
 pub use id::{Id, Text};
+pub use idempotence::{Idempotence, Producer, Retention};
 pub use paged::Order;
 pub use runs::Runs;
 pub use trim::{Bound, Plan, Trim};
@@ -63,6 +66,7 @@ pub struct Stream {
     radix_nodes: usize,
     groups: Groups,
     paged: InPages,
+    idempotence: Option<Arc<Idempotence>>,
 }
 
 /// Sums over the slices of a stream.
@@ -85,6 +89,16 @@ impl Stream {
     /// The group with this name.
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
         self.groups.get(name)
+    }
+
+    /// What it remembers to recognise retries, if it has ever been used or configured for that.
+    pub fn idempotence(&self) -> Option<&Idempotence> {
+        self.idempotence.as_deref()
+    }
+
+    /// Whether it has idempotence records or released entries, which Redis 7 and Valkey cannot hold.
+    pub fn has_redis_8_state(&self) -> bool {
+        self.idempotence.is_some() || self.groups().any(|(_, group)| group.released_count() > 0)
     }
 
     /// How many nodes Redis's radix tree has. With pages, that takes a look at each slice.
@@ -251,7 +265,8 @@ impl Object for Stream {
         /// A chunk, its place in a run, and what allocators add.
         const CHUNK: usize = size_of::<Chunk>() + 48;
         let pieces = self.chunks.len() * CHUNK + self.paged.slices * size_of::<slice::Slice>();
-        size_of::<Stream>() + self.packed + pieces + self.groups.heap_bytes()
+        let idempotence = self.idempotence().map_or(0, Idempotence::heap_bytes);
+        size_of::<Stream>() + self.packed + pieces + self.groups.heap_bytes() + idempotence
     }
 
     fn image_len(&self) -> usize {
@@ -260,7 +275,8 @@ impl Object for Stream {
         /// What a slice has beside that.
         const SLICE: usize = 16;
         let pieces = self.chunks.len() * HEAD + self.paged.slices * SLICE;
-        HEAD + self.packed + pieces + self.groups.image_len()
+        let idempotence = self.idempotence().map_or(0, Idempotence::image_len);
+        HEAD + self.packed + pieces + self.groups.image_len() + idempotence
     }
 
     fn freeze(&self) -> Box<dyn Image> {

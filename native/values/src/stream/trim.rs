@@ -37,6 +37,8 @@ pub struct Plan {
     pub chunks: u64,
     /// The entries up to this one of the chunk after them.
     pub through: Id,
+    /// The entries up to this ID go, and none after it.
+    pub last: Id,
     /// Number of entries that go.
     pub removed: u64,
     /// If a slice follows these, the change that takes chunks from its beginning.
@@ -109,7 +111,8 @@ impl Trim {
         if self.is_done(length) || self.is_too_much(plan.removed + candidate.live) {
             return false;
         }
-        if self.takes_all(candidate, length) {
+        if self.takes_all(candidate.live, candidate.last, length) {
+            plan.last = plan.last.max(candidate.last);
             plan.removed += candidate.live;
             return true;
         }
@@ -147,18 +150,19 @@ impl Trim {
         Ok(())
     }
 
-    fn is_done(&self, length: u64) -> bool {
+    pub(super) fn is_done(&self, length: u64) -> bool {
         matches!(self.bound, Bound::Length(max) if length <= max)
     }
 
-    fn is_too_much(&self, removed: u64) -> bool {
+    pub(super) fn is_too_much(&self, removed: u64) -> bool {
         self.limit != 0 && removed > self.limit
     }
 
-    fn takes_all(&self, candidate: &Candidate<'_>, length: u64) -> bool {
+    /// Whether a chunk of `live` entries that ends with `last` goes as a whole.
+    pub(super) fn takes_all(&self, live: u64, last: Id, length: u64) -> bool {
         match self.bound {
-            Bound::Length(max) => length - candidate.live >= max,
-            Bound::From(id) => candidate.last < id,
+            Bound::Length(max) => length - live >= max,
+            Bound::From(id) => last < id,
         }
     }
 
@@ -178,6 +182,7 @@ impl Trim {
             (through, count) = (entry.id, count + 1);
         }
         plan.through = through;
+        plan.last = plan.last.max(through);
         plan.removed += count;
     }
 }

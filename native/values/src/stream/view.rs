@@ -7,7 +7,7 @@ use ferric_engine::Malformed;
 
 use super::chunk::{self, Chunk, Head};
 use super::slice::Slice;
-use super::{Collection, Id, State, Stream, image, runs};
+use super::{Collection, Id, Idempotence, State, Stream, image, runs};
 use crate::wire::Reader;
 
 /// Read access to a stream.
@@ -55,6 +55,13 @@ impl<'a> View<'a> {
             Source::Stream(stream) => Ok(Cow::Borrowed(stream)),
             Source::Image { whole, .. } => Ok(Cow::Owned(Stream::decode(whole)?)),
         }
+    }
+
+    /// [`Stream::idempotence`] where that needs no decoding: `None` for an image.
+    #[inline]
+    pub fn resident_idempotence(&self) -> Option<&'a Idempotence> {
+        let Source::Stream(stream) = self.source else { return None };
+        stream.idempotence()
     }
 
     /// Number of chunks, those in pages included.

@@ -11,41 +11,98 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear};
 
-/// What BITOP does; `None` stands for NOT.
-fn operation(word: &[u8]) -> Result<Option<Operator>, Fault> {
-    match word {
-        word if is_option(word, "AND") => Ok(Some(Operator::And)),
-        word if is_option(word, "OR") => Ok(Some(Operator::Or)),
-        word if is_option(word, "XOR") => Ok(Some(Operator::Xor)),
-        word if is_option(word, "NOT") => Ok(None),
-        _ => Err(SYNTAX),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    /// AND, OR or XOR of all sources.
+    Fold(Operator),
+    Not,
+    /// The bits of the first source that no other has.
+    Diff,
+    /// The bits of the other sources that the first lacks.
+    Diff1,
+    /// The bits of the first source that another has too.
+    AndOr,
+    /// The bits that exactly one source has.
+    One,
+}
+
+impl Operation {
+    fn parse(word: &[u8], sources: usize) -> Result<Operation, Fault> {
+        const NAMES: [(&str, Operation); 8] = [
+            ("AND", Operation::Fold(Operator::And)),
+            ("OR", Operation::Fold(Operator::Or)),
+            ("XOR", Operation::Fold(Operator::Xor)),
+            ("NOT", Operation::Not),
+            ("DIFF", Operation::Diff),
+            ("DIFF1", Operation::Diff1),
+            ("ANDOR", Operation::AndOr),
+            ("ONE", Operation::One),
+        ];
+        let (name, operation) = NAMES.into_iter().find(|it| is_option(word, it.0)).ok_or(SYNTAX)?;
+        match operation {
+            Operation::Not if sources != 1 => {
+                Err(Fault::error("ERR BITOP NOT must be called with a single source key."))
+            }
+            Operation::Diff | Operation::Diff1 | Operation::AndOr if sources < 2 => {
+                Err(format!("ERR BITOP {name} must be called with at least two source keys.")
+                    .into())
+            }
+            _ => Ok(operation),
+        }
+    }
+
+    /// Takes in a source after the first. `other` collects the bits of those sources or, for ONE,
+    /// the bits that were seen twice.
+    fn add(self, result: &mut Vec<u8>, other: &mut Vec<u8>, source: &[u8]) {
+        match self {
+            Operation::Fold(operator) => bitmap::combine(operator, result, source),
+            Operation::One => {
+                other.resize(result.len(), 0);
+                let seen = result.iter().zip(source);
+                other.iter_mut().zip(seen).for_each(|(twice, (a, b))| *twice |= a & b);
+                bitmap::combine(Operator::Or, result, source);
+            }
+            _ => bitmap::combine(Operator::Or, other, source),
+        }
+    }
+
+    fn finish(self, result: &mut Vec<u8>, mut other: Vec<u8>) {
+        match self {
+            Operation::Fold(_) => return,
+            Operation::Not => return bitmap::invert(result),
+            _ => {}
+        }
+        let len = result.len().max(other.len());
+        result.resize(len, 0);
+        other.resize(len, 0);
+        match self {
+            Operation::Diff | Operation::One => bitmap::invert(&mut other),
+            Operation::Diff1 => bitmap::invert(result),
+            _ => {}
+        }
+        bitmap::combine(Operator::And, result, &other);
     }
 }
 
-/// `BITOP AND | OR | XOR | NOT destkey key [key ...]`
+/// `BITOP AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destkey key [key ...]`
 pub fn bitop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let operator = operation(args[1])?;
-    if operator.is_none() && args.len() != 4 {
-        return Err(Fault::error("ERR BITOP NOT must be called with a single source key."));
-    }
+    let operation = Operation::parse(args[1], args.len() - 3)?;
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let keys: Vec<Key<'_>> = args[2..].iter().map(|word| ctx.key(word)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
-    let (mut result, mut visited) = (Vec::new(), 0);
+    let (mut result, mut other, mut visited) = (Vec::new(), Vec::new(), 0);
     for (number, key) in keys[1..].iter().enumerate() {
         let entry = lookup.read_string(&mut locked, key)?;
         let value = entry.map_or(&b""[..], |entry| entry.value);
         visited += value.len();
         lookup.bound(visited, MAX_COPY)?;
-        match operator {
-            Some(operator) if number > 0 => bitmap::combine(operator, &mut result, value),
-            _ => result.extend_from_slice(value),
+        match number {
+            0 => result.extend_from_slice(value),
+            _ => operation.add(&mut result, &mut other, value),
         }
     }
-    if operator.is_none() {
-        bitmap::invert(&mut result);
-    }
+    operation.finish(&mut result, other);
     ctx.reply.integer(result.len() as i64);
     if result.is_empty() {
         return clear(&mut locked, ctx.events, keys[0]);

@@ -1,9 +1,9 @@
 //! Values of payloads.
 
-use ferric_engine::Meta;
+use ferric_engine::{Format, Meta};
 use ferric_rdb::packed::Element;
 use ferric_rdb::{
-    Consumer, Error, Group, Id, Pending, Shape, Sink, StreamState, ValueType, payload,
+    Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState, ValueType, payload,
 };
 use ferric_values::hash::{self, Field};
 use ferric_values::sorted::{self, SortedSet};
@@ -24,6 +24,8 @@ const EMPTY: Error = Error::Malformed("the value has nothing in it");
 pub(super) struct Builder<'t> {
     value_type: Option<ValueType>,
     thresholds: &'t Thresholds,
+    /// Streams can hold what Redis 8 has added to them from format 5 on.
+    format: Format,
     value: Value,
     /// Longest element, in bytes, and number of elements.
     longest: usize,
@@ -79,8 +81,13 @@ impl Built {
 
 impl<'t> Builder<'t> {
     /// Builds the value of a payload.
-    pub(super) fn new(value: &payload::Value<'_>, thresholds: &'t Thresholds) -> Builder<'t> {
+    pub(super) fn new(
+        value: &payload::Value<'_>,
+        thresholds: &'t Thresholds,
+        format: Format,
+    ) -> Builder<'t> {
         Builder {
+            format,
             value_type: value.value_type().ok(),
             thresholds,
             value: Value::Nothing,
@@ -260,5 +267,17 @@ impl Sink for Builder<'_> {
 
     fn pending(&mut self, pending: &Pending) -> Result<(), Error> {
         self.stream()?.pending(pending)
+    }
+
+    fn keeps_released(&self) -> bool {
+        self.format >= Format::V5
+    }
+
+    fn released(&mut self, pending: &Pending) -> Result<(), Error> {
+        self.stream()?.released(pending)
+    }
+
+    fn idempotence(&mut self, idempotence: &Idempotence) -> Result<(), Error> {
+        if self.format >= Format::V5 { self.stream()?.idempotence(idempotence) } else { Ok(()) }
     }
 }

@@ -86,7 +86,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let built = if value.is_modules() {
         modules::build(value)
     } else {
-        let mut builder = Builder::new(&value, &ctx.limits.thresholds);
+        let mut builder = Builder::new(&value, &ctx.limits.thresholds, ctx.access.format());
         value.read(&mut builder).and_then(|()| builder.finish(now))
     };
     let value = built.map_err(|_| Fault::error("ERR Bad data format"))?;

@@ -6,7 +6,9 @@ use ferric_rdb::packed::Element;
 use ferric_rdb::{self as rdb, Error, StreamState};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
-use ferric_values::stream::{Consumer, Delta, Group, Id, Order, Stream, UNKNOWN};
+use ferric_values::stream::{
+    Consumer, Delta, Group, Id, Idempotence, Order, Retention, Stream, UNKNOWN,
+};
 use smallvec::SmallVec;
 
 /// A delta cannot be applied, because it says something twice or out of order.
@@ -61,8 +63,25 @@ pub(super) fn write(
         max_deleted: outer(state.max_deleted),
         added: state.added,
     };
-    nodes.finish(writer, &state, stream.groups().map(|(name, group)| contents(name, group)));
+    let groups = stream.groups().map(|(name, group)| contents(name, group));
+    if stream.has_redis_8_state() {
+        let idempotence = stream.idempotence().map(records).unwrap_or_default();
+        nodes.finish_latest(writer, &state, groups, &idempotence);
+    } else {
+        nodes.finish(writer, &state, groups);
+    }
     Ok(())
+}
+
+/// What is written of a stream's idempotence.
+fn records(known: &Idempotence) -> rdb::Idempotence {
+    let producers = known.producers().map(|(name, producer)| rdb::Producer {
+        name: name.to_vec(),
+        records: producer.records().map(|(name, id)| (name.to_vec(), outer(*id))).collect(),
+    });
+    let Idempotence { retention: Retention { duration_s, max_size }, added, duplicates, .. } =
+        *known;
+    rdb::Idempotence { duration_s, max_size, producers: producers.collect(), added, duplicates }
 }
 
 /// What is written of a group.
@@ -70,7 +89,7 @@ fn contents(name: &[u8], group: &Group) -> GroupContents {
     let read = (group.read != UNKNOWN).then_some(group.read as u64);
     let pending = group.pending().iter().map(|pending| rdb::Pending {
         id: outer(pending.id),
-        delivered_ms: pending.delivered_ms,
+        delivered_ms: pending.time_ms(),
         deliveries: pending.deliveries,
     });
     let consumers = group.consumers().map(|consumer| {
@@ -79,8 +98,9 @@ fn contents(name: &[u8], group: &Group) -> GroupContents {
         let consumer = rdb::Consumer { name: name.to_vec(), seen_ms: *seen_ms, active_ms };
         (consumer, pending.iter().copied().map(outer).collect())
     });
+    let released = group.released().iter().map(|pending| outer(pending.id)).collect();
     let group = rdb::Group { name: name.to_vec(), last: outer(group.last), read };
-    GroupContents { group, pending: pending.collect(), consumers: consumers.collect() }
+    GroupContents { group, pending: pending.collect(), consumers: consumers.collect(), released }
 }
 
 /// Changes are made together up to so many bytes. Each entry names its fields there, while a payload names those that the
@@ -171,6 +191,27 @@ impl Builder {
     pub(super) fn pending(&mut self, pending: &rdb::Pending) -> Result<(), Error> {
         let mut delta = self.about_consumer(self.consumer.as_ref().ok_or(MALFORMED)?);
         delta.deliver(pending.delivered_ms, pending.deliveries, &[inner(pending.id)]);
+        self.apply(&delta)
+    }
+
+    pub(super) fn released(&mut self, pending: &rdb::Pending) -> Result<(), Error> {
+        let mut delta = Delta::default();
+        delta.group(&self.group);
+        delta.release(pending.deliveries, &[inner(pending.id)]);
+        self.apply(&delta)
+    }
+
+    pub(super) fn idempotence(&mut self, known: &rdb::Idempotence) -> Result<(), Error> {
+        let mut delta = Delta::default();
+        delta.retain(Retention { duration_s: known.duration_s, max_size: known.max_size });
+        for producer in &known.producers {
+            for (name, id) in &producer.records {
+                delta.record(&producer.name, name, inner(*id));
+                // Each record repeats its producer's name, which the payload has only once.
+                self.apply(&std::mem::take(&mut delta))?;
+            }
+        }
+        delta.count_records(known.added, known.duplicates);
         self.apply(&delta)
     }
 

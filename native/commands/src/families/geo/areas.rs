@@ -2,8 +2,8 @@
 
 use smallvec::SmallVec;
 
-use super::geohash::{Cell, Place, STEPS};
-use super::shape::Shape;
+use super::geohash::{Cell, LATITUDES, LONGITUDES, Place, STEPS};
+use super::shape::{Bounds, Shape};
 
 /// Half of the equator's length on the Web Mercator projection, in metres.
 const HALF_EQUATOR: f64 = 20_037_726.37;
@@ -52,6 +52,34 @@ pub fn cells(shape: Shape, centre: Place) -> Cells {
         // A coarse grid has the same neighbour on two sides. What equals the middle is kept once more,
         // as by Redis.
         if cells.len() == 1 || cells.last() != Some(&cell) {
+            cells.push(cell);
+        }
+    }
+    cells
+}
+
+/// At most four distinct cells that cover these bounds: those of its corners, in the finest grid
+/// whose cells are larger than it.
+pub fn cells_within(
+    Bounds { longitudes: (west, east), latitudes: (south, north) }: Bounds,
+) -> Cells {
+    let corners = [(west, south), (east, south), (west, north), (east, north)]
+        .map(|(longitude, latitude)| Place { longitude, latitude });
+    let is_larger = |step: &u32| {
+        let edges = Cell::of(corners[0], *step).edges();
+        edges.longitudes.1 - edges.longitudes.0 > east - west
+            && edges.latitudes.1 - edges.latitudes.0 > north - south
+    };
+    let step = (1..=STEPS).rev().find(is_larger).unwrap_or(1);
+    let mut cells = Cells::new();
+    for corner in corners {
+        // The eastern and northern ends of the map belong to no cell.
+        let inside = Place {
+            longitude: corner.longitude.min(LONGITUDES.end() - 1e-9),
+            latitude: corner.latitude.min(LATITUDES.end() - 1e-9),
+        };
+        let cell = Cell::of(inside, step);
+        if !cells.contains(&cell) {
             cells.push(cell);
         }
     }

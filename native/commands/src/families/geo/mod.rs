@@ -5,6 +5,7 @@ mod geohash;
 mod options;
 mod partial_sort;
 mod place;
+mod polygon;
 mod rows;
 mod search;
 mod shape;

@@ -4,6 +4,7 @@ use ferric_values::pattern::is_option;
 use ferric_values::sorted::View;
 
 use super::geohash::Place;
+use super::polygon::Polygon;
 use super::shape::Shape;
 use super::units::{parse_box, parse_circle, parse_place};
 use crate::arguments::parse_i64_or_fault;
@@ -68,6 +69,8 @@ pub struct Origin {
 pub struct Options<'a> {
     /// What is searched. Of no meaning when there is no key to search.
     pub origin: Origin,
+    /// BYPOLYGON, which replaces the shape of `origin`.
+    pub polygon: Option<Polygon>,
     /// Metres in the unit of replies.
     pub metres: f64,
     /// WITHDIST.
@@ -127,6 +130,7 @@ impl<'a> Options<'a> {
         };
         let mut options = Options {
             origin,
+            polygon: None,
             metres: 1.0,
             with_distance: false,
             with_hash: false,
@@ -220,7 +224,17 @@ impl<'a> Options<'a> {
         rest: Args<'a>,
         view: Option<View<'_>>,
     ) -> Result<Args<'a>, Fault> {
+        let is_around = self.centres.contains(&true) || self.shapes.contains(&true);
         match *rest {
+            [count, ref rest @ ..]
+                if rest.len() >= 2 && !is_around && is_option(word, "BYPOLYGON") =>
+            {
+                let (polygon, rest) = Polygon::parse(count, rest)?;
+                self.origin.centre = polygon.centre();
+                self.polygon = Some(polygon);
+                Ok(rest)
+            }
+            _ if self.polygon.is_some() => Err(SYNTAX),
             [name, ref rest @ ..] if !self.centres[1] && is_option(word, "FROMMEMBER") => {
                 if let Some(view) = view {
                     self.origin.centre = member(view, name)?;
@@ -262,10 +276,11 @@ impl<'a> Options<'a> {
             return Err(text.into());
         }
         let one = |given: [bool; 2]| given[0] != given[1];
-        if command.is_search() && !one(self.centres) {
+        let needs_shape = command.is_search() && self.polygon.is_none();
+        if needs_shape && !one(self.centres) {
             return Err(exactly_one(b"FROMMEMBER or FROMLONLAT", args[0]));
         }
-        if command.is_search() && !one(self.shapes) {
+        if needs_shape && !one(self.shapes) {
             return Err(exactly_one(b"BYRADIUS and BYBOX", args[0]));
         }
         if self.any && self.count.is_none() {

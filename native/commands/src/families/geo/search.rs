@@ -1,4 +1,4 @@
-//! GEOSEARCH and its older forms: what lies within a circle or a box.
+//! GEOSEARCH and its older forms: what lies within a circle, a box or a polygon.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -11,6 +11,7 @@ use super::geohash::Place;
 use super::options::{Command, Options, Origin};
 use super::partial_sort::sort_first;
 use super::place::{put_distance, put_place};
+use super::polygon::Polygon;
 use super::shape::Centre;
 use crate::context::{Args, Context};
 use crate::families::sorted_sets::limits::Limits;
@@ -19,7 +20,8 @@ use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
 /// `GEOSEARCH key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX
-/// width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]`
+/// width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]`, or
+/// with `BYPOLYGON count longitude latitude ...` in place of the centre and the shape
 pub fn geosearch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     search(ctx, args, Command::Search)
 }
@@ -60,6 +62,7 @@ struct Found<'v> {
 }
 
 fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcome {
+    ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let source = ctx.key(args[command.source()]);
     // Redis looks at the key first: without one, it does not look at some of the arguments.
@@ -138,7 +141,10 @@ fn find<'v>(
     let enough = if options.any { options.count } else { None };
     let (mut found, mut visited) = (Vec::new(), 0);
     let from = Centre::of(centre);
-    for cell in cells(shape, centre) {
+    let polygon = options.polygon.as_ref();
+    // Testing a place against so many edges costs about as much as its distance.
+    let cost = 1 + polygon.map_or(0, |polygon| polygon.vertex_count() / 16);
+    for cell in polygon.map_or_else(|| cells(shape, centre), Polygon::cells) {
         if enough.is_some_and(|enough| found.len() >= enough) {
             break;
         }
@@ -146,12 +152,16 @@ fn find<'v>(
         let range = ScoreRange { min, min_exclusive: false, max, max_exclusive: true };
         let ranks = view.ranks_by_score(&range);
         let end = view.visit(ranks, false, |score, member| {
-            visited += 1;
+            visited += cost;
             if let Err(fault) = lookup.bound(visited, MAX_KEYS) {
                 return ControlFlow::Break(Some(fault));
             }
             let place = Place::of_score(score);
-            if let Some(distance) = shape.distance_within(&from, place) {
+            let distance = match polygon {
+                Some(polygon) => polygon.distance_within(&from, place),
+                None => shape.distance_within(&from, place),
+            };
+            if let Some(distance) = distance {
                 found.push(Found { member, score, place, distance });
             }
             if enough.is_some_and(|enough| found.len() >= enough) {

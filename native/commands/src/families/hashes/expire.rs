@@ -311,6 +311,8 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 struct SetOptions<'a> {
     /// FXX (true) or FNX: only if all fields exist, or none.
     exist: Option<bool>,
+    /// XX (true) or NX, which Valkey has: only if the key exists, or does not.
+    key_exists: Option<bool>,
     keep: bool,
     expiry_ms: Option<u64>,
     pairs: Pairs<'a>,
@@ -351,6 +353,10 @@ fn parse_hsetex<'a>(
                 return Err(CONDITIONS);
             }
             options.exist = Some(is_option(word, "FXX"));
+        } else if is_option(word, "XX") || is_option(word, "NX") {
+            if options.key_exists.replace(is_option(word, "XX")).is_some() {
+                return Err(Fault::error("ERR syntax error"));
+            }
         } else if !options.pairs.is_empty() {
             return Ok(None);
         } else {
@@ -373,7 +379,7 @@ fn parse_pairs(words: Args<'_>) -> Result<Option<(Pairs<'_>, Args<'_>)>, Fault> 
     Ok(rest.split_at_checked(2 * number).map(|(pairs, rest)| (pairs.as_chunks().0, rest)))
 }
 
-/// `HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds |
+/// `HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds |
 /// PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]`
 pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
@@ -384,6 +390,7 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let mut names = options.pairs.iter().map(|[name, _]| name);
         let met =
             options.exist.is_none_or(|wanted| names.all(|name| edit.get(name).is_some() == wanted));
+        let met = met && options.key_exists.is_none_or(|wanted| edit.existed() == wanted);
         ctx.reply.integer(i64::from(met));
         if !met {
             return Ok(());

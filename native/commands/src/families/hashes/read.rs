@@ -119,7 +119,7 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Ok(());
         };
         let live = held.view.live(now_ms);
-        let scan = ElementScan::parse(cursor, &args[3..], true)?;
+        let scan = ElementScan::parse(cursor, &args[3..], Some("NOVALUES"))?;
         scan.reply(
             reply,
             &lookup,

@@ -10,6 +10,8 @@ mod object;
 mod rename;
 mod scan;
 
+pub(super) use delete::del;
+
 use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
 
 /// The family's part of the command table.
@@ -134,7 +136,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "move",
-        arity: 3,
+        arity: -3,
         keys: &[key_at(1, &["RW", "access", "update"], 0)],
         summary: "Moves a key to another database.",
         complexity: "O(N) for a value of N bytes",

@@ -1,6 +1,7 @@
 //! RENAME, RENAMENX and MOVE: a value gets another key.
 
 use ferric_engine::{Key, Locked, Op, Source};
+use ferric_values::pattern::is_option;
 
 use super::copy::parse_database;
 use crate::context::{Args, Context};
@@ -45,8 +46,13 @@ pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `MOVE key db`
+/// `MOVE key db [REPLACE]`
 pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let replaces = match args[3..] {
+        [] => false,
+        [option] if is_option(option, "REPLACE") => true,
+        _ => return Err(Fault::error("ERR wrong number of arguments for 'move' command")),
+    };
     let db = parse_database(ctx, args[2])?;
     if db == ctx.db {
         return Err(Fault::error("ERR source and destination objects are the same"));
@@ -54,7 +60,7 @@ pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key_in(db, args[1]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.about(&source)?.is_none() || locked.exists(&target)? {
+    if locked.about(&source)?.is_none() || (locked.exists(&target)? && !replaces) {
         ctx.reply.integer(0);
         return Ok(());
     }

@@ -120,7 +120,7 @@ pub fn sscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             element_scan::reply_nothing(reply);
             return Ok(());
         };
-        let scan = ElementScan::parse(cursor, &args[3..], false)?;
+        let scan = ElementScan::parse(cursor, &args[3..], None)?;
         let view = held.view;
         let is_table = held.meta.flags & HASHTABLE != 0;
         let scan_set = if is_table { View::scan_in_parts } else { View::scan };

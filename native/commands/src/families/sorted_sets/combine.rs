@@ -44,12 +44,19 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the inputs that have the member.
+    Count,
 }
 
 impl Aggregate {
+    /// What a member with this score in an input with this weight contributes.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { weight * score }
+    }
+
     fn apply(self, score: &mut f64, other: f64) {
         match self {
-            Aggregate::Sum => *score = number(*score + other),
+            Aggregate::Sum | Aggregate::Count => *score = number(*score + other),
             Aggregate::Min if other < *score => *score = other,
             Aggregate::Max if other > *score => *score = other,
             Aggregate::Min | Aggregate::Max => {}
@@ -117,7 +124,12 @@ impl Options {
 }
 
 fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Fault> {
-    let names = [("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max)];
+    let names = [
+        ("SUM", Aggregate::Sum),
+        ("MIN", Aggregate::Min),
+        ("MAX", Aggregate::Max),
+        ("COUNT", Aggregate::Count),
+    ];
     let found = names.into_iter().find(|(name, _)| is_option(word, name));
     found.map(|(_, aggregate)| aggregate).ok_or(SYNTAX)
 }
@@ -127,12 +139,12 @@ fn parse_limit(word: &[u8]) -> Result<usize, Fault> {
     limit.ok_or(Fault::error("ERR LIMIT can't be negative"))
 }
 
-/// `ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
+/// `ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how] [WITHSCORES]`
 pub fn zunion(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     combine(ctx, args, Operation::Union, Purpose::Reply)
 }
 
-/// `ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
+/// `ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how] [WITHSCORES]`
 pub fn zinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     combine(ctx, args, Operation::Inter, Purpose::Reply)
 }
@@ -147,12 +159,12 @@ pub fn zintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     combine(ctx, args, Operation::Inter, Purpose::Count)
 }
 
-/// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX]`
+/// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how]`
 pub fn zunionstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     combine(ctx, args, Operation::Union, Purpose::Store)
 }
 
-/// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX]`
+/// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how]`
 pub fn zinterstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     combine(ctx, args, Operation::Inter, Purpose::Store)
 }
@@ -264,7 +276,7 @@ impl Inputs<'_, '_> {
         let weight = self.options.weights[at];
         let mut result = Scores::with_capacity(self.sizes[at]);
         self.source(values, at)?.each(|score, member| {
-            result.insert(member.into(), number(weight * score));
+            result.insert(member.into(), number(self.options.aggregate.weigh(weight, score)));
         });
         Ok(result)
     }
@@ -274,7 +286,7 @@ impl Inputs<'_, '_> {
         for at in self.by_size() {
             let weight = self.options.weights[at];
             self.source(values, at)?.each(|score, member| {
-                let score = number(weight * score);
+                let score = number(self.options.aggregate.weigh(weight, score));
                 if let Some(sum) = result.get_mut(member) {
                     self.options.aggregate.apply(sum, score);
                 } else {
@@ -295,7 +307,8 @@ impl Inputs<'_, '_> {
             let (weight, source) = (self.options.weights[at], self.source(values, at)?);
             result.retain(|member, sum| match source.score(member) {
                 Some(score) => {
-                    self.options.aggregate.apply(sum, weight * score);
+                    let aggregate = self.options.aggregate;
+                    aggregate.apply(sum, aggregate.weigh(weight, score));
                     true
                 }
                 None => false,

@@ -8,7 +8,7 @@ use crate::families::element_scan::{ElementScan, parse_cursor, reply_nothing};
 use crate::fault::Outcome;
 use crate::stored::Lookup;
 
-/// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
+/// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
 pub fn zscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let cursor = parse_cursor(args[2])?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
@@ -18,8 +18,7 @@ pub fn zscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             reply_nothing(reply);
             return Ok(());
         };
-        let mut scan = ElementScan::parse(cursor, &args[3..], false)?;
-        scan.values = true;
+        let scan = ElementScan::parse(cursor, &args[3..], Some("NOSCORES"))?;
         let compact = held.meta.flags & SKIPLIST == 0;
         scan.reply(
             reply,
@@ -31,7 +30,9 @@ pub fn zscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             },
             |reply, (score, member)| {
                 reply.bulk(member);
-                put_score(reply, score, compact);
+                if scan.values {
+                    put_score(reply, score, compact);
+                }
             },
         )
     })

@@ -1,17 +1,22 @@
 //! XADD and XTRIM.
 
+use std::borrow::Cow;
+
 use ferric_engine::PageSource;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Bound, Delta, Id, Stream, Trim, View};
 use ferric_values::thresholds::Thresholds;
 use ferric_values::{Collection, ValueChange};
 
+use super::idempotence::{Recorder, Token};
 use super::ids::{self, Wanted, is_sign, parse_wanted};
+use super::references::References;
+use super::require_format_5;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, tend};
 
 /// Longest node of Redis's whatever the configuration, and longest entry, in bytes.
 const MAX_NODE: u64 = 1 << 30;
@@ -20,6 +25,10 @@ const MAX_NODE: u64 = 1 << 30;
 const NODES_AT_ONCE: i64 = 100;
 const DEFAULT_LIMIT: i64 = 10_000;
 const MAX_DEFAULT_LIMIT: i64 = 1_000_000;
+
+/// Entries that one ACKED trim removes behind the first that is still referenced: their IDs are
+/// gathered in memory. A replay removes as many as its source did.
+const MAX_SCATTERED: usize = 1 << 20;
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
@@ -31,18 +40,28 @@ enum Of {
 }
 
 /// The options in front of an entry's identifier, or of XTRIM.
-struct Options {
+struct Options<'a> {
     trim: Option<Trim>,
+    references: Option<References>,
+    token: Option<Token<'a>>,
+    is_replaying: bool,
     no_mkstream: bool,
     wanted: Wanted,
     /// Where the fields begin.
     fields: usize,
 }
 
-impl Options {
-    fn parse(args: Args<'_>, of: Of, ctx: &Context<'_, '_>) -> Result<Options, Fault> {
-        let mut options =
-            Options { trim: None, no_mkstream: false, wanted: Wanted::Any, fields: 0 };
+impl<'a> Options<'a> {
+    fn parse(args: Args<'a>, of: Of, ctx: &Context<'_, '_>) -> Result<Options<'a>, Fault> {
+        let mut options = Options {
+            trim: None,
+            references: None,
+            token: None,
+            is_replaying: ctx.caller.is_replaying(),
+            no_mkstream: false,
+            wanted: Wanted::Any,
+            fields: 0,
+        };
         let mut limit = None;
         let mut at = 2;
         while at < args.len() {
@@ -57,19 +76,53 @@ impl Options {
             } else if of == Of::Xadd && is_option(word, "NOMKSTREAM") {
                 options.no_mkstream = true;
                 at += 1;
-            } else if of == Of::Xadd {
+            } else if let (None, option @ Some(_)) = (options.references, References::parse(word)) {
+                options.references = option;
+                at += 1;
+            } else if of == Of::Xtrim {
+                return Err(SYNTAX);
+            } else if let Some((token, length)) = Token::read(&args[at..], options.token.is_some())?
+            {
+                options.token = Some(token);
+                at += length;
+            } else {
                 options.wanted = parse_wanted(word)?;
                 break;
-            } else {
-                return Err(SYNTAX);
             }
+        }
+        // The log has the ID that was generated.
+        if options.token.is_some() && options.wanted != Wanted::Any && !options.is_replaying {
+            return Err(Fault::error(
+                "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+            ));
         }
         options.fields = at + 1;
         // The log has the exact outcome of an approximate trim, next to the LIMIT that led to it.
-        if options.trim.is_none() || !ctx.caller.is_replaying() {
+        if options.trim.is_none() || !options.is_replaying {
             options.check_limit(limit, of, &ctx.limits.thresholds)?;
         }
         Ok(options)
+    }
+
+    /// Whether trimming has to look at the groups: DELREF or ACKED.
+    fn trims_by_references(&self) -> bool {
+        self.trim.is_some() && self.references.is_some_and(|it| it != References::Keep)
+    }
+
+    /// Adds such trimming to a delta; how many entries go.
+    fn trim_by_references(
+        &self,
+        stream: (&Stream, &mut dyn PageSource),
+        lookup: &Lookup<'_>,
+        delta: &mut Delta,
+    ) -> Result<u64, Fault> {
+        let Some(trim) = self.trim else { return Ok(0) };
+        let check = |work| lookup.bound(work, MAX_KEYS);
+        if self.references == Some(References::Delete) {
+            return trim.with_references(stream, delta, check);
+        }
+        let max_scattered = if self.is_replaying { usize::MAX } else { MAX_SCATTERED };
+        trim.acknowledged(stream, delta, max_scattered, check)
     }
 
     /// Parses what begins with MAXLEN or MINID at `at`; where it ends.
@@ -133,8 +186,8 @@ fn at_least_0(word: &[u8], refusal: &'static str) -> Result<u64, Fault> {
     u64::try_from(parse_i64_or_fault(word)?).map_err(|_| Fault::error(refusal))
 }
 
-/// `XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value
-/// [field value ...]`
+/// `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer name]
+/// [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]`
 pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let thresholds = &ctx.limits.thresholds;
     let options = Options::parse(args, Of::Xadd, ctx)?;
@@ -149,8 +202,15 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(size, MAX_COPY)?;
     ctx.bound(fields.len(), MAX_KEYS)?;
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
+    if options.token.is_some() {
+        require_format_5(&lookup, "idempotent XADD")?;
+        ctx.bound(args.iter().map(|word| word.len()).sum(), MAX_COPY)?;
+    }
+    let names = options.token.as_ref().map(|token| token.names(fields));
+    let (size, recorder) = (size as u64, Recorder::new(ctx));
+    let addition =
+        Addition { options: &options, fields, size, now_ms, thresholds, names, recorder };
     let mut locked = ctx.access.acquire(&key)?;
-    let addition = Addition { options: &options, fields, size: size as u64, now_ms, thresholds };
     let made = lookup.modify_paged::<Stream, _>(&mut locked, &key, |held, pages| match held {
         Some(held) => {
             let added = addition.to(held.view, &lookup, pages)?;
@@ -170,6 +230,9 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     };
     ctx.reply.bulk(added.id.text().as_bytes());
+    if added.is_retry {
+        return tend(&mut locked, &[(key, change)]);
+    }
     commit_as(&mut locked, ctx.events, (Class::Stream, "xadd"), key, change)?;
     if added.trims {
         ctx.events.note(Class::Stream, "xtrim", &key);
@@ -183,16 +246,21 @@ struct Added {
     delta: Delta,
     /// Entries go.
     trims: bool,
+    /// The entry had been added before; the retry is only counted.
+    is_retry: bool,
 }
 
 /// What XADD is to add.
 struct Addition<'a> {
-    options: &'a Options,
+    options: &'a Options<'a>,
     fields: Args<'a>,
     /// Length of the fields, in bytes.
     size: u64,
     now_ms: u64,
     thresholds: &'a Thresholds,
+    /// The producer and its name for the entry, if it is idempotent.
+    names: Option<(&'a [u8], Cow<'a, [u8]>)>,
+    recorder: Recorder,
 }
 
 impl Addition<'_> {
@@ -203,10 +271,40 @@ impl Addition<'_> {
         lookup: &Lookup<'_>,
         pages: &mut dyn PageSource,
     ) -> Result<Added, Fault> {
+        let Some((producer, name)) = &self.names else {
+            let mut added = self.append(view, lookup, pages)?;
+            if let Some(known) = view.resident_idempotence() {
+                self.recorder.forget(known, added.id, &mut added.delta);
+            }
+            return Ok(added);
+        };
+        let stream = view.to_stream()?;
+        let known = stream.idempotence();
+        // A logged entry with an ID was added, whatever is remembered here.
+        if let Some(known) = known.filter(|_| self.options.wanted == Wanted::Any)
+            && let Some(id) = self.recorder.find(known, producer, name)
+        {
+            let mut delta = Delta::default();
+            delta.count_records(known.added, known.duplicates.wrapping_add(1));
+            return Ok(Added { id, delta, trims: false, is_retry: true });
+        }
+        let mut added = self.append(view, lookup, pages)?;
+        self.recorder.record(known, (producer, name), added.id, &mut added.delta)?;
+        Ok(added)
+    }
+
+    /// Adds the entry, and trims.
+    fn append(
+        &self,
+        view: View<'_>,
+        lookup: &Lookup<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Added, Fault> {
         let id = new_id(self.options.wanted, view.state().last, self.now_ms)?;
         if self.size > MAX_NODE {
             return Err(Fault::error("ERR Elements are too large to be stored"));
         }
+        let original = view;
         let reopened;
         let (view, mut delta) = match view.reopen(pages)? {
             None => (view, Delta::default()),
@@ -218,7 +316,10 @@ impl Addition<'_> {
         let alone = self.needs_chunk(view);
         delta.append(id, alone, self.fields);
         let mut trims = false;
-        if let Some(trim) = self.options.trim {
+        if self.options.trims_by_references() {
+            let longer = original.to_stream()?.after(&delta)?;
+            trims = self.options.trim_by_references((&longer, pages), lookup, &mut delta)? > 0;
+        } else if let Some(trim) = self.options.trim {
             let plan = trim.plan(view, Some((id, alone)), pages)?;
             lookup.bound(plan.chunks as usize, MAX_KEYS)?;
             if !plan.is_empty() {
@@ -226,7 +327,7 @@ impl Addition<'_> {
                 trims = plan.removed > 0;
             }
         }
-        Ok(Added { id, delta, trims })
+        Ok(Added { id, delta, trims, is_retry: false })
     }
 
     /// Whether Redis would begin a new node.
@@ -265,7 +366,7 @@ fn new_id(wanted: Wanted, last: Id, now_ms: u64) -> Result<Id, Fault> {
     id.filter(|id| *id > last).ok_or(TOO_SMALL)
 }
 
-/// `XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count]`
+/// `XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`
 pub fn xtrim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(args, Of::Xtrim, ctx)?;
     let trim = options.trim.ok_or(SYNTAX)?;
@@ -276,14 +377,21 @@ pub fn xtrim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             ctx.reply.integer(0);
             return Ok(None);
         };
-        let plan = trim.plan(held.view, None, pages)?;
-        lookup.bound(plan.chunks as usize, MAX_KEYS)?;
-        ctx.reply.integer(plan.removed as i64);
-        if plan.is_empty() {
+        let mut delta = Delta::default();
+        let removed = if options.trims_by_references() {
+            options.trim_by_references((&*held.view.to_stream()?, pages), &lookup, &mut delta)?
+        } else {
+            let plan = trim.plan(held.view, None, pages)?;
+            lookup.bound(plan.chunks as usize, MAX_KEYS)?;
+            if !plan.is_empty() {
+                plan.add_to(&mut delta);
+            }
+            plan.removed
+        };
+        ctx.reply.integer(removed as i64);
+        if delta.is_empty() {
             return Ok(None);
         }
-        let mut delta = Delta::default();
-        plan.add_to(&mut delta);
         Ok(Some(held.change(held.meta, delta.as_bytes(), 1)?))
     })?;
     let Some(change) = change else { return Ok(()) };

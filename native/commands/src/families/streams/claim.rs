@@ -7,10 +7,10 @@ use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Group, Id, Stream};
+use ferric_values::stream::{Delta, Group, Id, Pending, Stream};
 
 use super::ids::{parse, parse_from};
-use super::pending::since;
+use super::pending::{once_more, since};
 use super::read_group::Batch;
 use super::reply::{Budget, fault, no_group, put_entry, put_id};
 use crate::context::{Args, Context};
@@ -39,6 +39,7 @@ struct Options {
     force: bool,
     just_id: bool,
     last: Id,
+    is_replaying: bool,
 }
 
 impl Options {
@@ -78,12 +79,13 @@ impl Options {
 /// [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]`
 pub fn xclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
-    let mut budget = Budget::new(ctx);
+    let (mut budget, is_replaying) = (Budget::new(ctx), ctx.caller.is_replaying());
     run(ctx, args, |claim, reply| {
         let refusal = "ERR Invalid min-idle-time argument for XCLAIM";
         claim.min_idle_ms = parse_or(args[4], refusal)?.max(0);
         let ids: Vec<Id> = args[5..].iter().map_while(|word| parse(word).ok()).collect();
-        claim.options = Options::parse(&args[5 + ids.len()..], claim.now_ms)?;
+        claim.options =
+            Options { is_replaying, ..Options::parse(&args[5 + ids.len()..], claim.now_ms)? };
         let mark = reply.begin_deferred();
         let mut count = 0;
         for id in ids {
@@ -125,10 +127,11 @@ fn run(
     Ok(())
 }
 
-/// The time of delivery: as given, unless it is not in the past.
-fn time(given: Option<i64>, now_ms: u64) -> u64 {
+/// The time of delivery: as given, unless it is not in the past. A logged time is by another clock.
+fn time(given: Option<i64>, now_ms: u64, is_replaying: bool) -> u64 {
     // Redis marks the absence of a time with -1, which is not in the past either.
-    given.and_then(|time| u64::try_from(time).ok()).filter(|time| *time <= now_ms).unwrap_or(now_ms)
+    let given = given.and_then(|time| u64::try_from(time).ok());
+    given.filter(|time| *time <= now_ms || is_replaying).unwrap_or(now_ms)
 }
 
 /// Entries on their way to a consumer.
@@ -160,7 +163,7 @@ impl<'a> Claim<'a> {
     /// When a pending entry was delivered, and how often.
     fn pending(&self, id: Id) -> Option<(u64, u64)> {
         let before =
-            || self.group.pending().get(id).map(|entry| (entry.delivered_ms, entry.deliveries));
+            || self.group.pending().get(id).map(|entry| (entry.time_ms(), entry.deliveries));
         self.changed.get(&id).copied().unwrap_or_else(before)
     }
 
@@ -173,15 +176,19 @@ impl<'a> Claim<'a> {
             }
             return Ok(false);
         }
+        let is_released = || {
+            !self.changed.contains_key(&id)
+                && self.group.pending().get(id).is_some_and(Pending::is_released)
+        };
         let deliveries = match pending {
-            Some((delivered_ms, deliveries)) if self.is_idle(delivered_ms) => deliveries,
+            Some((time_ms, deliveries)) if self.is_idle(time_ms) || is_released() => deliveries,
             // Redis makes it pending, and then counts the claim as another delivery.
             None if self.options.force => 1,
             _ => return Ok(false),
         };
-        let more = u64::from(!self.options.just_id);
-        let deliveries = self.options.deliveries.unwrap_or(deliveries.wrapping_add(more));
-        let time_ms = time(self.options.time_ms, self.now_ms);
+        let counted = if self.options.just_id { deliveries } else { once_more(deliveries) };
+        let deliveries = self.options.deliveries.unwrap_or(counted);
+        let time_ms = time(self.options.time_ms, self.now_ms, self.options.is_replaying);
         self.changed.insert(id, Some((time_ms, deliveries)));
         Ok(true)
     }

@@ -4,7 +4,7 @@ use ferric_engine::{PageSource, Paged};
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Consumer, Group, Id, Stream, UNKNOWN, View};
+use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN, View};
 
 use super::lag::Counting;
 use super::pending::since;
@@ -83,32 +83,31 @@ pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let lookup = Lookup::new(ctx);
+    let (lookup, now_ms) = (Lookup::new(ctx), ctx.now_ms());
     about(ctx, args, |reply, stream, budget, pages| {
         if stream.footprint().slices > 0 {
             // Counting the nodes of the radix tree visits each of them.
             lookup.bound(stream.view().piece_count(), MAX_KEYS)?;
         }
+        // Some clients reject fields that they do not know, so those of Redis 8 appear only when
+        // their feature is in use.
+        let known = stream.idempotence();
+        lookup.bound(known.map_or(0, Idempotence::record_count), 16 * MAX_KEYS)?;
+        let more = if known.is_some() { 6 } else { 0 };
         let Some(count) = parse_full(args)? else {
-            reply.map(10);
-            put_state(reply, stream);
+            reply.map(10 + more);
+            put_state(reply, stream, now_ms);
             return put_ends(reply, stream, pages);
         };
-        reply.map(9);
-        put_state(reply, stream);
+        reply.map(9 + more);
+        put_state(reply, stream, now_ms);
         reply.bulk_str("entries");
-        put_entries(
-            reply,
-            budget,
-            (stream.view(), pages),
-            Selection::from(Id::MIN, count),
-            |_| {},
-        )?;
+        put_entries(reply, budget, (stream.view(), pages), Selection::from(Id::MIN, count))?;
         reply.bulk_str("groups");
         reply.array(stream.groups().len());
         let counting = counting(stream.view());
         for (name, group) in stream.groups() {
-            reply.map(7);
+            reply.map(7 + usize::from(group.released_count() > 0));
             put_name(reply, name);
             put_progress(reply, group, &counting);
             put_group(reply, group, count, budget)?;
@@ -150,8 +149,8 @@ fn put_named_id(reply: &mut Encoder, name: &str, id: Id) {
     put_id(reply, id);
 }
 
-/// Seven fields of a stream.
-fn put_state(reply: &mut Encoder, stream: &Stream) {
+/// Seven fields of a stream, and six more if it is idempotent.
+fn put_state(reply: &mut Encoder, stream: &Stream, now_ms: u64) {
     let view = stream.view();
     let state = view.state();
     put_number(reply, "length", state.length as i64);
@@ -161,6 +160,19 @@ fn put_state(reply: &mut Encoder, stream: &Stream) {
     put_named_id(reply, "max-deleted-entry-id", state.max_deleted);
     put_number(reply, "entries-added", state.added as i64);
     put_named_id(reply, "recorded-first-entry-id", view.first_id().unwrap_or(Id::MIN));
+    let Some(known) = stream.idempotence() else { return };
+    let horizon_ms = known.retention.horizon_ms(now_ms);
+    let (mut producers, mut records) = (0, 0);
+    for (_, producer) in known.producers() {
+        let valid = producer.records().filter(|(_, id)| id.ms > horizon_ms).count() as i64;
+        (producers, records) = (producers + i64::from(valid > 0), records + valid);
+    }
+    put_number(reply, "idmp-duration", known.retention.duration_s as i64);
+    put_number(reply, "idmp-maxsize", known.retention.max_size as i64);
+    put_number(reply, "pids-tracked", producers);
+    put_number(reply, "iids-tracked", records);
+    put_number(reply, "iids-added", known.added as i64);
+    put_number(reply, "iids-duplicates", known.duplicates as i64);
 }
 
 /// The three fields that only the short form has.
@@ -194,13 +206,16 @@ fn put_progress(reply: &mut Encoder, group: &Group, counting: &Counting) {
 fn put_group(reply: &mut Encoder, group: &Group, count: u64, budget: &mut Budget<'_>) -> Outcome {
     let pending = group.pending();
     put_number(reply, "pel-count", pending.len() as i64);
+    if group.released_count() > 0 {
+        put_number(reply, "nacked-count", group.released_count() as i64);
+    }
     reply.bulk_str("pending");
     reply.array(pending.len().min(limit(count)));
     for entry in pending.iter().take(limit(count)) {
         reply.array(4);
         put_id(reply, entry.id);
         reply.bulk(group.consumer(entry.owner).map_or(&[], |consumer| &consumer.name));
-        reply.integer(entry.delivered_ms as i64);
+        reply.integer(entry.time_ms() as i64);
         reply.integer(entry.deliveries as i64);
         budget.spend(reply)?;
     }

@@ -4,6 +4,7 @@ mod add;
 mod claim;
 mod delete;
 mod group;
+mod idempotence;
 mod ids;
 mod info;
 mod lag;
@@ -11,11 +12,26 @@ mod pending;
 mod range;
 mod read;
 mod read_group;
+mod references;
+mod release;
 mod reply;
 #[cfg(test)]
 mod tests;
 
+use ferric_engine::Format;
+
+use crate::fault::Outcome;
+use crate::stored::Lookup;
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
+
+/// Refuses a feature whose state the nodes of an older release could not read.
+fn require_format_5(lookup: &Lookup<'_>, feature: &str) -> Outcome {
+    if lookup.format() >= Format::V5 {
+        return Ok(());
+    }
+    let remedy = "bin/ferricstore cluster finalize";
+    Err(format!("ERR {feature} is not available until the cluster is finalized: {remedy}").into())
+}
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -82,6 +98,54 @@ pub static COMMANDS: &[Command] = &[
         ..WRITE
     },
     Command {
+        name: "xdelex",
+        arity: -5,
+        keys: &[key(&["RW", "delete"])],
+        since: "8.2.0",
+        summary: "Removes entries of a stream, with a choice of what happens to pending ones.",
+        complexity: "O(N*log(S)) for N entries removed of S, and for each group unless KEEPREF",
+        handler: Some(references::xdelex),
+        ..WRITE
+    },
+    Command {
+        name: "xackdel",
+        arity: -6,
+        keys: &[key(&["RW", "update", "delete"])],
+        since: "8.2.0",
+        summary: "Acknowledges entries in a group and removes them from the stream.",
+        complexity: "O(N*log(S)) for N entries removed of S, and for each group unless KEEPREF",
+        handler: Some(references::xackdel),
+        ..WRITE
+    },
+    Command {
+        name: "xnack",
+        arity: -7,
+        since: "8.8.0",
+        summary: "Takes pending entries from their consumers, so that others can claim them at once.",
+        complexity: "O(N*log(P)) for N of P pending entries",
+        handler: Some(release::xnack),
+        ..WRITE
+    },
+    Command {
+        name: "xcfgset",
+        arity: -2,
+        since: "8.6.0",
+        summary: "Sets for how long, and for how many entries, a stream recognises retries.",
+        complexity: "O(N) for N records discarded",
+        handler: Some(idempotence::xcfgset),
+        ..WRITE
+    },
+    Command {
+        name: "xidmprecord",
+        arity: 5,
+        flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
+        since: "8.6.2",
+        summary: "Records which producer added an entry, so that a retry is recognised.",
+        complexity: "O(log(S)) for a stream of S entries",
+        handler: Some(idempotence::xidmprecord),
+        ..WRITE
+    },
+    Command {
         name: "xsetid",
         arity: -3,
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
@@ -118,7 +182,8 @@ pub static COMMANDS: &[Command] = &[
         categories: &["write", "stream", "slow", "blocking"],
         keys: &[keys_after_streams(4)],
         summary: "Delivers entries of several streams to a consumer of a group.",
-        complexity: "O(log(S)+N*log(P)) for each stream, for N of S entries, P of which are pending",
+        complexity: "O(log(S)+N*log(P)) for each stream, for N of S entries, P of which are pending; \
+                     O(P) more with CLAIM",
         handler: Some(read_group::xreadgroup),
         ..WRITE
     },

@@ -138,7 +138,7 @@ fn list(
         }
         budget.spend(reply)?;
         let idle_ms = since(now_ms, entry.delivered_ms);
-        if filter.idle_ms != 0 && idle_ms < filter.idle_ms {
+        if filter.idle_ms != 0 && idle_ms < filter.idle_ms && !entry.is_released() {
             continue;
         }
         put_pending(reply, group, entry, idle_ms);
@@ -152,11 +152,19 @@ fn put_pending(reply: &mut Encoder, group: &Group, entry: &Pending, idle_ms: i64
     reply.array(4);
     put_id(reply, entry.id);
     reply.bulk(group.consumer(entry.owner).map_or(&[], |consumer| &consumer.name));
-    reply.integer(idle_ms.max(0));
+    reply.integer(if entry.is_released() { -1 } else { idle_ms.max(0) });
     reply.integer(entry.deliveries as i64);
 }
 
 /// Milliseconds from a point in time until now; negative when the clock was set back.
 pub fn since(now_ms: u64, then_ms: u64) -> i64 {
     now_ms.wrapping_sub(then_ms) as i64
+}
+
+/// The delivery count of an entry that XNACK FATAL has marked, which further deliveries keep.
+pub const MAX_DELIVERIES: u64 = i64::MAX as u64;
+
+/// A delivery count after another delivery.
+pub fn once_more(deliveries: u64) -> u64 {
+    deliveries.wrapping_add(u64::from(deliveries != MAX_DELIVERIES))
 }

@@ -47,7 +47,7 @@ fn reply_range(
             (Some(_), Some(0)) => reply.null_array(),
             (Some(held), count) => {
                 let wanted = Selection { range, order, most: count.unwrap_or(0) };
-                put_entries(reply, &mut budget, (held.view, pages), wanted, |_| {})?;
+                put_entries(reply, &mut budget, (held.view, pages), wanted)?;
             }
         }
         Ok(())

@@ -2,13 +2,14 @@
 
 use ferric_engine::{Entry, Keep, PageSource};
 use ferric_resp::{DeferredLength, Encoder, Protocol};
+use ferric_values::numbers::parse_i64;
 use ferric_values::page::NoPages;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Id, Stream, Text, View};
 use ferric_values::{Kind, StoredValue};
 
 use super::ids::{is_sign, parse};
-use super::reply::{Budget, Selection, put_entries};
+use super::reply::{Budget, Caps, Selection, put_entries};
 use crate::arguments::{check_end, parse_i64_or_fault};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome};
@@ -20,6 +21,10 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 pub struct Request<'a> {
     /// Most entries of a stream; 0: all.
     pub count: u64,
+    /// Limits for all streams together.
+    pub caps: Caps,
+    /// Pending entries that have been idle for so many milliseconds are delivered first.
+    pub claim_ms: Option<u64>,
     /// The group and its consumer.
     pub group: Option<(&'a [u8], &'a [u8])>,
     /// How long to wait if there is nothing, in milliseconds, 0 without end; `None`: not at all.
@@ -42,8 +47,16 @@ impl<'a> Request<'a> {
         of_group: bool,
         ctx: &Context<'_, '_>,
     ) -> Result<Request<'a>, Fault> {
-        let mut request =
-            Request { count: 0, group: None, block_ms: None, no_ack: false, keys: &[], after: &[] };
+        let mut request = Request {
+            count: 0,
+            caps: Caps::NONE,
+            claim_ms: None,
+            group: None,
+            block_ms: None,
+            no_ack: false,
+            keys: &[],
+            after: &[],
+        };
         let mut streams = None;
         let mut words = &args[1..];
         while let Some((word, rest)) = words.split_first() {
@@ -54,6 +67,19 @@ impl<'a> Request<'a> {
                 }
                 [count, rest @ ..] if is_option(word, "COUNT") => {
                     request.count = u64::try_from(parse_i64_or_fault(count)?).unwrap_or(0);
+                    rest
+                }
+                [count, rest @ ..] if is_option(word, "MAXCOUNT") => {
+                    request.caps.entries = parse_cap(count, "MAXCOUNT")?;
+                    rest
+                }
+                [size, rest @ ..] if is_option(word, "MAXSIZE") => {
+                    request.caps.bytes = parse_cap(size, "MAXSIZE")?;
+                    rest
+                }
+                [idle, rest @ ..] if is_option(word, "CLAIM") => {
+                    check_option(of_group, CLAIM_OPTION)?;
+                    request.claim_ms = Some(parse_idle(idle)?);
                     rest
                 }
                 [_, ..] if is_option(word, "STREAMS") => {
@@ -83,6 +109,9 @@ impl<'a> Request<'a> {
         if of_group && request.group.is_none() {
             return Err(Fault::error("ERR Missing GROUP option for XREADGROUP"));
         }
+        if request.count > request.caps.entries as u64 {
+            return Err(Fault::error("ERR MAXCOUNT must be greater than or equal to COUNT"));
+        }
         let (keys, after) = streams.split_at(streams.len() / 2);
         let to_try = ctx.caller.to_try(keys);
         (request.keys, request.after) = (&keys[to_try.clone()], &after[to_try]);
@@ -94,6 +123,19 @@ const GROUP_OPTION: Fault =
     Fault::error("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.");
 const NOACK_OPTION: Fault =
     Fault::error("ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.");
+const CLAIM_OPTION: Fault =
+    Fault::error("ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.");
+
+fn parse_cap(word: &[u8], name: &str) -> Result<usize, Fault> {
+    let cap = usize::try_from(parse_i64_or_fault(word)?).ok().filter(|cap| *cap > 0);
+    cap.ok_or_else(|| format!("ERR {name} must be a positive integer").into())
+}
+
+fn parse_idle(word: &[u8]) -> Result<u64, Fault> {
+    let idle = parse_i64(word)
+        .ok_or(Fault::error("ERR min-idle-time is not an integer or out of range"))?;
+    u64::try_from(idle).map_err(|_| Fault::error("ERR min-idle-time must be a positive integer"))
+}
 
 fn check_option(of_group: bool, refusal: Fault) -> Outcome {
     if of_group { Ok(()) } else { Err(refusal) }
@@ -143,11 +185,13 @@ impl Served {
     }
 }
 
-/// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
+/// `XREAD [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK milliseconds] STREAMS key [key ...]
+/// id [id ...]`
 pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, false, ctx)?;
     let keys: Vec<_> = request.keys.iter().map(|key| ctx.key(key)).collect();
-    let (lookup, mut budget, may_wait) = (Lookup::new(ctx), Budget::new(ctx), ctx.may_wait());
+    let (lookup, may_wait) = (Lookup::new(ctx), ctx.may_wait());
+    let mut budget = Budget::new(ctx).capped(request.caps);
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut has_news) = (Vec::with_capacity(keys.len()), false);
     let mut any_paged = false;
@@ -175,10 +219,11 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut serve = |number: usize, entry: Option<Entry<'_>>, pages: &mut dyn PageSource| {
         let Some(held) = entry.map(StoredValue::<Stream>::of).transpose()? else { return Ok(()) };
         let has_more = held.view.last_id().is_some_and(|last| last > after[number]);
+        let has_more = has_more && !budget.is_full(ctx.reply);
         let Some(from) = after[number].next().filter(|_| has_more) else { return Ok(()) };
         served.stream(ctx.reply, keys[number].bytes);
         let wanted = Selection::from(from, request.count);
-        put_entries(ctx.reply, &mut budget, (held.view, pages), wanted, |_| {})
+        put_entries(ctx.reply, &mut budget, (held.view, pages), wanted)
     };
     if any_paged {
         for (number, key) in keys.iter().enumerate() {

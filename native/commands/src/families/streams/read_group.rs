@@ -1,5 +1,8 @@
 //! XREADGROUP.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use ferric_engine::PageSource;
 use ferric_resp::Encoder;
 use ferric_values::stream::{Delta, Group, Id, Stream, View};
@@ -7,25 +10,34 @@ use ferric_values::{Collection, Kind};
 
 use super::ids::{is_sign, parse};
 use super::lag::Counting;
+use super::pending::{once_more, since};
 use super::read::{Request, Served};
-use super::reply::{Budget, Selection, limit, no_group, put_entries, put_entry, put_id};
+use super::reply::{Budget, Selection, limit, no_group, put_claimed, put_each, put_entry, put_id};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
-use crate::stored::{Lookup, tend};
+use crate::stored::{Lookup, MAX_KEYS, tend};
 
 /// What a client is told when its stream or group has gone while it waited.
 const GONE_STREAM: Fault = Fault::error("UNBLOCKED the stream key no longer exists");
 const GONE_GROUP: Fault =
     Fault::error("NOGROUP the consumer group this client was blocked on no longer exists");
 
-/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...]
-/// id [id ...]`
+/// Pending entries whose times CLAIM may compare on a normal scheduler.
+const MAX_SCANNED: usize = 16 * MAX_KEYS;
+
+/// A client that waits with CLAIM looks for entries that others were delivered meanwhile at most
+/// this often.
+const MIN_CLAIM_INTERVAL_MS: u64 = 10;
+
+/// `XREADGROUP GROUP group consumer [COUNT count] [MAXCOUNT count] [MAXSIZE bytes]
+/// [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]`
 pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, true, ctx)?;
     let (name, consumer) = request.group.ok_or(Fault::error("ERR syntax error"))?;
     let keys: Vec<_> = request.keys.iter().map(|key| ctx.key(key)).collect();
-    let (lookup, budget, now_ms) = (Lookup::new(ctx), Budget::new(ctx), ctx.now_ms());
+    let (lookup, budget, now_ms) =
+        (Lookup::new(ctx), Budget::new(ctx).capped(request.caps), ctx.now_ms());
     let may_wait = ctx.may_wait();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut expiry_ms) = (Vec::with_capacity(keys.len()), None);
@@ -49,8 +61,19 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         after.push(start(word)?);
     }
     let served = Served::begin(ctx.reply);
-    let mut delivery =
-        Delivery { reply: ctx.reply, budget, served, request: &request, name, consumer, now_ms };
+    let next_claim_ms = request.claim_ms.filter(|idle_ms| *idle_ms > 0);
+    let next_claim_ms = next_claim_ms.map(|idle_ms| idle_ms.max(MIN_CLAIM_INTERVAL_MS));
+    let mut delivery = Delivery {
+        reply: ctx.reply,
+        budget,
+        lookup,
+        served,
+        request: &request,
+        name,
+        consumer,
+        now_ms,
+        next_claim_ms,
+    };
     // A key may be named more than once: each time it is read as it is after the times before.
     let mut deltas: Vec<Delta> = Vec::with_capacity(keys.len());
     let mut newcomer_at = Vec::new();
@@ -76,6 +99,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         && may_wait
     {
         let expires_in_ms = expiry_ms.map(|end| end.saturating_sub(now_ms));
+        let expires_in_ms = expires_in_ms.into_iter().chain(delivery.next_claim_ms).min();
         let request = BlockRequest {
             of_group: true,
             expires_in_ms,
@@ -135,16 +159,23 @@ fn start(word: &[u8]) -> Result<Start, Fault> {
     }
 }
 
+/// Pending entries in the order in which they are claimed: released ones in the order of their
+/// release, then the others by the time of their delivery.
+type Idle = BinaryHeap<Reverse<(bool, u64, Id)>>;
+
 /// Deliveries to a consumer, as they are replied.
 struct Delivery<'a, 'c> {
     reply: &'a mut Encoder,
     budget: Budget<'c>,
+    lookup: Lookup<'c>,
     served: Served,
     request: &'a Request<'a>,
     /// The group.
     name: &'a [u8],
     consumer: &'a [u8],
     now_ms: u64,
+    /// With CLAIM, in how many milliseconds an entry may have been idle long enough.
+    next_claim_ms: Option<u64>,
 }
 
 impl Delivery<'_, '_> {
@@ -158,44 +189,128 @@ impl Delivery<'_, '_> {
     ) -> Result<Delta, Fault> {
         let mut delta = Delta::default();
         let Some(group) = stream.group(self.name) else { return Ok(delta) };
+        if self.budget.is_full(self.reply) {
+            return Ok(delta);
+        }
+        let view = stream.view();
+        if let Start::Pending(after) = start {
+            self.served.stream(self.reply, key);
+            delta.group(self.name);
+            self.again((view, pages), group, after, &mut delta)?;
+            return Ok(delta);
+        }
+        let idle = self.idle_ones((view, pages), group)?;
+        let has_new = view.last_id().is_some_and(|last| last > group.last);
         // Who finds nothing new has not been there, for Redis 7.0: not even a consumer is created.
-        let is_new = |last: Id| last > group.last;
-        if matches!(start, Start::New) && !stream.view().last_id().is_some_and(is_new) {
+        if idle.is_empty() && !has_new {
             return Ok(delta);
         }
         self.served.stream(self.reply, key);
         delta.group(self.name);
-        match start {
-            Start::New => self.new_ones((stream.view(), pages), group, &mut delta)?,
-            Start::Pending(after) => {
-                self.again((stream.view(), pages), group, after, &mut delta)?
-            }
+        delta.consumer(self.consumer, self.now_ms, self.now_ms);
+        let mark = self.reply.begin_deferred();
+        let mut count = self.claim((view, pages), group, idle, &mut delta)?;
+        if has_new && count < limit(self.request.count) && !self.budget.is_full(self.reply) {
+            let most = self.request.count.saturating_sub(count as u64);
+            count += self.new_ones((view, pages), group, most, &mut delta)?;
         }
+        self.reply.end_deferred_array(mark, count);
         Ok(delta)
     }
 
-    /// Entries that the group has not been delivered; there are some.
+    /// The pending entries that CLAIM asks for. The first of them, if any, has not been deleted.
+    fn idle_ones(
+        &mut self,
+        (view, pages): (View<'_>, &mut dyn PageSource),
+        group: &Group,
+    ) -> Result<Idle, Fault> {
+        let Some(min_idle_ms) = self.request.claim_ms else { return Ok(Idle::new()) };
+        self.lookup.bound(group.pending().len(), MAX_SCANNED)?;
+        let mut idle = Vec::new();
+        for pending in group.pending().iter() {
+            let idle_ms = self.now_ms.saturating_sub(pending.delivered_ms);
+            if pending.is_released() || idle_ms >= min_idle_ms {
+                idle.push(Reverse((!pending.is_released(), pending.delivered_ms, pending.id)));
+            } else {
+                self.next_claim_ms = self.next_claim_ms.min(Some(min_idle_ms - idle_ms));
+            }
+        }
+        let mut idle = Idle::from(idle);
+        self.skip_deleted((view, pages), &mut idle)?;
+        Ok(idle)
+    }
+
+    /// Deleted entries stay pending until XAUTOCLAIM or XACK removes them, as in Redis.
+    fn skip_deleted(
+        &self,
+        (view, pages): (View<'_>, &mut dyn PageSource),
+        idle: &mut Idle,
+    ) -> Outcome {
+        let mut skipped = 0;
+        while let Some(&Reverse((_, _, id))) = idle.peek()
+            && view.with_entry(id, pages, |_| ())?.is_none()
+        {
+            idle.pop();
+            skipped += 1;
+            self.lookup.bound(skipped, MAX_KEYS)?;
+        }
+        Ok(())
+    }
+
+    /// Delivers idle entries; how many.
+    fn claim(
+        &mut self,
+        (view, pages): (View<'_>, &mut dyn PageSource),
+        group: &Group,
+        mut idle: Idle,
+        delta: &mut Delta,
+    ) -> Result<usize, Fault> {
+        let (mut batch, mut count) = (Batch::default(), 0);
+        while let Some(pending) = idle.pop().and_then(|Reverse((_, _, id))| group.pending().get(id))
+        {
+            let idle_ms = since(self.now_ms, pending.time_ms()).max(0);
+            view.with_entry(pending.id, pages, |entry| {
+                put_claimed(self.reply, &entry, idle_ms, pending.deliveries);
+            })?;
+            batch.add(delta, self.now_ms, once_more(pending.deliveries), pending.id);
+            self.budget.spend(self.reply)?;
+            count += 1;
+            if count == limit(self.request.count) || self.budget.is_full(self.reply) {
+                break;
+            }
+            self.skip_deleted((view, pages), &mut idle)?;
+        }
+        batch.flush(delta);
+        Ok(count)
+    }
+
+    /// Delivers up to `most` entries (0: all) that the group has not been delivered; how many.
     fn new_ones(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
         group: &Group,
+        most: u64,
         delta: &mut Delta,
-    ) -> Outcome {
+    ) -> Result<usize, Fault> {
         let counting = Counting::new(view.state(), view.first_id());
         let from = group.last.next().unwrap_or(Id::MAX);
         let mut read = group.read;
         let mut ids = Vec::new();
-        let wanted = Selection::from(from, self.request.count);
-        put_entries(self.reply, &mut self.budget, (view, pages), wanted, |id| {
-            read = counting.advance(read, id);
-            ids.push(id);
+        let (wanted, claims) = (Selection::from(from, most), self.request.claim_ms.is_some());
+        put_each(self.reply, &mut self.budget, (view, pages), wanted, |reply, entry| {
+            if claims {
+                put_claimed(reply, entry, 0, 0)
+            } else {
+                put_entry(reply, entry)
+            }
+            read = counting.advance(read, entry.id);
+            ids.push(entry.id);
         })?;
         delta.place_group(ids.last().copied().unwrap_or(group.last), read);
-        delta.consumer(self.consumer, self.now_ms, self.now_ms);
         if !self.request.no_ack {
             delta.deliver(self.now_ms, 1, &ids);
         }
-        Ok(())
+        Ok(ids.len())
     }
 
     /// The consumer's pending entries once more.
@@ -217,7 +332,7 @@ impl Delivery<'_, '_> {
             match view.with_entry(id, pages, |entry| put_entry(self.reply, &entry))? {
                 Some(()) => {
                     let deliveries = group.pending().get(id).map_or(0, |entry| entry.deliveries);
-                    batch.add(delta, self.now_ms, deliveries.wrapping_add(1), id);
+                    batch.add(delta, self.now_ms, once_more(deliveries), id);
                 }
                 None => {
                     self.reply.array(2);
@@ -227,6 +342,9 @@ impl Delivery<'_, '_> {
             }
             self.budget.spend(self.reply)?;
             count += 1;
+            if self.budget.is_full(self.reply) {
+                break;
+            }
         }
         batch.flush(delta);
         self.reply.end_deferred_array(mark, count);

@@ -18,12 +18,39 @@ pub struct Budget<'c> {
     entries: usize,
     /// Where the reply begins in the encoder's buffer.
     start: usize,
+    caps: Caps,
+}
+
+/// MAXCOUNT and MAXSIZE: when a reply from several streams is long enough.
+#[derive(Clone, Copy)]
+pub struct Caps {
+    /// The number of entries.
+    pub entries: usize,
+    /// The length of the reply. The entry that reaches it is the last.
+    pub bytes: usize,
+}
+
+impl Caps {
+    /// No limits.
+    pub const NONE: Caps = Caps { entries: usize::MAX, bytes: usize::MAX };
 }
 
 impl<'c> Budget<'c> {
     /// The budget of the reply that begins here.
     pub fn new(ctx: &Context<'c, '_>) -> Budget<'c> {
-        Budget { lookup: Lookup::new(ctx), entries: 0, start: ctx.reply.len() }
+        Budget { lookup: Lookup::new(ctx), entries: 0, start: ctx.reply.len(), caps: Caps::NONE }
+    }
+
+    /// The same for a reply that ends at these caps.
+    pub fn capped(self, caps: Caps) -> Budget<'c> {
+        Budget { caps, ..self }
+    }
+
+    /// Whether the reply has reached one of its caps. An empty one never has.
+    #[inline]
+    pub fn is_full(&self, reply: &Encoder) -> bool {
+        self.entries >= self.caps.entries
+            || self.entries > 0 && reply.len() - self.start >= self.caps.bytes
     }
 
     /// Counts an entry that has been written, or looked at.
@@ -52,6 +79,19 @@ fn put_word(reply: &mut Encoder, word: Word<'_>) {
 #[inline]
 pub fn put_entry(reply: &mut Encoder, entry: &Entry<'_>) {
     reply.array(2);
+    put_contents(reply, entry);
+}
+
+/// An entry as XREADGROUP CLAIM has it: with its idle time and delivery count before this delivery.
+pub fn put_claimed(reply: &mut Encoder, entry: &Entry<'_>, idle_ms: i64, deliveries: u64) {
+    reply.array(4);
+    put_contents(reply, entry);
+    reply.integer(idle_ms);
+    reply.integer(deliveries as i64);
+}
+
+#[inline]
+fn put_contents(reply: &mut Encoder, entry: &Entry<'_>) {
     put_id(reply, entry.id);
     let (count, fields) = entry.fields();
     reply.array(count * 2);
@@ -78,28 +118,42 @@ impl Selection {
     }
 }
 
-/// An array of entries, of each of which `note` is told.
+/// An array of entries.
 ///
 /// # Errors
 /// [`Fault::Rerun`] when that is too much for this scheduler, or a page cannot be read.
 pub fn put_entries(
     reply: &mut Encoder,
     budget: &mut Budget<'_>,
-    (view, pages): (View<'_>, &mut dyn PageSource),
-    Selection { range, order, most }: Selection,
-    mut note: impl FnMut(Id),
+    stream: (View<'_>, &mut dyn PageSource),
+    selection: Selection,
 ) -> Result<(), Fault> {
     let mark = reply.begin_deferred();
-    let mut count = 0;
-    view.visit::<Fault>(range, order, pages, |entry| {
-        put_entry(reply, &entry);
-        budget.spend(reply)?;
-        note(entry.id);
-        count += 1;
-        Ok(if count == limit(most) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-    })?;
+    let count = put_each(reply, budget, stream, selection, put_entry)?;
     reply.end_deferred_array(mark, count);
     Ok(())
+}
+
+/// Has `put` write each selected entry; how many they are.
+///
+/// # Errors
+/// As for [`put_entries`].
+pub fn put_each(
+    reply: &mut Encoder,
+    budget: &mut Budget<'_>,
+    (view, pages): (View<'_>, &mut dyn PageSource),
+    Selection { range, order, most }: Selection,
+    mut put: impl FnMut(&mut Encoder, &Entry<'_>),
+) -> Result<usize, Fault> {
+    let mut count = 0;
+    view.visit::<Fault>(range, order, pages, |entry| {
+        put(reply, &entry);
+        budget.spend(reply)?;
+        count += 1;
+        let is_done = count == limit(most) || budget.is_full(reply);
+        Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    Ok(count)
 }
 
 /// A number of elements where 0 is no limit.

@@ -10,11 +10,11 @@ use crate::notifications::Class;
 use crate::stored::Lookup;
 
 const OVERFLOW: Fault = Fault::error("ERR increment or decrement would overflow");
-const NOT_A_FLOAT: Fault = Fault::error("ERR value is not a valid float");
+pub(super) const NOT_A_FLOAT: Fault = Fault::error("ERR value is not a valid float");
 const NOT_FINITE: Fault = Fault::error("ERR increment would produce NaN or Infinity");
 
 /// Bits of a number's whole part that may be printed on a normal scheduler.
-const MAX_BITS: usize = 4096;
+pub(super) const MAX_BITS: usize = 4096;
 
 /// `INCR key`
 pub fn incr(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

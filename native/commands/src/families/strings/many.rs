@@ -1,8 +1,11 @@
-//! MGET, MSET and MSETNX: several keys' strings.
+//! MGET, MSET, MSETNX and MSETEX: several keys' strings.
 
 use ferric_engine::{Key, Op};
+use ferric_values::numbers::parse_i64;
 use ferric_values::string;
 
+use super::expiry::{Expiry, deadline};
+use super::set::{Condition, Options};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
@@ -34,7 +37,7 @@ pub fn mget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `MSET key value [key value ...]`
 pub fn mset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let pairs = pairs(ctx, args)?;
+    let pairs = pairs(ctx, &args[1..])?;
     let mut locked = ctx.access.acquire_all(pairs.iter().map(|(key, _)| key))?;
     ctx.reply.ok();
     locked.write(&puts(&pairs))?;
@@ -44,7 +47,7 @@ pub fn mset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `MSETNX key value [key value ...]`
 pub fn msetnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let pairs = pairs(ctx, args)?;
+    let pairs = pairs(ctx, &args[1..])?;
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all(pairs.iter().map(|(key, _)| key))?;
     for (key, _) in &pairs {
@@ -59,9 +62,56 @@ pub fn msetnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The keys and values after the command's name.
+/// `MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds |
+/// EXAT seconds | PXAT milliseconds | KEEPTTL]`
+pub fn msetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let count = parse_i64(args[1]).filter(|count| (1..=i64::from(i32::MAX)).contains(count));
+    let count = count.ok_or(Fault::error("ERR invalid numkeys value"))? as usize;
+    let (data, options) = args[2..]
+        .split_at_checked(2 * count)
+        .ok_or(Fault::error("ERR wrong number of key-value pairs"))?;
+    let Options { condition, get, expiry } = match options {
+        // Redis accepts an expiry twice and makes only the second absolute when it logs both.
+        [.., pxat, _] if ctx.caller.is_replaying() && pxat.eq_ignore_ascii_case(b"PXAT") => {
+            Options::parse(&options[options.len() - 2..])?
+        }
+        _ => Options::parse(options)?,
+    };
+    if get || matches!(condition, Condition::Compared(_)) {
+        return Err(Fault::error("ERR syntax error"));
+    }
+    let expiry_ms = match expiry {
+        Some(Expiry::At(unit, text)) => deadline(unit, text, ctx.now_ms(), ctx.name)?,
+        _ => 0,
+    };
+    let (pairs, lookup) = (pairs(ctx, data)?, Lookup::new(ctx));
+    let keeps = expiry == Some(Expiry::Keep);
+    let mut locked = ctx.access.acquire_all(pairs.iter().map(|(key, _)| key))?;
+    let mut puts = Vec::with_capacity(pairs.len());
+    for &(key, value) in &pairs {
+        let needs_old = keeps || condition != Condition::Always;
+        let old = if needs_old { lookup.before_write(&mut locked, &key)? } else { None };
+        if condition != Condition::Always && old.is_some() != (condition == Condition::Present) {
+            ctx.reply.integer(0);
+            return Ok(());
+        }
+        let expiry_ms = old.filter(|_| keeps).map_or(expiry_ms, |old| old.expiry_ms);
+        puts.push(Op::Put { key, meta: string::meta(expiry_ms), value });
+    }
+    ctx.reply.integer(1);
+    locked.write(&puts)?;
+    for (key, _) in &pairs {
+        if expiry_ms != 0 {
+            ctx.events.note(Class::Generic, "expire", key);
+        }
+        ctx.events.note(Class::String, "set", key);
+    }
+    Ok(())
+}
+
+/// Alternating keys and values.
 fn pairs<'a>(ctx: &Context<'_, '_>, args: Args<'a>) -> Result<Vec<(Key<'a>, &'a [u8])>, Fault> {
-    let (pairs, rest) = args[1..].as_chunks::<2>();
+    let (pairs, rest) = args.as_chunks::<2>();
     if !rest.is_empty() {
         let name = ctx.name;
         return Err(format!("ERR wrong number of arguments for '{name}' command").into());

@@ -1,5 +1,7 @@
 //! Commands on strings.
 
+mod bounded;
+mod compare;
 mod counters;
 mod expiry;
 mod get;
@@ -29,7 +31,7 @@ pub static COMMANDS: &[Command] = &[
             ..key(&["RW", "access", "update", "variable_flags"])
         }],
         summary: "Stores a string at a key, whatever was there; with options only if the key \
-                  exists or not, with an expiry, returning the old string.",
+                  exists or has a certain value, with an expiry, returning the old string.",
         handler: Some(set::set),
         ..WRITE
     },
@@ -127,6 +129,62 @@ pub static COMMANDS: &[Command] = &[
         summary: "Stores several strings at once, if none of the keys exists.",
         complexity: "O(N) for N keys",
         handler: Some(many::msetnx),
+        ..WRITE
+    },
+    Command {
+        name: "msetex",
+        arity: -4,
+        flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
+        categories: &["write", "string", "slow"],
+        keys: &[KeySpec {
+            find: Find::KeyNum { num: 0, first: 1, step: 2 },
+            ..key(&["OW", "update"])
+        }],
+        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        since: "8.4.0",
+        summary: "Stores several strings at once with one expiry, optionally only if all of the \
+                  keys exist or none does.",
+        complexity: "O(N) for N keys",
+        handler: Some(many::msetex),
+        ..WRITE
+    },
+    Command {
+        name: "delex",
+        arity: -2,
+        flags: &[Flag::Write, Flag::Fast],
+        keys: &[key(&["RW", "delete", "variable_flags"])],
+        since: "8.4.0",
+        summary: "Deletes a key, optionally only if its value or digest matches or differs.",
+        complexity: "O(N) for a comparison with a string of N bytes",
+        handler: Some(compare::delex),
+        ..WRITE
+    },
+    Command {
+        name: "delifeq",
+        arity: 3,
+        flags: &[Flag::Write, Flag::Fast],
+        keys: &[key(&["RM", "delete"])],
+        since: "9.0.0",
+        summary: "Deletes a key if it holds a given string.",
+        complexity: "O(N) for a string of N bytes",
+        handler: Some(compare::delifeq),
+        ..WRITE
+    },
+    Command {
+        name: "digest",
+        arity: 2,
+        since: "8.4.0",
+        summary: "Returns the 64-bit XXH3 hash of a string, in hexadecimal.",
+        complexity: "O(N) for a string of N bytes",
+        handler: Some(compare::digest),
+        ..READ
+    },
+    Command {
+        name: "increx",
+        arity: -2,
+        since: "8.8.0",
+        summary: "Adds to the number at a key within bounds, and sets its expiry.",
+        handler: Some(bounded::increx),
         ..WRITE
     },
     Command {

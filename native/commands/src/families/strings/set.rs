@@ -3,6 +3,7 @@
 use ferric_values::pattern::is_option;
 use ferric_values::string;
 
+use super::compare::Comparison;
 use super::expiry::{Expiry, deadline};
 use crate::arguments::Unit;
 use crate::context::{Args, Context};
@@ -12,41 +13,63 @@ use crate::stored::{Lookup, MAX_COPY};
 
 /// When a string is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Condition {
+pub(super) enum Condition<'a> {
     Always,
     /// NX: if the key does not exist.
     Absent,
     /// XX: if the key exists.
     Present,
+    /// If the old string compares as required.
+    Compared(Comparison<'a>),
 }
 
-/// SET's options.
+impl<'a> Condition<'a> {
+    /// Reads the condition at the front of `words`, and says how many arguments it takes.
+    fn read(words: Args<'a>) -> Option<(Condition<'a>, usize)> {
+        match *words {
+            [word, ..] if is_option(word, "NX") => Some((Condition::Absent, 1)),
+            [word, ..] if is_option(word, "XX") => Some((Condition::Present, 1)),
+            [word, operand, ..] => {
+                Some((Condition::Compared(Comparison::parse(word, operand)?), 2))
+            }
+            _ => None,
+        }
+    }
+
+    /// A condition may be repeated, but not combined with another.
+    fn may_follow(self, earlier: Condition<'_>) -> bool {
+        match (self, earlier) {
+            (Condition::Compared(this), Condition::Compared(earlier)) => this.is_like(earlier),
+            _ => earlier == Condition::Always || earlier == self,
+        }
+    }
+}
+
+/// The options of SET and MSETEX.
 #[derive(Debug, PartialEq, Eq)]
-struct Options<'a> {
-    condition: Condition,
+pub(super) struct Options<'a> {
+    pub(super) condition: Condition<'a>,
     /// GET: reply with the old string.
-    get: bool,
-    expiry: Option<Expiry<'a>>,
+    pub(super) get: bool,
+    pub(super) expiry: Option<Expiry<'a>>,
 }
 
 impl<'a> Options<'a> {
-    fn parse(mut words: Args<'a>) -> Result<Options<'a>, Fault> {
+    pub(super) fn parse(mut words: Args<'a>) -> Result<Options<'a>, Fault> {
+        const SYNTAX: Fault = Fault::error("ERR syntax error");
         let mut options = Options { condition: Condition::Always, get: false, expiry: None };
         while let Some(&word) = words.first() {
-            let mut length = 1;
-            if is_option(word, "NX") && options.condition != Condition::Present {
-                options.condition = Condition::Absent;
-            } else if is_option(word, "XX") && options.condition != Condition::Absent {
-                options.condition = Condition::Present;
-            } else if is_option(word, "GET") {
-                options.get = true;
-            } else {
-                match Expiry::read(words, options.expiry) {
-                    Some((Expiry::Persist, _)) | None => {
-                        return Err(Fault::error("ERR syntax error"));
-                    }
-                    Some((expiry, words)) => (options.expiry, length) = (Some(expiry), words),
+            let length;
+            if let Some((expiry, taken)) = Expiry::read(words, options.expiry) {
+                if expiry == Expiry::Persist {
+                    return Err(SYNTAX);
                 }
+                (options.expiry, length) = (Some(expiry), taken);
+            } else if is_option(word, "GET") {
+                (options.get, length) = (true, 1);
+            } else {
+                let read = Condition::read(words).filter(|it| it.0.may_follow(options.condition));
+                (options.condition, length) = read.ok_or(SYNTAX)?;
             }
             words = &words[length..];
         }
@@ -54,8 +77,8 @@ impl<'a> Options<'a> {
     }
 }
 
-/// `SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds
-/// | KEEPTTL]`
+/// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
+/// [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`
 pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(&args[3..])?;
     let keep = options.expiry == Some(Expiry::Keep);
@@ -70,9 +93,14 @@ pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     ctx.bound(args[2].len(), MAX_COPY)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
+    let compares = matches!(options.condition, Condition::Compared(_));
+    // A logged comparison held on the source, whose bytes may differ: those of a HyperLogLog do.
+    let compares = compares && !ctx.caller.is_replaying();
     let mut locked = ctx.access.acquire(&key)?;
     let (old, value) = if options.get {
         lookup.read_string(&mut locked, &key)?.map(|old| (old.meta, old.value)).unzip()
+    } else if compares {
+        lookup.modify_string(&mut locked, &key)?.map(|old| (old.meta, old.value)).unzip()
     } else {
         (lookup.before_write(&mut locked, &key)?, None)
     };
@@ -80,15 +108,15 @@ pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Condition::Always => true,
         Condition::Absent => old.is_none(),
         Condition::Present => old.is_some(),
+        Condition::Compared(comparison) => !compares || comparison.holds(value, &lookup)?,
     };
     let expiry_ms = if keep { old.map_or(0, |old| old.expiry_ms) } else { expiry_ms };
     match value {
-        Some(value) => {
+        Some(value) if options.get => {
             lookup.bound(value.len(), MAX_COPY)?;
             ctx.reply.bulk(value);
         }
-        None if options.get => ctx.reply.null(),
-        _ if write => ctx.reply.ok(),
+        _ if write && !options.get => ctx.reply.ok(),
         _ => ctx.reply.null(),
     }
     if write {
@@ -166,18 +194,9 @@ pub fn getset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 mod tests {
     use super::*;
 
-    fn parse<'a>(words: &[&'a str]) -> Option<Options<'a>> {
+    fn parse(words: &[&'static str]) -> Option<Options<'static>> {
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        Options::parse(&words).ok().map(|Options { condition, get, expiry }| Options {
-            condition,
-            get,
-            expiry: expiry.map(|expiry| match expiry {
-                // The words live as long as their strings, not only as long as their list.
-                Expiry::At(unit, _) => Expiry::At(unit, b""),
-                Expiry::Keep => Expiry::Keep,
-                Expiry::Persist => Expiry::Persist,
-            }),
-        })
+        Options::parse(words.leak()).ok()
     }
 
     #[test]
@@ -185,7 +204,7 @@ mod tests {
         let expected = Options {
             condition: Condition::Absent,
             get: true,
-            expiry: Some(Expiry::At(Unit::Seconds, b"")),
+            expiry: Some(Expiry::At(Unit::Seconds, b"5")),
         };
         assert_eq!(parse(&["nx", "get", "ex", "5"]), Some(expected));
         let expected =
@@ -201,6 +220,9 @@ mod tests {
             &["EX", "1", "PX", "1"],
             &["EX", "1", "KEEPTTL"],
             &["PERSIST"],
+            &["IFEQ"],
+            &["NX", "IFEQ", "a"],
+            &["IFEQ", "a", "IFNE", "a"],
             &["EX"],
             &["nonsense"],
             &["GET", "GET", ""],
