@@ -1,5 +1,6 @@
 //! Lists and streams with pages.
 
+mod groups;
 mod model;
 mod size;
 mod store;

@@ -16,6 +16,13 @@ const STREAMS: [&str; 2] = ["s0", "s1"];
 const PUSHES: &[&str] =
     &["RPUSH %l %E", "LPUSH %l %E", "XADD %s %new f %e", "XADD %s %new g %e h %n"];
 const COMMANDS: &[&str] = &[
+    "XTRIM %s MAXLEN %~ %m ACKED",
+    "XTRIM %s MINID %old DELREF",
+    "XADD %s ACKED MAXLEN %m %new f %e",
+    "XDELEX %s DELREF IDS 2 %id %id",
+    "XACKDEL %s g ACKED IDS 2 %id %id",
+    "XNACK %s g FAIL IDS 2 %id %id FORCE",
+    "XREADGROUP GROUP g c%n COUNT %n CLAIM 0 STREAMS %s >",
     "LPOP %l",
     "RPOP %l",
     "LPOP %l %n",

@@ -1,0 +1,166 @@
+//! The stream state of Redis 8: released entries and idempotence records, over time and restarts.
+
+use super::store::Store;
+use crate::testing::{Fixture, encode};
+
+/// Replies with line ends as spaces.
+fn run(store: &mut Store, command: &str) -> String {
+    store.run(command).replace("\r\n", " ").trim_end().to_owned()
+}
+
+fn expect(store: &mut Store, cases: &[(&str, &str)]) {
+    for (command, expected) in cases {
+        assert_eq!(run(store, command), *expected, "{command}");
+    }
+}
+
+/// A stream `s` with the entries 1 to `count`, of which the group `g` has 1 to 4 pending.
+fn filled(page_size: usize, count: u64) -> Store {
+    let mut store = Store::new(page_size, u64::MAX);
+    store.run("CONFIG SET stream-node-max-entries 3");
+    (1..=count).for_each(|n| _ = store.run(&format!("XADD s {n} f v")));
+    store.run("XGROUP CREATE s g 0");
+    store.run("XREADGROUP GROUP g alice COUNT 4 STREAMS s >");
+    store
+}
+
+/// The IDs of the entries that a command replies with.
+fn ids(store: &mut Store, command: &str) -> String {
+    let reply = run(store, command);
+    reply.split(' ').filter_map(|word| word.strip_suffix("-0")).collect::<Vec<_>>().join(" ")
+}
+
+fn restore(store: &mut Store, from: &str, to: &str) {
+    let dump = store.send(&encode(&[b"DUMP", from.as_bytes()]));
+    let start = dump.iter().position(|byte| *byte == b'\n').expect("a length") + 1;
+    let payload = &dump[start..dump.len() - 2];
+    assert_eq!(store.send(&encode(&[b"RESTORE", to.as_bytes(), b"0", payload])), b"+OK\r\n");
+}
+
+#[test]
+fn released_entries_and_records_survive_copies_and_restarts() {
+    for (page_size, count) in [(0, 5), (0, 400), (48, 400)] {
+        let mut store = filled(page_size, count);
+        for command in ["MULTI", "XNACK s g FATAL IDS 1 3", "XNACK s g SILENT IDS 1 1", "EXEC"] {
+            store.run(command);
+        }
+        store.run("XCFGSET s IDMP-MAXSIZE 7");
+        let first = store.run("XADD s IDMP p one * f v");
+        let second = store.run("XADD s IDMPAUTO q * f v");
+        let expected = store.run("XINFO STREAM s FULL");
+        assert!(expected.contains("nacked-count\r\n:2") && expected.contains("iids-tracked\r\n:2"));
+        restore(&mut store, "s", "restored");
+        expect(&mut store, &[("COPY s copy", ":1"), ("RENAME s renamed", "+OK")]);
+        store = store.crashed(1);
+        store.compact();
+        store = store.reopened();
+        for key in ["restored", "copy", "renamed"] {
+            assert_eq!(store.run(&format!("XINFO STREAM {key} FULL")), expected, "{key}");
+            assert_eq!(store.run(&format!("XADD {key} IDMP p one * other fields")), first);
+            assert_eq!(store.run(&format!("XADD {key} IDMPAUTO q * f v")), second);
+            let claim = format!("XREADGROUP GROUP g bob COUNT 3 CLAIM 9999 STREAMS {key} >");
+            assert_eq!(ids(&mut store, &claim), "3 1 5", "{key}");
+        }
+    }
+}
+
+#[test]
+fn a_retry_is_recognised_within_the_duration_and_size() {
+    let mut store = filled(0, 1);
+    store.run("XCFGSET s IDMP-DURATION 10 IDMP-MAXSIZE 2");
+    let add = |store: &mut Store, name: &str| store.run(&format!("XADD s IDMP p {name} * f v"));
+    let first = add(&mut store, "a");
+    store.pass_time(9_999);
+    assert_eq!(add(&mut store, "a"), first);
+    store.pass_time(1);
+    let again = add(&mut store, "a");
+    assert_ne!(again, first);
+    add(&mut store, "b");
+    assert_eq!(add(&mut store, "a"), again);
+    add(&mut store, "c");
+    assert_ne!(add(&mut store, "a"), again);
+    assert_eq!(store.number("XLEN s"), 6);
+}
+
+#[test]
+fn a_replay_adds_what_its_source_added_whatever_the_time() {
+    let mut store = Store::new(0, u64::MAX);
+    let time = "9999999999999";
+    expect(
+        &mut store,
+        &[
+            ("FERRICSTORE.REPLAY ON", "+OK"),
+            ("XADD s IDMP p a 5-0 f v", "$3 5-0"),
+            // Redis logs a retry as the client sent it.
+            ("XADD s IDMP p a * f v", "$3 5-0"),
+            ("XADD s IDMP p a 6-0 f v", "$3 6-0"),
+            ("XIDMPRECORD s p gone 1-0", "+OK"),
+            ("XLEN s", ":2"),
+            ("XGROUP CREATE s g 0", "+OK"),
+            (&format!("XCLAIM s g c 0 5-0 TIME {time} FORCE JUSTID"), "*1 $3 5-0"),
+            ("MSETEX 1 k v EX 10 PXAT 7", ":1"),
+            ("SET k w IFEQ other KEEPTTL", "+OK"),
+            ("PEXPIRETIME k", ":7"),
+        ],
+    );
+    assert!(store.run("XINFO STREAM s FULL").contains(time));
+}
+
+#[test]
+fn acknowledged_trimming_leaves_what_a_group_still_needs() {
+    for page_size in [0, 48] {
+        let mut store = filled(page_size, 400);
+        store.run("XREADGROUP GROUP g alice COUNT 393 NOACK STREAMS s >");
+        expect(&mut store, &[("XACK s g 1 3", ":2"), ("XTRIM s MAXLEN 0 ACKED", ":395")]);
+        assert_eq!(ids(&mut store, "XRANGE s - +"), "2 4 398 399 400");
+        assert!(run(&mut store, "XINFO STREAM s").contains("max-deleted-entry-id $3 0-0"));
+        expect(
+            &mut store,
+            &[
+                ("XDELEX s ACKED IDS 3 1 2 399", "*3 :-1 :2 :2"),
+                ("XACKDEL s g ACKED IDS 3 2 2 398", "*3 :1 :-1 :-1"),
+                ("XADD s DELREF MAXLEN 1 401 f v", "$5 401-0"),
+                ("XPENDING s g", "*4 :0 $-1 $-1 *-1"),
+            ],
+        );
+    }
+}
+
+#[test]
+fn claiming_takes_the_longest_idle_first_and_skips_deleted_entries() {
+    let mut store = filled(0, 6);
+    store.pass_time(10);
+    store.run("XCLAIM s g alice 0 1");
+    store.run("XDEL s 2");
+    store.pass_time(100);
+    let reply = run(&mut store, "XREADGROUP GROUP g bob COUNT 1 CLAIM 110 STREAMS s >");
+    assert_eq!(reply, "*1 *2 $1 s *1 *4 $3 3-0 *2 $1 f $1 v :110 :1");
+    assert_eq!(ids(&mut store, "XREADGROUP GROUP g bob COUNT 3 CLAIM 100 STREAMS s >"), "4 1 5");
+}
+
+#[test]
+fn caps_hold_for_all_streams_together() {
+    let mut store = filled(0, 7);
+    store.run("COPY s t");
+    assert_eq!(ids(&mut store, "XREAD COUNT 2 MAXCOUNT 3 STREAMS s t 0 0"), "1 2 1");
+    assert_eq!(ids(&mut store, "XREAD MAXSIZE 1 STREAMS s t 0 0"), "1");
+    assert_eq!(ids(&mut store, "XREADGROUP GROUP g alice MAXCOUNT 5 STREAMS s t 0 >"), "1 2 3 4 5");
+    assert_eq!(ids(&mut store, "XREADGROUP GROUP g alice STREAMS t >"), "6 7");
+    assert!(run(&mut store, "XREAD COUNT 2 MAXCOUNT 1 STREAMS s 0").starts_with("-ERR MAXCOUNT"));
+}
+
+#[test]
+fn a_client_that_waits_with_claim_gets_a_released_entry() {
+    let mut fixture = Fixture::asynchronous();
+    for command in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g a STREAMS s >"] {
+        fixture.run(command);
+    }
+    let mut waiter = fixture.server.connect(crate::testing::local_peer(7)).expect("accepted");
+    let (mut out, read) =
+        (Vec::new(), b"XREADGROUP GROUP g b BLOCK 0 CLAIM 9999999 STREAMS s >\r\n");
+    fixture.server.execute(&mut waiter, read, &mut out, true);
+    assert!(waiter.blocked().is_some_and(|waiter| waiter.alarm_ms().is_some()) && out.is_empty());
+    assert_eq!(fixture.run("XNACK s g FAIL IDS 1 1"), ":1\r\n");
+    fixture.server.execute(&mut waiter, b"", &mut out, true);
+    assert!(String::from_utf8_lossy(&out).contains("1-0"), "{}", out.escape_ascii());
+}
