@@ -104,6 +104,8 @@ defmodule FerricStore.REST.KeyHandler do
     end
   end
 
+  @readable ~w(string ReJSON-RL hash list set zset stream)
+
   defp reading("string", key), do: ["GET", key]
   defp reading("ReJSON-RL", key), do: ["JSON.GET", key]
   defp reading("hash", key), do: ["HGETALL", key]
@@ -111,13 +113,15 @@ defmodule FerricStore.REST.KeyHandler do
   defp reading("set", key), do: ["SMEMBERS", key]
   defp reading("zset", key), do: ["ZRANGE", key, "0", "-1", "WITHSCORES"]
   defp reading("stream", key), do: ["XRANGE", key, "-", "+"]
-  defp reading(_other, key), do: ["DUMP", key]
+  # Only checks the permission to read the key.
+  defp reading(_sketch, key), do: ["GET", key]
 
   defp represent(_type, nil), do: nil
-  defp represent(_type, {:error, "WRONGTYPE" <> _}), do: nil
 
-  defp represent(type, {:error, "ERR a value of this type cannot be dumped"}),
+  defp represent(type, {:error, "WRONGTYPE" <> _}) when type not in @readable,
     do: {:error, "ERR a value of type #{type} can be read only with its own commands"}
+
+  defp represent(_type, {:error, "WRONGTYPE" <> _}), do: nil
 
   defp represent(_type, {:error, message}), do: {:error, message}
   defp represent("ReJSON-RL", document), do: {"application/json", document}

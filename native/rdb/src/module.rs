@@ -90,7 +90,12 @@ impl<'d> Data<'d> {
     /// # Errors
     /// As above.
     pub fn signed(&mut self) -> Result<i64, Error> {
-        Ok(self.expect(SIGNED)?.count()? as i64)
+        let mut input = Input(&mut self.rest);
+        // Redis has a mark for signed numbers, but writes them with that of unsigned ones.
+        match input.count()? {
+            SIGNED | UNSIGNED => Ok(input.count()? as i64),
+            _ => Err(MALFORMED),
+        }
     }
 
     /// A double.

@@ -72,7 +72,12 @@ pub fn read<S: Sink>(value: &[u8], sink: &mut S) -> Result<(), S::Error> {
 
 /// The payload of the value that was written.
 pub fn seal(writer: Writer) -> Vec<u8> {
-    seal_bytes(writer.finish())
+    let value = writer.finish();
+    // A module's value has a version of its own, so every server that has the module takes it.
+    match value.first() {
+        Some(&MODULE_2) => seal_as(value, ValueType::String.version()),
+        _ => seal_bytes(value),
+    }
 }
 
 /// The payload of a value of Redis's with its type in front.

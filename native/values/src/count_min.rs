@@ -135,6 +135,11 @@ impl<'s> View<'s> {
         counters.map(u32::from_le_bytes).min().unwrap_or(0)
     }
 
+    /// The bytes of all counters, little-endian, row after row.
+    pub fn table(self) -> cells::View<'s> {
+        self.counters
+    }
+
     /// All counters, row after row.
     pub fn counters(self) -> impl Iterator<Item = u32> {
         (0..self.shape.counters()).map(move |place| u32::from_le_bytes(self.counters.get(place)))

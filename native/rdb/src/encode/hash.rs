@@ -48,7 +48,7 @@ impl Writer {
     }
 
     /// A hash as Valkey 9 writes it: each field with its expiry, -1 for never.
-    pub(crate) fn valkey_hash<'a>(
+    pub fn valkey_hash<'a>(
         &mut self,
         fields: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8], i64)>,
     ) {

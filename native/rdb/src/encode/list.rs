@@ -60,7 +60,14 @@ impl Writer {
         }
         self.begin(ValueType::ListQuicklist2);
         self.put_count(total);
-        self.out.append(&mut nodes.out);
+        self.put_raw(&nodes.out);
+    }
+
+    /// Begins a list of `len` [elements](Writer::element), in the oldest form. Unlike a quicklist,
+    /// it can be written without knowing how large they are.
+    pub fn begin_list(&mut self, len: usize) {
+        self.begin(ValueType::List);
+        self.put_count(len as u64);
     }
 
     fn put_node(&mut self, node: Builder) {

@@ -4,21 +4,23 @@
 //! were only appended to, sets of integers, small hashes and sorted sets, streams that were only
 //! added to. Hash tables are written in the order in which they are given.
 
+mod file;
 mod hash;
 mod list;
+mod module;
 mod set;
 mod sorted_set;
 mod stream;
 
 pub use list::NodeSize;
+pub use module::ModuleWriter;
 pub use stream::{GroupContents, NodeLimits, StreamWriter};
 
 use crate::ValueType;
 use crate::functions::FUNCTION;
 use crate::input::{INT8, INT16, INT32, LZF};
-use crate::kind::MODULE_2;
 use crate::lzf::Compressor;
-use crate::module::{self, ModuleType};
+use crate::module::ModuleType;
 use crate::packed::canonical_integer;
 
 /// Shorter strings are not worth compressing; in bytes.
@@ -30,11 +32,12 @@ const MIN_SAVED: usize = 4;
 /// Longest string that can be stored as an integer, in bytes.
 const MAX_INTEGER: usize = 11;
 
-/// Writes one value.
+/// Writes one value, or a [file](Writer::file) of them.
 #[derive(Debug, Default)]
 pub struct Writer {
     out: Vec<u8>,
     compressor: Compressor,
+    file: Option<Box<file::Output>>,
 }
 
 impl Writer {
@@ -45,19 +48,22 @@ impl Writer {
     }
 
     /// The text of a library of functions.
-    pub(crate) fn library(&mut self, text: &[u8]) {
+    pub fn library(&mut self, text: &[u8]) {
         self.out.push(FUNCTION);
         self.put_string(text);
     }
 
     /// A value of a module that is one string.
     pub(crate) fn module_string(mut self, module_type: &ModuleType, value: &[u8]) -> Vec<u8> {
-        self.out.push(MODULE_2);
-        self.put_count(module_type.id().unwrap_or_default());
-        self.put_count(module::STRING);
-        self.put_string(value);
-        self.put_count(module::END);
+        let mut module = self.module(module_type);
+        module.string(value);
+        module.end();
         self.out
+    }
+
+    /// The next element of a value whose beginning says how many follow.
+    pub fn element(&mut self, element: &[u8]) {
+        self.put_string(element);
     }
 
     /// What was written: the value with its type in front.
@@ -66,7 +72,7 @@ impl Writer {
     }
 
     fn begin(&mut self, value_type: ValueType) {
-        self.out.push(value_type.byte());
+        self.put_type(value_type.byte());
     }
 
     /// A number that is a length or a count.
@@ -93,11 +99,12 @@ impl Writer {
         {
             return;
         }
-        if value.len() >= MIN_COMPRESSED && self.put_compressed(value) {
+        let longest = if self.file.is_some() { file::MAX_COMPRESSED } else { usize::MAX };
+        if (MIN_COMPRESSED..=longest).contains(&value.len()) && self.put_compressed(value) {
             return;
         }
         self.put_count(value.len() as u64);
-        self.out.extend_from_slice(value);
+        self.put_raw(value);
     }
 
     /// False for a number of more than 32 bits.
@@ -111,7 +118,7 @@ impl Writer {
             _ => return false,
         };
         self.out.push(SPECIAL | form);
-        self.out.extend_from_slice(&wide[..used]);
+        self.put_raw(&wide[..used]);
         true
     }
 
@@ -124,7 +131,7 @@ impl Writer {
         self.out.push(0xc0 | LZF);
         self.put_count(compressed.len() as u64);
         self.put_count(value.len() as u64);
-        self.out.append(&mut compressed);
+        self.put_raw(&compressed);
         true
     }
 

@@ -30,12 +30,12 @@ const FUNCTION_PRE_GA: u8 = 246;
 const MODULE_AUX: u8 = 247;
 const IDLE: u8 = 248;
 const FREQUENCY: u8 = 249;
-const AUX: u8 = 250;
-const RESIZE: u8 = 251;
-const EXPIRY_MS: u8 = 252;
+pub(crate) const AUX: u8 = 250;
+pub(crate) const RESIZE: u8 = 251;
+pub(crate) const EXPIRY_MS: u8 = 252;
 const EXPIRY_SECONDS: u8 = 253;
-const DATABASE: u8 = 254;
-const END: u8 = 255;
+pub(crate) const DATABASE: u8 = 254;
+pub(crate) const END: u8 = 255;
 
 /// How files begin.
 pub const MAGIC: &[u8; 5] = b"REDIS";

@@ -96,7 +96,8 @@ impl Layer {
     }
 }
 
-fn bits_per_item(error: f64) -> f64 {
+/// Bits that a layer with this error rate has for each item.
+pub fn bits_per_item(error: f64) -> f64 {
     -error.ln() / (LN_2 * LN_2)
 }
 
@@ -243,7 +244,7 @@ type Layers<'b> = SmallVec<[(Layer, cells::View<'b>); 4]>;
 impl<'b> View<'b> {
     /// Factor between layers, 0 if there is one only; and the layers. Nothing for a malformed image,
     /// which the log's checksums rule out.
-    fn parts(self) -> (u32, Layers<'b>) {
+    pub fn parts(self) -> (u32, Layers<'b>) {
         match self {
             View::Object(bloom) => {
                 let layers = bloom.layers.iter();

@@ -300,6 +300,11 @@ impl Parts<'_> {
         self.layers.len()
     }
 
+    /// The fingerprints of each layer.
+    pub fn tables(&self) -> &[cells::View<'_>] {
+        &self.layers
+    }
+
     /// Bytes of all layers.
     pub fn bytes(&self) -> u64 {
         self.layers.iter().map(|layer| layer.len() as u64).sum()

@@ -81,7 +81,7 @@ impl TDigest {
         nodes: Vec<Node>,
     ) -> Result<TDigest, Malformed> {
         let mut digest = TDigest::new(compression).ok_or(Malformed)?;
-        let finite = nodes.iter().all(|node| node.mean.is_finite());
+        let finite = nodes.iter().all(|node| node.mean.is_finite() && node.weight > 0);
         let sorted = nodes.is_sorted_by(|one, next| one.mean <= next.mean);
         let sum = nodes.iter().try_fold(0u64, |sum, node| sum.checked_add(node.weight));
         let sum = sum.filter(|sum| *sum <= i64::MAX as u64).ok_or(Malformed)?;
@@ -107,6 +107,11 @@ impl TDigest {
     /// Nodes that have been joined, and that have not.
     pub fn nodes(&self) -> (usize, usize) {
         (self.merged.len(), self.buffer.len())
+    }
+
+    /// The nodes that have been joined, in order.
+    pub fn centroids(&self) -> &[Node] {
+        &self.merged
     }
 
     /// How many numbers there are in joined nodes, and in others.

@@ -73,7 +73,8 @@ impl Shape {
     }
 }
 
-fn fingerprint(item: &[u8]) -> u32 {
+/// What identifies an item in a cell.
+pub fn fingerprint(item: &[u8]) -> u32 {
     murmur2(item, FINGERPRINT_SEED)
 }
 
@@ -260,6 +261,17 @@ impl<'t> View<'t> {
 }
 
 impl Parts<'_> {
+    /// The bytes of all cells, row after row.
+    pub fn table(&self) -> cells::View<'_> {
+        self.table
+    }
+
+    /// The item and count at each place of the heap. A free place has neither.
+    pub fn heap(&self) -> impl Iterator<Item = (&[u8], u32)> {
+        (0..self.shape.kept as usize)
+            .map(|place| self.kept.get(place).map_or((&[][..], 0), |kept| (&kept.item, kept.count)))
+    }
+
     /// Whether an item is one of the heaviest.
     pub fn contains(&self, item: &[u8]) -> bool {
         self.kept.iter().any(|kept| kept.is(item))

@@ -54,9 +54,9 @@ struct Members {
 
 /// A value, ready to be written.
 pub(super) struct Built {
-    kind: Kind,
+    pub(super) kind: Kind,
     flags: u8,
-    image: Vec<u8>,
+    pub(super) image: Vec<u8>,
     /// When a hash is gone whose fields all expire; 0: it is not such a hash.
     last_expiry: u64,
     now_ms: u64,

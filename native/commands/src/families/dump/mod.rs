@@ -4,6 +4,7 @@ mod build;
 mod modules;
 mod restore;
 mod stream;
+mod target;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -22,7 +23,9 @@ use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, paged_bytes};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-pub use modules::is_known as knows_module;
+pub use modules::{comparable, is_known as knows_module};
+pub use target::{Flavor, Loss, Target};
+pub use write::{Encoding, write_value};
 
 /// Bytes of an image, or of a payload, of collections that a normal scheduler takes on.
 const MAX_BYTES: usize = 8 << 10;
@@ -113,6 +116,11 @@ pub fn payload_of<C: ?Sized>(
             lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
             return Ok(Some((entry.meta, read_pages(entry, pages)?)));
         }
+        let table_bytes = modules::table_bytes(entry)?;
+        if table_bytes > ferric_rdb::MAX_STRING {
+            return Err(Fault::error("ERR the filter is too large to dump; use its SCANDUMP"));
+        }
+        lookup.bound(table_bytes as usize, MAX_BYTES)?;
         // A string is its bytes, whatever its image leaves out.
         let contents = match entry.object.filter(|_| entry.value.is_empty()) {
             Some(object) => {

@@ -6,17 +6,21 @@
 mod json;
 #[cfg(test)]
 mod tests;
+mod write;
 
+use ferric_engine::{Entry, Meta};
+use ferric_rdb::encode::Writer;
 use ferric_rdb::module::{Data, ModuleType};
 use ferric_rdb::{Error, payload};
-use ferric_values::Collection;
 use ferric_values::bloom::{self, Bloom};
 use ferric_values::count_min::{self, CountMin};
 use ferric_values::cuckoo::{self, Cuckoo};
 use ferric_values::t_digest::{Node, TDigest};
 use ferric_values::top_k::{self, TopK};
+use ferric_values::{Collection, Kind};
 
 use super::build::Built;
+pub(super) use write::{table_bytes, write};
 
 const MALFORMED: Error = Error::Malformed("a module's value is malformed");
 
@@ -24,6 +28,9 @@ const MALFORMED: Error = Error::Malformed("a module's value is malformed");
 const BLOOM_OPTIONS: u64 = 1 | 4;
 /// There is one layer only.
 const BLOOM_FIXED: u64 = 8;
+
+/// The error rate halves with each layer, and a double can be halved only so often.
+const BLOOM_MAX_LAYERS: u64 = 1075;
 
 /// First version of a Bloom filter that says how much larger the next layer is.
 const BLOOM_GROWTH: u16 = 4;
@@ -63,6 +70,22 @@ pub(super) fn build(value: payload::Value<'_>) -> Result<Built, Error> {
     Ok(built)
 }
 
+/// Bytes that are equal for payloads of equal sketches, whichever server has written them. `None`
+/// if it is no payload of a module's type that this store has.
+pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
+    let Built { kind, image, .. } = build(payload::open(payload)?).ok()?;
+    if kind == Kind::TDigest {
+        // Its centroids depend on when it was compressed, which even a read can cause.
+        let digest = TDigest::decode(&image).ok()?;
+        let sum: f64 = digest.centroids().iter().map(|node| node.mean * node.weight as f64).sum();
+        let exact = (digest.compression(), digest.count(), digest.min(), digest.max());
+        return Some(format!("{exact:?} {sum:.6e}").into_bytes());
+    }
+    let (meta, mut writer) = (Meta { kind: kind as u8, ..Meta::default() }, Writer::default());
+    write(&mut writer, kind, Entry { meta, value: &image, object: None, idle_seconds: 0 }).ok()?;
+    Some(writer.finish())
+}
+
 fn built<T: Collection>(value: Result<T, ferric_engine::Malformed>) -> Result<Built, Error> {
     value.map(|value| Built::of_image(T::KIND, value.encode())).map_err(|_| MALFORMED)
 }
@@ -74,7 +97,7 @@ fn small<T: TryFrom<u64>>(number: u64) -> Result<T, Error> {
 fn bloom(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let (_items, count, options) = (data.unsigned()?, data.unsigned()?, data.unsigned()?);
     let growth = if version < BLOOM_GROWTH { 2 } else { small(data.unsigned()?)? };
-    if options & !BLOOM_FIXED != BLOOM_OPTIONS {
+    if options & !BLOOM_FIXED != BLOOM_OPTIONS || count > BLOOM_MAX_LAYERS {
         return Err(MALFORMED);
     }
     let mut layers = Vec::new();
@@ -100,6 +123,9 @@ fn cuckoo(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let bucket_size = small(data.unsigned()?)?;
     let (max_iterations, expansion) = (small(data.unsigned()?)?, small(data.unsigned()?)?);
     let shape = cuckoo::Shape { buckets, bucket_size, max_iterations, expansion };
+    if count > cuckoo::MAX_LAYERS as u64 {
+        return Err(MALFORMED);
+    }
     let mut layers = Vec::new();
     for _ in 0..count {
         data.unsigned()?;
@@ -117,7 +143,7 @@ fn count_min(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
         return Err(MALFORMED);
     }
     let counters = counters.iter().map(|bytes| u32::from_le_bytes(*bytes));
-    built(Ok(CountMin::with_counters(shape, small(total)?, counters)))
+    built(Ok(CountMin::with_counters(shape, total as i64, counters)))
 }
 
 fn top_k(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
@@ -125,7 +151,7 @@ fn top_k(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let shape = top_k::Shape { kept, width, depth, decay: data.double()? };
     let (table, heap) = (data.string()?, data.string()?);
     let (heap, rest) = heap.as_chunks::<TOP_K_ITEM>();
-    if heap.len() as u64 != kept || !rest.is_empty() {
+    if !shape.is_valid() || heap.len() as u64 != kept || !rest.is_empty() {
         return Err(MALFORMED);
     }
     let mut items = Vec::new();
@@ -150,7 +176,7 @@ fn t_digest(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let count = usize::try_from(count).map_err(|_| MALFORMED)?;
     let means = (0..count).map(|_| data.double()).collect::<Result<Vec<_>, _>>()?;
     let weights = (0..count).map(|_| data.double()).collect::<Result<Vec<_>, _>>()?;
-    if others != 0 || compression.fract() != 0.0 {
+    if others != 0 || compression.fract() != 0.0 || weights.iter().any(|it| it.fract() != 0.0) {
         return Err(MALFORMED);
     }
     let nodes = means.iter().zip(weights);

@@ -1,51 +1,96 @@
-//! Values as payloads.
+//! Values as payloads, and as parts of a file.
 
-use ferric_engine::{Meta, PageSource};
+use std::ops::ControlFlow;
+
+use ferric_engine::{Entry, Malformed, Meta, PageSource};
 use ferric_rdb::encode::{NodeSize, Writer};
 use ferric_rdb::payload;
 use ferric_resp::DoubleText;
 use ferric_values::hash::{self, Hash};
-use ferric_values::list::List;
+use ferric_values::list::{End, List};
 use ferric_values::numbers::parse_i64;
 use ferric_values::page::NoPages;
 use ferric_values::set::{self, Member, Set};
 use ferric_values::sorted::{self, SortedSet};
 use ferric_values::stream::Stream;
 use ferric_values::thresholds::Thresholds;
-use ferric_values::{Collection, Kind};
+use ferric_values::{Kind, StoredValue};
 
-use super::stream;
-use crate::fault::Fault;
+use super::target::{Flavor, Loss, Target};
+use super::{modules, stream};
+use crate::fault::{Fault, Outcome};
+
+/// How values are written.
+#[derive(Clone, Copy)]
+pub struct Encoding {
+    /// Who reads them.
+    pub target: Target,
+    /// How large the nodes of a list become.
+    pub list_node: NodeSize,
+    /// Fields that have expired by this time are left out.
+    pub now_ms: u64,
+}
 
 /// The payload of a value, given its image.
-///
-/// # Errors
-/// The value is of a kind that only a module of Redis has, and no other server would know what to
-/// do with it.
 pub(super) fn payload(
     meta: Meta,
     image: &[u8],
     thresholds: &Thresholds,
     now_ms: u64,
 ) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::default();
-    match Kind::of(meta.kind) {
-        Some(Kind::String) => writer.string(image),
-        Some(Kind::List) => {
-            let size = NodeSize::of(thresholds.list_max_size.get());
-            writer.list(List::view_image(image).iter(), size);
-        }
-        Some(Kind::Set) => write_set(&mut writer, Set::view_image(image), meta.flags),
-        Some(Kind::Hash) => {
-            write_hash(&mut writer, Hash::view_image(image).live(now_ms), meta.flags)
-        }
-        Some(Kind::SortedSet) => {
-            write_sorted_set(&mut writer, SortedSet::view_image(image), meta.flags);
-        }
-        Some(Kind::Stream) => return stream(&Stream::decode(image)?, &mut NoPages),
-        _ => return Err(Fault::error("ERR a value of this type cannot be dumped")),
-    }
+    let (mut writer, list_node) = (Writer::default(), NodeSize::of(thresholds.list_max_size.get()));
+    let entry = Entry { meta, value: image, object: None, idle_seconds: 0 };
+    let encoding = Encoding { target: Target::ANY, list_node, now_ms };
+    write_value(&mut writer, entry, &mut NoPages, encoding)?;
     Ok(payload::seal(writer))
+}
+
+/// Writes a value without what [`Target::losses`] names.
+///
+/// # Errors
+/// The value or one of its pages cannot be read. A part of it may have been written.
+pub fn write_value(
+    writer: &mut Writer,
+    entry: Entry<'_>,
+    pages: &mut dyn PageSource,
+    Encoding { target, list_node, now_ms }: Encoding,
+) -> Outcome {
+    let (kind, flags) = (Kind::of(entry.meta.kind).ok_or(Malformed)?, entry.meta.flags);
+    match kind {
+        _ if !target.holds(Loss::Value(kind)) => {}
+        Kind::String => writer.string(&entry.image()),
+        Kind::List => {
+            let list = StoredValue::<List>::of(entry)?.view;
+            if entry.object.is_none() {
+                writer.list(list.iter(), list_node);
+                return Ok(());
+            }
+            writer.begin_list(list.len());
+            list.visit::<Fault>(0..list.len(), End::Left, pages, |element| {
+                writer.element(element);
+                Ok(if writer.has_failed() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                })
+            })?;
+        }
+        Kind::Set => write_set(writer, StoredValue::<Set>::of(entry)?.view, flags),
+        Kind::Hash => {
+            write_hash(writer, StoredValue::<Hash>::of(entry)?.view.live(now_ms), flags, target);
+        }
+        Kind::SortedSet => {
+            write_sorted_set(writer, StoredValue::<SortedSet>::of(entry)?.view, flags);
+        }
+        Kind::Stream => {
+            let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
+            stream::write(writer, &stream, pages)?;
+        }
+        Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
+            modules::write(writer, kind, entry)?;
+        }
+    }
+    Ok(())
 }
 
 /// The payload of a stream.
@@ -57,8 +102,8 @@ pub(super) fn stream(stream: &Stream, pages: &mut dyn PageSource) -> Result<Vec<
 
 fn write_set(writer: &mut Writer, set: set::View<'_>, flags: u8) {
     if flags & set::HASHTABLE != 0 {
-        let members: Vec<_> = set.iter().map(|member| member.with(<[u8]>::to_vec)).collect();
-        return writer.set(members.len(), members.iter().map(Vec::as_slice));
+        writer.begin_set(set.len());
+        return set.iter().for_each(|member| member.with(|member| writer.element(member)));
     }
     let integer = |member| match member {
         Member::Integer(number) => Some(number),
@@ -69,13 +114,17 @@ fn write_set(writer: &mut Writer, set: set::View<'_>, flags: u8) {
     writer.intset(&integers);
 }
 
-fn write_hash(writer: &mut Writer, hash: hash::Live<'_>, flags: u8) {
+fn write_hash(writer: &mut Writer, hash: hash::Live<'_>, flags: u8, target: Target) {
     let mut fields = Vec::with_capacity(hash.len());
     hash.for_each(|name, field| fields.push((name, field.value, field.expiry_ms)));
     let earliest = fields.iter().map(|(_, _, expiry)| *expiry).filter(|expiry| *expiry > 0).min();
     let is_table = flags & hash::HASHTABLE != 0;
     let plain = fields.iter().map(|(name, value, _)| (*name, *value));
-    match (earliest, is_table) {
+    match (earliest.filter(|_| target.holds(Loss::FieldExpiry)), is_table) {
+        (Some(_), _) if target.flavor == Flavor::Valkey => {
+            let signed = |expiry: u64| if expiry == 0 { -1 } else { expiry as i64 };
+            writer.valkey_hash(fields.iter().map(|&(name, value, at)| (name, value, signed(at))));
+        }
         (None, true) => writer.hash(plain.len(), plain),
         (None, false) => writer.small_hash(plain),
         (Some(earliest), true) => writer.expiring_hash(fields.len(), earliest, fields),

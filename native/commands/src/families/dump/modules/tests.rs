@@ -170,3 +170,85 @@ fn what_is_no_value_of_a_module_is_bad_data() {
         assert_eq!(reply, "ERR Bad data format", "{name}");
     }
 }
+
+/// Commands that make a value of each type, and one that reads it.
+const SAMPLES: [(&str, &str); 9] = [
+    (r#"JSON.SET KEY $ {"b":[1,-0.1,1e300,null],"a":18446744073709551615}"#, "JSON.GET KEY"),
+    ("BF.RESERVE KEY 0.01 2; BF.MADD KEY a b c d e f g", "BF.MEXISTS KEY a g x"),
+    ("BF.RESERVE KEY 0.01 1 NONSCALING; BF.ADD KEY a", "BF.INFO KEY"),
+    (
+        "CF.RESERVE KEY 4 EXPANSION 2; CF.INSERT KEY ITEMS a a b c d e f; CF.DEL KEY b",
+        "CF.INFO KEY",
+    ),
+    ("CMS.INITBYDIM KEY 10 2; CMS.INCRBY KEY a 7 b 2", "CMS.QUERY KEY a b x"),
+    ("TOPK.RESERVE KEY 4; TOPK.ADD KEY a a a b\0c b\0c d", "TOPK.LIST KEY WITHCOUNT"),
+    ("TOPK.RESERVE KEY 3", "TOPK.INFO KEY"),
+    ("TDIGEST.CREATE KEY; TDIGEST.ADD KEY 5 -1 2.5 9", "TDIGEST.QUANTILE KEY 0 0.5 1"),
+    ("TDIGEST.CREATE KEY", "TDIGEST.MIN KEY"),
+];
+
+fn dump_of(fixture: &mut Fixture, commands: &str) -> Vec<u8> {
+    fixture.run("DEL original");
+    for command in commands.replace("KEY", "original").split("; ") {
+        assert!(!fixture.run(command).starts_with('-'), "{command}");
+    }
+    match call(fixture, &[b"DUMP", b"original"]) {
+        Value::Bulk(payload) => payload,
+        other => panic!("{commands}: {other:?}"),
+    }
+}
+
+#[test]
+fn documents_and_sketches_are_restored_as_they_were_dumped() {
+    let mut fixture = Fixture::new();
+    for (make, read) in SAMPLES {
+        let dumped = dump_of(&mut fixture, make);
+        assert_eq!(payload::open(&dumped).map(|value| value.version), Some(10), "{make}");
+        assert_eq!(restore(&mut fixture, &dumped), "OK", "{make}");
+        let [original, copy] =
+            ["original", "copy"].map(|key| fixture.run(&read.replace("KEY", key)));
+        assert!(original == copy && !copy.starts_with('-'), "{make}: {original} {copy}");
+        assert_eq!(call(&mut fixture, &[b"DUMP", b"copy"]), Value::Bulk(dumped), "{make}");
+    }
+}
+
+#[test]
+fn an_altered_payload_is_refused_or_gives_a_usable_value() {
+    let mut fixture = Fixture::asynchronous();
+    for (make, read) in SAMPLES {
+        let dumped = dump_of(&mut fixture, make);
+        let value = payload::verify(&dumped).expect("intact");
+        for (at, byte) in (0..value.len()).flat_map(|at| [(at, 0), (at, 0x3f), (at, 0xff)]) {
+            let mut altered = value.to_vec();
+            altered[at] = byte;
+            let words =
+                [&b"RESTORE"[..], b"copy", b"0", &payload::seal_as(altered, 10), b"REPLACE"];
+            let mut replies = fixture.feed(&encode(&words)).0;
+            for command in [&read.replace("KEY", "copy"), "DUMP copy"] {
+                replies.extend(fixture.run(command).bytes());
+            }
+            let replies = String::from_utf8_lossy(&replies);
+            let is_sound = !replies.contains("internal error") && !replies.contains("malformed");
+            assert!(is_sound, "{make}, {byte} at {at}: {replies}");
+        }
+    }
+}
+
+#[test]
+fn signed_numbers_are_read_as_redis_writes_them() {
+    let head = [D(100.0), D(1.0), D(1.0), U(610), U(1), U(0), U(1), D(1.0), D(0.0), D(1.0)];
+    let digest = |weight| head.iter().map(copy).chain([D(weight)]).collect::<Vec<_>>();
+    let mut fixture = Fixture::new();
+    assert_eq!(restore(&mut fixture, &sealed("TDIS-TYPE", 0, &digest(1.0))), "OK");
+    for weight in [0.0, -1.0, 0.5, f64::NAN, f64::INFINITY] {
+        let reply = restore(&mut fixture, &sealed("TDIS-TYPE", 0, &digest(weight)));
+        assert_eq!(reply, "ERR Bad data format", "{weight}");
+    }
+}
+
+#[test]
+fn a_filter_that_no_payload_can_hold_is_refused_before_it_is_expanded() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.run("BF.RESERVE huge 0.01 600000000"), "+OK\r\n");
+    assert!(fixture.run("DUMP huge").starts_with("-ERR the filter is too large to dump"));
+}

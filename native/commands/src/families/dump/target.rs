@@ -1,0 +1,132 @@
+//! The servers that values are written for, and what each of them cannot hold.
+
+use std::fmt;
+
+use ferric_engine::Entry;
+use ferric_values::hash::{self, Hash};
+use ferric_values::{Kind, StoredValue};
+use smallvec::SmallVec;
+
+use crate::fault::Fault;
+
+/// A kind of server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flavor {
+    /// Unknown, as for DUMP. Each value takes the oldest form that holds it, so a server refuses
+    /// only what it does not have.
+    Any,
+    /// Redis 7.0 and 7.2, and Valkey 7 and 8.
+    Redis7,
+    /// Redis 7.4.
+    Redis74,
+    /// Redis 8.
+    Redis8,
+    /// Valkey 9.
+    Valkey,
+}
+
+const NAMES: [(&str, Flavor); 4] = [
+    ("redis7", Flavor::Redis7),
+    ("redis7.4", Flavor::Redis74),
+    ("redis8", Flavor::Redis8),
+    ("valkey", Flavor::Valkey),
+];
+
+impl Flavor {
+    /// The one with this name.
+    ///
+    /// # Errors
+    /// A message that lists the names.
+    pub fn named(name: &[u8]) -> Result<Flavor, String> {
+        let found = NAMES.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
+        found.map(|(_, flavor)| *flavor).ok_or_else(|| {
+            format!("the target must be one of {}", NAMES.map(|(name, _)| name).join(", "))
+        })
+    }
+
+    /// The name that [`Flavor::named`] takes.
+    pub fn name(self) -> &'static str {
+        NAMES.iter().find(|(_, flavor)| *flavor == self).map_or("any", |(name, _)| name)
+    }
+
+    /// The version in the header of a file. It does not limit the types that a server reads.
+    pub fn file_version(self) -> u16 {
+        match self {
+            Flavor::Any | Flavor::Redis7 => 10,
+            Flavor::Redis74 | Flavor::Redis8 => 12,
+            Flavor::Valkey => 80,
+        }
+    }
+}
+
+/// The server that is to read a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// Its kind.
+    pub flavor: Flavor,
+    /// It has RedisJSON and RedisBloom, or valkey-json.
+    pub has_modules: bool,
+}
+
+/// Something that a target cannot hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The whole key, because of its type.
+    Value(Kind),
+    /// The fields stay, but never expire.
+    FieldExpiry,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Loss::Value(Kind::Json) => "JSON documents",
+            Loss::Value(Kind::Bloom) => "Bloom filters",
+            Loss::Value(Kind::Cuckoo) => "cuckoo filters",
+            Loss::Value(Kind::CountMin) => "count-min sketches",
+            Loss::Value(Kind::TopK) => "Top-K sketches",
+            Loss::Value(Kind::TDigest) => "t-digests",
+            Loss::Value(kind) => kind.name(),
+            Loss::FieldExpiry => "expiry times of hash fields",
+        })
+    }
+}
+
+impl Target {
+    /// The reader of a DUMP payload, or of what `redis-cli --rdb` has saved.
+    pub const ANY: Target = Target { flavor: Flavor::Any, has_modules: true };
+
+    /// Whether it can hold this.
+    pub fn holds(self, part: Loss) -> bool {
+        match part {
+            Loss::Value(Kind::Json) => self.has_modules,
+            // valkey-bloom has only Bloom filters, and they use other hash functions.
+            Loss::Value(
+                Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest,
+            ) => self.has_modules && self.flavor != Flavor::Valkey,
+            Loss::Value(_) => true,
+            Loss::FieldExpiry => self.flavor != Flavor::Redis7,
+        }
+    }
+
+    /// What it cannot hold of a value.
+    ///
+    /// # Errors
+    /// The value is malformed.
+    pub fn losses(self, entry: Entry<'_>, now_ms: u64) -> Result<SmallVec<[Loss; 2]>, Fault> {
+        let kind = Kind::of(entry.meta.kind).ok_or(ferric_engine::Malformed)?;
+        let mut losses = SmallVec::new();
+        if !self.holds(Loss::Value(kind)) {
+            losses.push(Loss::Value(kind));
+        } else if kind == Kind::Hash && !self.holds(Loss::FieldExpiry) {
+            let (fields, mut expires) = (StoredValue::<Hash>::of(entry)?.view, false);
+            if fields.first_expiry().is_some() {
+                fields.live(now_ms).for_each(|_, field: hash::Field<'_>| {
+                    expires |= field.expiry_ms != 0;
+                });
+            }
+            losses.extend(expires.then_some(Loss::FieldExpiry));
+        }
+        Ok(losses)
+    }
+}

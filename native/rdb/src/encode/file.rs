@@ -1,0 +1,125 @@
+//! Files, which are passed on in pieces while their values are being written.
+
+use std::fmt;
+use std::io::{self, Write};
+
+use super::Writer;
+use crate::CRC;
+use crate::file::{AUX, DATABASE, END, EXPIRY_MS, RESIZE};
+use crate::kind::VALKEY;
+
+/// Bytes that are collected before they are passed on.
+const PIECE: usize = 128 << 10;
+
+/// Longer strings of a file are not compressed, which would take a copy of them.
+pub(super) const MAX_COMPRESSED: usize = 4 << 20;
+
+/// Where a file goes.
+pub(super) struct Output {
+    sink: Box<dyn Write + Send>,
+    checksum: crc::Digest<'static, u64, crc::Table<16>>,
+    /// The first error. Nothing is passed on after it.
+    error: Option<io::Error>,
+    /// The name and expiry time of the next value.
+    key: Vec<u8>,
+    expiry_ms: u64,
+}
+
+impl fmt::Debug for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Output").field("error", &self.error).finish_non_exhaustive()
+    }
+}
+
+impl Output {
+    fn write(&mut self, bytes: &[u8]) {
+        if self.error.is_none() {
+            self.checksum.update(bytes);
+            self.error = self.sink.write_all(bytes).err();
+        }
+    }
+}
+
+impl Writer {
+    /// Begins a file of this version of the format. Each value needs a [`Writer::key`] before it.
+    pub fn file(version: u16, sink: Box<dyn Write + Send>) -> Writer {
+        let head = match VALKEY.contains(&version) {
+            true => format!("VALKEY{version:03}"),
+            false => format!("REDIS{version:04}"),
+        };
+        let (checksum, key) = (CRC.digest(), Vec::new());
+        let file = Some(Box::new(Output { sink, checksum, error: None, key, expiry_ms: 0 }));
+        Writer { out: head.into_bytes(), file, ..Writer::default() }
+    }
+
+    /// A remark about the file.
+    pub fn auxiliary(&mut self, name: &str, value: &str) {
+        self.out.push(AUX);
+        self.put_string(name.as_bytes());
+        self.put_string(value.as_bytes());
+    }
+
+    /// The following keys belong to this database. The counts help a reader to size its tables.
+    pub fn database(&mut self, number: u64, keys: u64, expiring: u64) {
+        self.out.push(DATABASE);
+        self.put_count(number);
+        self.out.push(RESIZE);
+        self.put_count(keys);
+        self.put_count(expiring);
+    }
+
+    /// Names the next value. `expiry_ms` is a Unix time, or 0 for never.
+    pub fn key(&mut self, name: &[u8], expiry_ms: u64) {
+        if let Some(file) = &mut self.file {
+            name.clone_into(&mut file.key);
+            file.expiry_ms = expiry_ms;
+        }
+    }
+
+    /// Whether the sink has refused a part of the file, so that writing more is in vain.
+    pub fn has_failed(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.error.is_some())
+    }
+
+    /// Ends the file with its checksum.
+    ///
+    /// # Errors
+    /// The first error of the sink.
+    pub fn end_file(mut self) -> io::Result<()> {
+        let Some(mut file) = self.file.take() else { return Ok(()) };
+        self.out.push(END);
+        file.write(&self.out);
+        let Output { mut sink, checksum, error, .. } = *file;
+        error.map_or(Ok(()), Err)?;
+        sink.write_all(&checksum.finalize().to_le_bytes())?;
+        sink.flush()
+    }
+
+    /// Writes a value's type. In a file, it stands between the expiry time and the key.
+    pub(super) fn put_type(&mut self, byte: u8) {
+        let Some(mut file) = self.file.take() else { return self.out.push(byte) };
+        if file.expiry_ms != 0 {
+            self.out.push(EXPIRY_MS);
+            self.put_u64_le(file.expiry_ms);
+        }
+        self.out.push(byte);
+        self.put_string(&std::mem::take(&mut file.key));
+        self.file = Some(file);
+    }
+
+    /// Appends bytes, and passes on what a file has collected.
+    pub(super) fn put_raw(&mut self, bytes: &[u8]) {
+        match &mut self.file {
+            Some(file) if self.out.len() + bytes.len() >= PIECE => {
+                file.write(&self.out);
+                self.out.clear();
+                if bytes.len() < PIECE {
+                    self.out.extend_from_slice(bytes);
+                } else {
+                    file.write(bytes);
+                }
+            }
+            _ => self.out.extend_from_slice(bytes),
+        }
+    }
+}

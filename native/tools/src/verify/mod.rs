@@ -1,0 +1,132 @@
+//! `verify`: compares two servers key by key.
+//!
+//! One thread scans both servers and hands out batches of names. Workers read each key of A from
+//! both servers, and look up each key of B in A. No set of all names is ever kept.
+
+mod options;
+mod probe;
+mod recheck;
+mod reply;
+mod report;
+mod side;
+mod summary;
+
+use std::ffi::OsString;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
+
+use crate::progress::Counter;
+use crate::{FAILED, Outcome, WELL, print};
+use options::Options;
+use recheck::{Comparer, Databases};
+use report::Report;
+use side::{Keys, Side};
+
+/// Each has a connection to both servers, so that neither waits for the other.
+const WORKERS: usize = 4;
+/// Redis 6 neither reports nor replicates exact expiry times.
+const REDIS_6_TOLERANCE_MS: u64 = 1000;
+
+/// Names that a scan has found.
+struct Batch {
+    databases: Databases,
+    keys: Keys,
+    is_of_b: bool,
+}
+
+/// Runs the command and returns its exit status.
+pub(crate) fn run(words: &[OsString]) -> u8 {
+    let outcome = options::parse(words).and_then(|options| match options {
+        None => Ok((options::HELP.into(), WELL)),
+        Some(options) => Ok(compare(&options)?.finish(options.json)),
+    });
+    match outcome {
+        Ok((text, status)) => print(&text, status),
+        Err(error) => {
+            eprintln!("ferricstore verify: {error}");
+            FAILED
+        }
+    }
+}
+
+fn connect(options: &Options) -> Result<[Side<'_>; 2], String> {
+    let [a, b] = &options.endpoints;
+    Ok([Side::open(a)?, Side::open(b)?])
+}
+
+fn compare(options: &Options) -> Outcome<Report> {
+    let mut scanners = connect(options)?;
+    scanners.iter_mut().try_for_each(Side::detect_features)?;
+    let is_current = scanners.iter().all(|side| side.features.expiry_time);
+    let default_tolerance_ms = if is_current { 0 } else { REDIS_6_TOLERANCE_MS };
+    let tolerance_ms = options.expiry_tolerance_ms.unwrap_or(default_tolerance_ms);
+    let report = Report::new(options.show);
+    let mut comparers = Vec::new();
+    for _ in 0..WORKERS {
+        let mut sides = connect(options)?;
+        for (side, scanner) in sides.iter_mut().zip(&scanners) {
+            side.features = probe::Features { stream_counters: is_current, ..scanner.features };
+        }
+        comparers.push(Comparer::new(sides, &report, tolerance_ms, options.recheck));
+    }
+    if options.databases.is_empty() {
+        comparers[0].compare_libraries()?;
+    }
+    let (sender, receiver) = sync_channel(WORKERS);
+    let (receiver, failed) = (Arc::new(Mutex::new(receiver)), &AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let mut workers = Vec::new();
+        for comparer in comparers {
+            let receiver = Arc::clone(&receiver);
+            workers.push(scope.spawn(move || {
+                work(comparer, &receiver, failed).inspect_err(|_| failed.store(true, Relaxed))
+            }));
+        }
+        // Sending fails once the last worker has ended.
+        drop(receiver);
+        let mut outcome = scan(options, &mut scanners, sender, &report);
+        failed.fetch_or(outcome.is_err(), Relaxed);
+        for worker in workers {
+            outcome = outcome.and(worker.join().unwrap_or_else(|_| Err("internal error".into())));
+        }
+        outcome
+    })?;
+    Ok(report)
+}
+
+fn scan(
+    options: &Options,
+    [a, b]: &mut [Side<'_>; 2],
+    sender: SyncSender<Batch>,
+    report: &Report,
+) -> Result<(), String> {
+    let mut pairs = options.databases.clone();
+    if pairs.is_empty() {
+        let used = [0].into_iter().chain(a.databases()?).chain(b.databases()?);
+        pairs.extend(used.map(|db| (db, db)));
+    }
+    let mut progress = Counter::new(options.progress);
+    for databases in pairs {
+        for (side, db, is_of_b) in [(&mut *a, databases.0, false), (&mut *b, databases.1, true)] {
+            side.scan(db, |keys| {
+                progress.show(|| format!("{} keys compared", report.keys()));
+                sender.send(Batch { databases, keys, is_of_b }).is_ok()
+            })?;
+        }
+    }
+    Ok(())
+}
+
+fn work(
+    mut comparer: Comparer<'_>,
+    batches: &Mutex<Receiver<Batch>>,
+    failed: &AtomicBool,
+) -> Result<(), String> {
+    let next = || batches.lock().ok()?.recv().ok().filter(|_| !failed.load(Relaxed));
+    while let Some(Batch { databases, keys, is_of_b }) = next() {
+        let keys = if is_of_b { comparer.sides[0].missing(databases.0, keys)? } else { keys };
+        comparer.compare(databases, keys)?;
+    }
+    if failed.load(Relaxed) { Ok(()) } else { comparer.settle() }
+}

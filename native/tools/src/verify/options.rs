@@ -1,0 +1,157 @@
+//! The command line of `verify`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::time::Duration;
+
+use lexopt::{Parser, ValueExt};
+
+use crate::Outcome;
+use crate::arguments::{Word, next_word, value_of};
+use crate::client::Endpoint;
+use crate::import::options::{databases, password};
+
+pub(super) const HELP: &str = "\
+verify [options] A B
+
+Compares two servers key by key: types, contents, expiry times of keys and hash fields, stream
+groups with their pending entries, and function libraries. Either may be Redis 6 or later, Valkey or
+FerricStore. It only reads. Keys that differ are read again, so that writes, expiry and replication
+lag during the comparison are not reported as differences.
+
+A and B are redis[s]://[[USER:]PASSWORD@]HOST[:PORT], a port on this machine, or a socket's path.
+
+Connection:
+    --cacert FILE  --cert FILE  --key FILE    for each rediss:// URL
+    --a-OPTION, --b-OPTION    for one server: user, password, cacert, cert, key or sni.
+                              A password of the form @PATH is the first line of that file
+
+Options:
+    --db A[:B]              compare only database A with database B, and no functions; may be
+                            repeated (default: all databases)
+    --expiry-tolerance MS   expiry times of keys may differ by this much (default 0, or 1000 with
+                            Redis 6)
+    --recheck-ms MS         pause before each further reading of keys that differ (default 1000).
+                            Make it longer than the replication lag
+    --show N                list at most N keys (default 100); all are counted
+    --json                  print the result as one JSON object
+    --progress              show progress on the standard error even if it is not a terminal
+
+Exit status: 0 = equal, 1 = different, 2 = the comparison failed, 3 = no difference was found, but
+some keys kept changing and could not be compared.
+";
+
+pub(super) struct Options {
+    pub endpoints: [Endpoint; 2],
+    /// Which database of A is compared with which of B; empty for all.
+    pub databases: BTreeMap<u64, u64>,
+    pub expiry_tolerance_ms: Option<u64>,
+    pub recheck: Duration,
+    pub show: usize,
+    pub json: bool,
+    pub progress: bool,
+}
+
+/// `None` asks for help.
+pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+    let mut options = Options {
+        endpoints: Default::default(),
+        databases: BTreeMap::new(),
+        expiry_tolerance_ms: None,
+        recheck: Duration::from_secs(1),
+        show: 100,
+        json: false,
+        progress: false,
+    };
+    let (mut addresses, mut shared_tls) = (Vec::new(), Vec::new());
+    let mut parser = Parser::from_args(words);
+    while let Some(word) = next_word(&mut parser)? {
+        let option = match word {
+            Word::Option(option) => option,
+            Word::Other(address) => {
+                addresses.push(address.into_string().map_err(|_| "an address is not UTF-8")?);
+                continue;
+            }
+        };
+        match &*option {
+            "--help" | "-h" => return Ok(None),
+            "--db" => options.databases.extend([databases(&parser.value()?.string()?)?]),
+            "--expiry-tolerance" => {
+                options.expiry_tolerance_ms = Some(value_of(&option, &mut parser)?);
+            }
+            "--recheck-ms" => {
+                options.recheck = Duration::from_millis(value_of(&option, &mut parser)?);
+            }
+            "--show" => options.show = value_of(&option, &mut parser)?,
+            "--json" => options.json = true,
+            "--progress" => options.progress = true,
+            "--cacert" | "--cert" | "--key" => shared_tls.push((option, parser.value()?)),
+            _ => take_for_one(&mut options.endpoints, &option, &mut parser)?,
+        }
+    }
+    if addresses.len() != 2 {
+        return Err("expected two servers, A and B; see --help".into());
+    }
+    for (endpoint, address) in options.endpoints.iter_mut().zip(&addresses) {
+        endpoint.take_address(address)?;
+        if endpoint.db != 0 {
+            return Err("a URL must not name a database: use --db A:B".into());
+        }
+    }
+    for (option, path) in shared_tls {
+        if options.endpoints.iter().all(|endpoint| endpoint.tls.is_none()) {
+            return Err(format!("{option} needs a rediss:// URL").into());
+        }
+        for tls in options.endpoints.iter_mut().filter_map(|endpoint| endpoint.tls.as_mut()) {
+            let file = match &*option {
+                "--cacert" => &mut tls.authorities,
+                "--cert" => &mut tls.certificate,
+                _ => &mut tls.key,
+            };
+            file.get_or_insert_with(|| path.clone().into());
+        }
+    }
+    Ok(Some(options))
+}
+
+/// Takes `--a-NAME` or `--b-NAME`.
+fn take_for_one([a, b]: &mut [Endpoint; 2], option: &str, parser: &mut Parser) -> Outcome<()> {
+    let unknown = || format!("unknown option {option}; see --help").into();
+    let (endpoint, name) = match option.split_at_checked(4) {
+        Some(("--a-", name)) => (a, name),
+        Some(("--b-", name)) => (b, name),
+        _ => return Err(unknown()),
+    };
+    match name {
+        "password" => endpoint.password = Some(password(parser.value()?.string()?)?),
+        "user" | "cacert" | "cert" | "key" | "sni" => endpoint.take(&format!("--{name}"), parser)?,
+        _ => return Err(unknown()),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse_line(line: &str) -> Outcome<Option<Options>> {
+        parse(&line.split_whitespace().map(OsString::from).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn shared_tls_files_apply_only_to_servers_with_tls() {
+        let line = "--cacert ca 7000 rediss://b --b-password pw --b-cert own --cert shared";
+        let [a, b] = parse_line(line).expect("valid").expect("not help").endpoints;
+        assert_eq!((a.tls, a.password), (None, None));
+        let tls = b.tls.expect("TLS");
+        assert_eq!((tls.authorities, tls.certificate), (Some("ca".into()), Some("own".into())));
+        assert_eq!(b.password, Some(b"pw".to_vec()));
+    }
+
+    #[test]
+    fn invalid_command_lines_are_refused() {
+        for line in ["", "1", "1 2 3", "1 2 --cacert ca", "1 redis://b/3", "1 2 --a-port 1"] {
+            assert!(parse_line(line).is_err(), "{line}");
+        }
+    }
+}
