@@ -20,6 +20,7 @@ mod progress;
 mod show;
 mod start;
 mod variables;
+mod verify;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => {
             control::run(name, &words[1..])
         }
+        "verify" => return ExitCode::from(verify::run(&words[1..])),
         "daemon" => start::daemon::run(),
         _ => return run_on_files(name, &words),
     };

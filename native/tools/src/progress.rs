@@ -56,6 +56,43 @@ impl Display {
     }
 }
 
+/// Shows progress whose total is not known.
+pub(crate) struct Counter {
+    is_wanted: bool,
+    is_terminal: bool,
+    shown: Instant,
+    /// The terminal shows a line that has not been ended.
+    has_line: bool,
+}
+
+impl Counter {
+    /// Shows progress on a terminal, or `always`.
+    pub(crate) fn new(always: bool) -> Counter {
+        let is_terminal = std::io::stderr().is_terminal();
+        let is_wanted = always || is_terminal;
+        Counter { is_wanted, is_terminal, shown: Instant::now(), has_line: false }
+    }
+
+    /// Shows a line, if one is due.
+    pub(crate) fn show(&mut self, line: impl FnOnce() -> String) {
+        let interval = if self.is_terminal { ON_TERMINAL } else { ELSEWHERE };
+        if self.is_wanted && self.shown.elapsed() >= interval {
+            (self.shown, self.has_line) = (Instant::now(), self.is_terminal);
+            let (begin, end) = if self.is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };
+            // Progress that cannot be shown is no reason to stop.
+            let _ = write!(std::io::stderr(), "{begin}{}{end}", line());
+        }
+    }
+}
+
+impl Drop for Counter {
+    fn drop(&mut self) {
+        if self.has_line {
+            let _ = write!(std::io::stderr(), "\r\x1b[K");
+        }
+    }
+}
+
 fn line(progress: Progress, elapsed: Duration) -> String {
     let Progress { stage, done, total } = progress;
     let percent = (u128::from(done) * 100).checked_div(u128::from(total)).unwrap_or(100);

@@ -43,7 +43,7 @@ impl Format {
 }
 
 /// Bytes in quotes, as they can be typed again.
-pub(super) fn quoted(bytes: &[u8]) -> String {
+pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for byte in bytes {
         match byte {

@@ -1,6 +1,6 @@
 //! `cli`: a client for the terminal, with the options and the output that people know from redis-cli.
 
-mod format;
+pub(crate) mod format;
 mod hints;
 mod keys;
 mod options;

@@ -117,6 +117,11 @@ impl Connection {
         self.receiver.reply()
     }
 
+    /// The bytes of the replies, for a caller that decodes them itself.
+    pub(crate) fn input(&mut self) -> &mut impl BufRead {
+        &mut self.receiver.0
+    }
+
     /// Runs a command.
     ///
     /// # Errors

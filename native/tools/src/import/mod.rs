@@ -10,7 +10,7 @@ mod folder;
 mod group;
 mod log_forms;
 mod manifest;
-mod options;
+pub(crate) mod options;
 mod pieces;
 mod pipe;
 mod report;

@@ -109,14 +109,14 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
 }
 
 /// A password as it is given, or the first line of a file.
-fn password(word: String) -> Result<Vec<u8>, String> {
+pub(crate) fn password(word: String) -> Result<Vec<u8>, String> {
     let Some(path) = word.strip_prefix('@') else { return Ok(word.into_bytes()) };
     let text = read_text_file(path.as_ref())?;
     Ok(text.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default().to_vec())
 }
 
 /// `FROM` or `FROM:TO`.
-fn databases(word: &str) -> Result<(u64, u64), String> {
+pub(crate) fn databases(word: &str) -> Result<(u64, u64), String> {
     let (from, to) = word.split_once(':').unwrap_or((word, word));
     match (from.parse(), to.parse()) {
         (Ok(from), Ok(to)) => Ok((from, to)),

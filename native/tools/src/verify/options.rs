@@ -124,7 +124,9 @@ fn take_for_one([a, b]: &mut [Endpoint; 2], option: &str, parser: &mut Parser) -
     };
     match name {
         "password" => endpoint.password = Some(password(parser.value()?.string()?)?),
-        "user" | "cacert" | "cert" | "key" | "sni" => endpoint.take(&format!("--{name}"), parser)?,
+        "user" | "cacert" | "cert" | "key" | "sni" => {
+            endpoint.take(&format!("--{name}"), parser)?
+        }
         _ => return Err(unknown()),
     }
     Ok(())

@@ -36,18 +36,32 @@ enum Step {
     ExpiryTime,
     /// Redis 6 has only a TTL, which is added to its clock.
     Clock,
-    Ttl { now_ms: i64 },
+    Ttl {
+        now_ms: i64,
+    },
     String,
     List,
     SortedSet,
-    Set { cursor: Vec<u8> },
-    Hash { cursor: Vec<u8> },
-    FieldExpiry { names: Vec<Vec<u8>>, cursor: Vec<u8> },
+    Set {
+        cursor: Vec<u8>,
+    },
+    Hash {
+        cursor: Vec<u8>,
+    },
+    FieldExpiry {
+        names: Vec<Vec<u8>>,
+        cursor: Vec<u8>,
+    },
     StreamState,
-    Entries { from: String },
+    Entries {
+        from: String,
+    },
     Groups,
     /// Of the last of these groups.
-    Pending { groups: Vec<Vec<u8>>, from: String },
+    Pending {
+        groups: Vec<Vec<u8>>,
+        from: String,
+    },
     Json,
     Payload,
     Done,

@@ -23,7 +23,11 @@ impl Keep {
 #[derive(Debug, PartialEq)]
 pub(super) enum Reply {
     /// `bytes` is empty if the string was not kept.
-    Text { hash: u128, len: u64, bytes: Vec<u8> },
+    Text {
+        hash: u128,
+        len: u64,
+        bytes: Vec<u8>,
+    },
     Integer(i64),
     Null,
     Error(String),

@@ -103,11 +103,7 @@ impl<'e> Side<'e> {
     }
 
     /// Calls `each` with the keys of a database, some at a time, while it returns true.
-    pub(super) fn scan(
-        &mut self,
-        db: u64,
-        mut each: impl FnMut(Keys) -> bool,
-    ) -> Result<()> {
+    pub(super) fn scan(&mut self, db: u64, mut each: impl FnMut(Keys) -> bool) -> Result<()> {
         let mut cursor = b"0".to_vec();
         while self.select(db)? {
             let reply = self.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
@@ -166,7 +162,8 @@ impl<'e> Side<'e> {
             self.send(&commands)?;
             for (keep, probe) in asked {
                 let taken = probe.take(&self.read(keep)?);
-                taken.map_err(|why| self.failure(format!("db {db} {}: {why}", quoted(probe.key))))?;
+                taken
+                    .map_err(|why| self.failure(format!("db {db} {}: {why}", quoted(probe.key))))?;
             }
         }
     }

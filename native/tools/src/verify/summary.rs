@@ -47,7 +47,10 @@ impl Summary {
             _ => {}
         }
         if self.len != other.len {
-            return Some(format!("contents differ (length in A: {}, in B: {})", self.len, other.len));
+            return Some(format!(
+                "contents differ (length in A: {}, in B: {})",
+                self.len, other.len
+            ));
         }
         if let Some(part) = self.hashes.iter().zip(&other.hashes).position(|(a, b)| a != b) {
             return Some(DIFFERENCES[part].into());

@@ -1,0 +1,141 @@
+//! `verify` between two redis-servers, and against a server that changes between readings.
+
+mod support;
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use ferric_resp::Value;
+use support::common::redis::Redis;
+use support::{Target, free_port, source};
+
+/// Exit status, and standard output followed by standard error.
+fn verify(line: &str) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferricstore-tool"));
+    command.args(["verify", "--recheck-ms", "0"]).args(line.split(' '));
+    let output = command.output().expect("the tool runs");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    (output.status.code().expect("an exit status"), text)
+}
+
+fn run(redis: &Redis, lines: &str) {
+    for line in lines.split("; ") {
+        let reply = redis.run(line);
+        assert!(!matches!(reply, Value::Error(_)), "{line}: {reply:?}");
+    }
+}
+
+/// Values of several pages each.
+fn fill(redis: &Redis) {
+    let script = "for i = 1, 1500 do
+        redis.call('RPUSH', 'list', i) redis.call('SADD', 'set', 'm' .. i)
+        redis.call('HSET', 'hash', 'f' .. i, i) redis.call('ZADD', 'zset', i / 7, i)
+        redis.call('XADD', 'stream', i .. '-0', 'f', i) redis.call('SET', 'key' .. i, i) end";
+    redis.call(&["EVAL", script, "0"]);
+    run(redis, "SETRANGE long 2000000 x; SET due v PXAT 4102444800000; XGROUP CREATE stream g 0");
+    run(redis, "XREADGROUP GROUP g c COUNT 1400 STREAMS stream >; SELECT 9; SET nine v; SELECT 0");
+}
+
+#[test]
+fn every_kind_of_difference_is_found() {
+    let (Some(a), Some(b)) = (Target::start("verify-a"), Target::start("verify-b")) else { return };
+    // Another encoding, and so another order, is no difference.
+    run(&b.redis, "CONFIG SET hash-max-listpack-entries 9999 zset-max-listpack-entries 9999");
+    fill(&a.redis);
+    fill(&b.redis);
+    let both = format!("{} {}", a.port, b.port);
+    assert_eq!(verify(&both), (0, "equal: 1508 keys compared, 0 differ, 0 kept changing\n".into()));
+
+    run(&b.redis, "LSET list 1499 x; SREM set m9; SADD set other; HSET hash f1499 x; DEL key7");
+    run(&b.redis, "ZINCRBY zset 0.001 1500; SETRANGE long 1999999 y; DEL key8; SADD key8 8");
+    run(&b.redis, "PEXPIREAT due 4102444800001; XCLAIM stream g other 0 1399-0 JUSTID");
+    b.redis.call(&[&b"SET"[..], b"\x1b[2J\xff\n", b"v"]);
+    let library = "#!lua name=lib\nredis.register_function('f', function() end)";
+    b.redis.call(&["FUNCTION", "LOAD", library]);
+    run(&b.redis, "SELECT 9; PEXPIREAT nine 4102444800000; SELECT 11; SET eleven v");
+    let expected = r#"db 0 "\x1b[2J\xff\n": missing in A
+db 0 "due": expiry times differ (A: 4102444800000, B: 4102444800001)
+db 0 "hash": contents differ
+db 0 "key7": missing in B
+db 0 "key8": types differ (A: string, B: set)
+db 0 "list": contents differ
+db 0 "long": contents differ
+db 0 "set": contents differ
+db 0 "stream": pending entries differ
+db 0 "zset": contents differ
+db 9 "nine": expiry times differ (A: never, B: 4102444800000)
+db 11 "eleven": missing in A
+function library "lib": missing in A
+different: 1510 keys compared, 13 differ, 0 kept changing
+"#;
+    assert_eq!(verify(&both), (1, expected.into()));
+    let (_, json) = verify(&format!("{both} --json --show 1 --expiry-tolerance 1 --db 0"));
+    let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    assert_eq!(json["differences"], 9);
+    assert_eq!(json["findings"].as_array().map(Vec::len), Some(1));
+}
+
+#[test]
+fn a_server_without_absolute_expiry_times_is_compared_by_its_clock() {
+    let port = free_port().to_string();
+    let options = ["--port", &port, "--rename-command", "PEXPIRETIME", "", "--databases", "1"];
+    let (Some(a), Some(b)) = (source("verify-old", &options), Target::start("verify-new")) else {
+        return;
+    };
+    run(&a, "SET k v PXAT 4102444800000; CONFIG SET requirepass p@ss");
+    run(&b.redis, "SET k v PXAT 4102444800000");
+    let (status, text) = verify(&format!("{port} {}", b.port));
+    assert!(status == 2 && text.contains("NOAUTH"), "{text}");
+    let both = format!("redis://:p%40ss@127.0.0.1:{port} {} --expiry-tolerance 600000", b.port);
+    assert_eq!(verify(&both).0, 0);
+    run(&b.redis, "PEXPIREAT k 4102448400000; SELECT 5; SET five v");
+    let (status, text) = verify(&both);
+    assert!(status == 1 && text.contains("2 differ"), "{text}");
+}
+
+/// A server with the key `k`, whose value is `value(n)` when it is read for the n-th time.
+fn changing_server(value: fn(u32) -> u32) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let (port, reads) = (listener.local_addr().expect("bound").port(), Arc::new(AtomicU32::new(0)));
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            let reads = Arc::clone(&reads);
+            std::thread::spawn(move || {
+                serve(socket, || value(reads.fetch_add(1, Ordering::SeqCst)))
+            });
+        }
+    });
+    port
+}
+
+fn serve(mut socket: TcpStream, value: impl Fn() -> u32) {
+    let (mut input, mut part) = (Vec::new(), [0; 1024]);
+    while let Ok(count @ 1..) = socket.read(&mut part) {
+        input.extend_from_slice(&part[..count]);
+        while let Ok(Some((Value::Array(words), used))) = Value::parse(&input) {
+            input.drain(..used);
+            let Value::Bulk(name) = &words[0] else { return };
+            let reply = match &name[..] {
+                b"SCAN" => "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nk\r\n".into(),
+                b"TYPE" => "+string\r\n".into(),
+                b"EXISTS" => ":1\r\n".into(),
+                b"PEXPIRETIME" => ":-1\r\n".into(),
+                b"GETRANGE" => format!("$3\r\n{:03}\r\n", value()),
+                _ => "*0\r\n".into(),
+            };
+            socket.write_all(reply.as_bytes()).expect("the tool reads");
+        }
+    }
+}
+
+#[test]
+fn a_key_that_changes_is_read_again() {
+    let against = |value| verify(&format!("{} {}", changing_server(|_| 5), changing_server(value)));
+    assert_eq!(against(|read| read.min(5)).0, 0, "a replica that catches up");
+    assert_eq!(against(|read| read.min(3)).0, 1, "one that stops short");
+    let (status, text) = against(|read| 100 + read);
+    assert!(status == 3 && text.starts_with("db 0 \"k\": kept changing"), "{text}");
+}
