@@ -140,6 +140,7 @@ defmodule FerricStore.MixProject do
               "Sorted sets",
               "Streams",
               "Messages",
+              "Change feed",
               "Transactions and pipelines",
               "Locks and limits",
               "Scripts"

@@ -191,6 +191,7 @@ defmodule FerricStore do
   alias FerricStore.Embedded.{
     Argument,
     Bitmaps,
+    Changes,
     Coordination,
     Expiry,
     Family,
@@ -275,6 +276,7 @@ defmodule FerricStore do
     SortedSets,
     Streams,
     Messages,
+    Changes,
     Transactions,
     Coordination,
     Scripts,

@@ -60,6 +60,16 @@ defmodule FerricStore.ClusterReopenTest do
     assert_receive {:ferric_message, "news", "still here"}
   end
 
+  test "a stream of changes continues under the next leader" do
+    stream = FerricStore.changes(FerricStore.changes_cursor(), follow: true)
+    task = Task.async(fn -> stream |> Stream.filter(& &1[:key]) |> Enum.take(2) end)
+    :ok = FerricStore.set("key", "before")
+    wait_until(fn -> FerricStore.command(["INFO", "clients"]) =~ "blocked_clients:1" end)
+    reopen()
+    :ok = FerricStore.set("key", "after")
+    assert [%{value: "before"}, %{value: "after"}] = Task.await(task, :infinity)
+  end
+
   test "a scrub ends when its store is reopened" do
     {:ok, run} = Cluster.Repair.start(&Function.identity/1, FerricStore)
     reopen()

@@ -86,6 +86,7 @@ defmodule FerricStore.Test.FunctionTable do
       varies: [
         stats: [FerricStore],
         randomkey: [],
+        changes_cursor: [],
         ttl: ["expiring"],
         pttl: ["expiring"],
         httl: ["hash", "expiring"],
@@ -138,6 +139,7 @@ defmodule FerricStore.Test.FunctionTable do
       touch: ["text"],
       type: ["list"],
       scan_stream: [],
+      changes: ["$"],
       object_encoding: ["number"],
       dbsize: [],
       expiretime: ["expiring"],

@@ -46,6 +46,7 @@ settings:
   SOCKET_BUFFERS: ""
   MAXCLIENTS: ""
   ONCE_MAX_IDS: ""
+  FEED_RETENTION: ""
   DATA_DIR: /data
   DURABILITY: ""
   DATABASES: ""

@@ -76,6 +76,8 @@ pub enum InVain {
     Replicas(u64),
     /// The same, and that everything is on disk here, once it is.
     LocalAndReplicas(u64),
+    /// The cursor that is its first argument, and no events.
+    NoChanges,
 }
 
 /// Everything a command may use. `'e` is the engine's lifetime, `'c` that of the running batch; `C` is what the command

@@ -27,6 +27,7 @@ mod engine;
 mod error;
 mod expiry_hold;
 mod expiry_mark;
+pub mod feed;
 mod fetch;
 mod format;
 mod index;

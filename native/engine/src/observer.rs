@@ -1,5 +1,7 @@
 //! Who wants to hear of changes.
 
+use crate::{Access, Lsn};
+
 /// What has become of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -53,6 +55,13 @@ pub trait Observer: Send + Sync {
     /// sweep leaves expired keys in place for that long.
     fn can_report(&self) -> bool {
         true
+    }
+
+    /// The address from which readers of the [feed](crate::feed) need the log. Asked before each
+    /// round of compaction, except on a follower, with nothing locked and on a thread that may
+    /// wait. Compaction disregards the answer rather than have writes refused.
+    fn needs_log_from(&self, _access: &mut Access<'_>) -> Option<Lsn> {
+        None
     }
 }
 

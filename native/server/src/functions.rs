@@ -16,6 +16,7 @@ const ALL: &[Functions] = &[
     administration::databases::FUNCTIONS,
     transactions::commands::FUNCTIONS,
     once::FUNCTIONS,
+    crate::feed::FUNCTIONS,
     blocked::acknowledge::FUNCTIONS,
     pubsub::commands::FUNCTIONS,
     scripts::commands::FUNCTIONS,

@@ -18,6 +18,7 @@ pub mod control;
 mod cursor_tests;
 pub mod discovery;
 pub mod executor;
+mod feed;
 pub mod forward;
 mod functions;
 pub mod gate;

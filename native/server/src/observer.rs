@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use ferric_commands::notifications::{Class, Events, Wanted};
-use ferric_engine::{Access, Change, Changed, Observer};
+use ferric_engine::{Access, Change, Changed, Lsn, Observer};
 
 use crate::blocked::Blocked;
 use crate::clients::Clients;
 use crate::config::Config;
+use crate::feed::Feed;
 use crate::forward::mesh::Mesh;
 use crate::gate::Gates;
 use crate::pubsub::PubSub;
@@ -25,6 +26,7 @@ pub(crate) struct KeyspaceObserver {
     pub(crate) tracking: Arc<Tracking>,
     pub(crate) mesh: Arc<Mesh>,
     pub(crate) gates: Gates,
+    pub(crate) feed: Arc<Feed>,
 }
 
 impl KeyspaceObserver {
@@ -39,6 +41,7 @@ impl KeyspaceObserver {
             pubsub: Arc::new(PubSub::new(&mesh)),
             mesh,
             gates: Gates::default(),
+            feed: Arc::default(),
         }
     }
 
@@ -94,6 +97,10 @@ impl Observer for KeyspaceObserver {
 
     fn can_report(&self) -> bool {
         self.gates.serves()
+    }
+
+    fn needs_log_from(&self, access: &mut Access<'_>) -> Option<Lsn> {
+        self.feed.needs_log_from(access, &self.config)
     }
 
     fn expired(&self, keys: Vec<Changed>) {

@@ -95,8 +95,17 @@ impl Node {
         disabled: Option<CommandSet>,
         (settings, startup): (File, File),
     ) -> Node {
-        let KeyspaceObserver { config, clients, watches, blocked, pubsub, tracking, mesh, gates } =
-            KeyspaceObserver::clone(&observer);
+        let KeyspaceObserver {
+            config,
+            clients,
+            watches,
+            blocked,
+            pubsub,
+            tracking,
+            mesh,
+            gates,
+            ..
+        } = KeyspaceObserver::clone(&observer);
         let random = RandomState::new();
         Node {
             observer,
@@ -177,6 +186,7 @@ impl Server {
         let page_size = Arc::clone(&observer.config.thresholds().page_size);
         options.codec = Arc::new(ValueCodec { page_size });
         options.observer = Arc::clone(observer) as _;
+        observer.feed.reopen();
         let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
         engine.set_chore(Box::new(move |access| {
             regular.make_room(access);

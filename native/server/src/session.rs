@@ -108,6 +108,8 @@ pub(crate) struct Running {
     begun_us: Option<u64>,
     /// What it has started and waits for.
     job: Option<Job>,
+    /// The frames that the change feed has asked the archive for.
+    pub(crate) fetch: Option<crate::feed::Fetch>,
     /// The keys that MIGRATE has sent away.
     pub(crate) migration: Option<Box<Migration>>,
     /// Set by ONCE around a blocking command.

@@ -88,6 +88,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              parameters: [
                {"bind", Enum.map_join(everywhere(), " ", &:inet.ntoa/1)},
                {"once-max-ids", "1000000"},
+               {"feed-retention", "1073741824"},
                {"page-size", "0"},
                {"maxmemory", "0"},
                {"maxmemory-policy", "noeviction"},
@@ -198,6 +199,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              parameters: [
                {"bind", "127.0.0.1 ::1"},
                {"once-max-ids", "1000000"},
+               {"feed-retention", "1073741824"},
                {"page-size", "0"},
                {"maxmemory", "1073741824"},
                {"maxmemory-policy", "allkeys-lfu"},

@@ -215,6 +215,13 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("fcall", "function:string numkeys:integer [key:key+] [arg:string+]"),
     ("fcall_ro", "function:string numkeys:integer [key:key+] [arg:string+]"),
     ("ferricstore.backup", "path:string"),
+    (
+        "ferricstore.changes",
+        "cursor:string [COUNT~count:integer] [BLOCK~milliseconds:integer] [MATCH~pattern:pattern]",
+    ),
+    ("ferricstore.consumer|del", "name:string"),
+    ("ferricstore.consumer|get", "name:string"),
+    ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
     ("ferricstore.once|get", "id:string request:string"),

@@ -129,6 +129,12 @@ const CLIENTS: &[Setting] = &[
              count as ids.",
         )
         .config("once-max-ids", Mutable),
+    setting("feed-retention", ANY_SIZE, "1gb")
+        .doc(
+            "Maximum amount of log that is kept from compaction for consumers of the change feed. \
+             0 keeps none.",
+        )
+        .config("feed-retention", Mutable),
     parameter("tracking-table-max-keys", COUNT, "1000000")
         .doc("Maximum number of keys tracked for client-side caching. 0 means no limit."),
     parameter("notify-keyspace-events", Text, "")

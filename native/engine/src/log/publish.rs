@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
-use super::{Log, Mark};
+use super::{Log, Mark, Waiter};
 use crate::Lsn;
 use crate::agreement::FrameAt;
 use crate::record::frame::{Frame, Incarnation};
@@ -156,6 +156,11 @@ impl Log {
     /// the first one that is set counts.
     pub(crate) fn on_advance(&self, step: u64, advanced: Advanced) {
         let _ = self.advanced.set((step.max(1), advanced));
+    }
+
+    /// Adds a waiter for whatever becomes durable after `end`; gives it back if something has.
+    pub(crate) fn wait_commit_after(&self, end: Lsn, waiter: Waiter) -> Option<Waiter> {
+        self.durability_waiters.add(end + 1, waiter, || self.durable() > end)
     }
 
     fn tell_durable(&self, position: Lsn, now_ms: u64) {

@@ -249,6 +249,11 @@ impl Segments {
         (address >> self.shift < number + u64::from(segment.span)).then_some(number)
     }
 
+    /// The number of the first segment that begins at or after `address`.
+    pub(crate) fn first_from(&self, address: u64) -> Option<u64> {
+        self.list.lock().range(address.div_ceil(self.size())..).next().map(|(&number, _)| number)
+    }
+
     /// Where on disk the bytes at `address` are, if their segment is present and has a file.
     pub(crate) fn on_disk(&self, address: u64) -> Option<Place> {
         let list = self.list.lock();

@@ -37,6 +37,7 @@ pub(crate) use control::Control;
 pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 
+use crate::access::Access;
 use crate::address::is_in_log;
 use crate::checkpoint::Checkpointer;
 use crate::core::Core;
@@ -193,6 +194,8 @@ impl Merger {
         if self.core.log.failure().is_some() {
             return Planned::Nothing;
         }
+        let is_blocked = matches!(goal.effort, Effort::Tight { is_blocked: true, .. });
+        let unread_from = self.unread_from(is_blocked);
         // Parts of a base that is being written belong to no chain yet. Asked before the survey: a
         // base that is complete between the two would have parts that neither of them knows of.
         let folding_from = self.core.objects.folding_from();
@@ -209,7 +212,13 @@ impl Merger {
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };
         left_alone.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
-        let inputs = choice::choose(&survey, goal, &left_alone);
+        let is_unread = |it: &&Known| is_in_log(it.start) && it.summary.end > unread_from;
+        let mut spared = left_alone.clone();
+        spared.extend(survey.known.iter().filter(is_unread).map(|known| known.number));
+        let mut inputs = choice::choose(&survey, goal, &spared);
+        if inputs.is_empty() && is_blocked && spared.len() > left_alone.len() {
+            inputs = choice::choose(&survey, goal, &left_alone);
+        }
         if inputs.is_empty() {
             let is_counting = is_tight && self.count_records(&survey);
             return if is_counting { Planned::NotYet } else { Planned::Nothing };
@@ -220,6 +229,16 @@ impl Merger {
             copy_bytes: inputs.iter().map(|input| Estimate::of(&survey, input).worst_copy).sum(),
             inputs,
         }))
+    }
+
+    /// Where the log begins that is spared for readers of the feed. While writes wait for space,
+    /// only those that keep up count. A follower keeps what its leader keeps.
+    fn unread_from(&self, is_blocked: bool) -> u64 {
+        let (core, log) = (&*self.core, &self.core.log);
+        let ask = || core.observer.needs_log_from(&mut Access::new(core, core.time.now_ms()));
+        let from = (!log.follows()).then(ask).flatten().unwrap_or(u64::MAX);
+        let recent = log.durable().saturating_sub(log.segments.size());
+        if is_blocked { from.max(recent) } else { from }
     }
 
     /// Whether neither a value nor another node still needs the segment where it is.

@@ -97,6 +97,11 @@ impl Selector {
         self.all_keys || self.keys.iter().any(allows)
     }
 
+    /// Whether this key may be read.
+    pub(crate) fn reads_key(&self, name: &[u8]) -> bool {
+        self.allows_key(name, Access { read: true, write: false })
+    }
+
     /// Whether every key may be read, whatever it is called.
     pub(super) fn reads_all_keys(&self) -> bool {
         self.all_keys || self.keys.iter().any(|key| key.access.read && *key.glob == *b"*")

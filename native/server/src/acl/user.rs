@@ -140,6 +140,18 @@ impl User {
         })
     }
 
+    /// For a command that finds its keys itself: tells whether a selector that allows the command
+    /// also allows reading a key.
+    pub(crate) fn key_filter<'u>(
+        &'u self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+    ) -> impl Fn(&[u8]) -> bool + use<'u> {
+        let allows = |selector: &&Selector| selector.check(entry, args, &mut None).is_ok();
+        let selectors: Vec<_> = self.selectors().filter(allows).collect();
+        move |key| selectors.iter().any(|selector| selector.reads_key(key))
+    }
+
     /// Whether it may use a channel, or subscribe to a pattern of them.
     pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(name, is_pattern))

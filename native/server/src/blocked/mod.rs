@@ -130,7 +130,7 @@ impl Waiter {
     }
 
     /// Ends the wait, if nobody has; whoever runs the command may still come first.
-    fn end(&self, how: WakeReason) {
+    pub(crate) fn end(&self, how: WakeReason) {
         let mut state = self.state.lock();
         match &mut state.phase {
             Phase::Waiting => state.end(how),

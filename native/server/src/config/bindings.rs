@@ -73,6 +73,7 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "tracking-table-max-keys" => atomic!(max_tracked),
 
         "cluster-read-staleness-ms" => limit!(tunables.read_staleness_ms),
+        "feed-retention" => limit!(tunables.feed_retention),
         "latency-monitor-threshold" => limit!(tunables.latency_threshold),
         "latency-tracking" => limit!(tunables.latency_tracking),
         "maxmemory-clients" => limit!(tunables.clients_memory),

@@ -21,4 +21,6 @@ pub struct Tunables {
     pub read_staleness_ms: Limit,
     /// Most ids that ONCE remembers at a time.
     pub once_max_ids: Limit,
+    /// Most bytes of log that are kept for consumers of the change feed.
+    pub feed_retention: Limit,
 }

@@ -13,6 +13,7 @@ use crate::blocked::{Waiter, WakeReason};
 use crate::clients::Transport;
 use crate::clock::steady_ms;
 use crate::control::Control;
+use crate::feed;
 use crate::gate::UNKNOWN;
 use crate::refusal::Refusal;
 
@@ -47,7 +48,10 @@ impl Batch<'_> {
                     self.session.resume(Some(Arc::clone(&waiter)));
                 }
                 // Only the leader can count replicas.
-                WakeReason::Timeout if !self.leads && !matches!(waiter.in_vain, InVain::Nil) => {
+                WakeReason::Timeout
+                    if !self.leads
+                        && !matches!(waiter.in_vain, InVain::Nil | InVain::NoChanges) =>
+                {
                     self.session.resume(Some(Arc::clone(&waiter)));
                 }
                 WakeReason::Timeout => self.reply_in_vain(&waiter),
@@ -104,6 +108,9 @@ impl Batch<'_> {
                 self.reply.array(2);
                 self.reply.integer(1);
                 self.reply.integer(self.server.replicas_with(position));
+            }
+            InVain::NoChanges => {
+                feed::reply_without_events(&mut self.reply, waiter.command.words()[1])
             }
             InVain::Nil => self.reply.null_array(),
         }

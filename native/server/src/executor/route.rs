@@ -219,7 +219,8 @@ impl Batch<'_> {
     }
 
     fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
-        if self.session.job().is_some() || self.session.running.migration.is_some() {
+        let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
+        if has_job || self.session.running.migration.is_some() {
             // It has begun here, while this node led.
             return self.fail(entry, UNKNOWN.as_bytes());
         }

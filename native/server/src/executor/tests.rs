@@ -6,7 +6,7 @@ use ferric_engine::io::sim::Fault as DiskFault;
 
 use super::*;
 use crate::clients::{Peer, Transport};
-use crate::context::Context;
+use crate::context::{Context, Outcome};
 use crate::options::ServerOptions;
 use crate::testing::{Fixture, encode, local_peer};
 

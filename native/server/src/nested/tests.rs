@@ -201,6 +201,7 @@ fn writes_do_the_same_alone_in_a_transaction_and_in_a_script() {
         .filter(|entry| entry.has(Flag::Write) && !succeeded.contains(&entry.index))
         .map(|entry| &*entry.full_name)
         .filter(|name| !matches!(*name, "once" | "ferricstore.once|flush"))
+        .filter(|name| !name.starts_with("ferricstore.consumer|"))
         .collect();
     assert!(without.is_empty(), "commands without an example that succeeds: {without:?}");
 }

@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod connection;
 mod databases;
+mod feed;
 mod maintenance;
 mod migrate;
 mod once;
@@ -22,6 +23,7 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     databases::COMMANDS,
     transactions::COMMANDS,
     once::COMMANDS,
+    feed::COMMANDS,
     acknowledge::COMMANDS,
     pubsub::COMMANDS,
     scripting::COMMANDS,

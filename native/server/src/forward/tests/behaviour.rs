@@ -405,3 +405,16 @@ fn a_transaction_that_the_leader_refuses_names_the_cause() {
     assert!(reply.starts_with("EXECABORT Transaction discarded because of: OOM"), "{reply}");
     assert_eq!(client.run(&mut world, "GET b"), "nil");
 }
+
+#[test]
+fn a_blocked_feed_consumer_moves_to_the_next_leader() {
+    for (node, is_planned) in [(0, true), (0, false), (2, true), (2, false)] {
+        let mut world = World::new();
+        let mut consumer = Client::socket(&world, node);
+        assert_eq!(consumer.run(&mut world, "FERRICSTORE.CHANGES $ BLOCK 0"), "(waiting)");
+        world.change_leader(1, is_planned);
+        assert_eq!(Client::socket(&world, 1).run(&mut world, "SET k v"), "OK");
+        let reply = consumer.receive(&mut world, 1);
+        assert!(reply.contains("[event set db 0 key k type string expires_at nil"), "{reply}");
+    }
+}

@@ -1,0 +1,151 @@
+//! Frames that compaction has removed from the log, from the archive.
+//!
+//! A bucket may take seconds to answer, so the command stops while one of a few threads reads. A
+//! download holds far more than one reply, and is kept for the calls that follow.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ferric_engine::feed::Archived;
+use ferric_engine::{Access, Engine};
+use parking_lot::Mutex;
+
+use crate::clock::steady_ms;
+use crate::context::{Context, Fault, Rerun};
+use crate::job::{Done, Job};
+use crate::server::Server;
+
+const MAX_THREADS: usize = 4;
+/// Bytes of frames that are asked for at a time. A larger frame comes whole.
+const DOWNLOAD_BYTES: usize = 8 << 20;
+/// Downloads are kept up to this size, besides the latest one, and until unused for this long.
+const CACHE_BYTES: usize = 32 << 20;
+const CACHE_MS: u64 = 30_000;
+
+/// Reads frames; `None` if the archive does not have them. An error is temporary.
+type Download = Box<dyn FnOnce() -> Result<Option<Archived>, String> + Send>;
+
+/// Where a download leaves its frames.
+type Slot = Arc<Mutex<Option<Arc<Archived>>>>;
+
+/// The download that a command waits for.
+pub(crate) struct Fetch {
+    frame: u64,
+    slot: Slot,
+}
+
+#[derive(Default)]
+pub(super) struct Fetcher(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// At most one for each client that waits.
+    queue: VecDeque<(Download, Slot, Done)>,
+    threads: usize,
+    /// With the time of their last use, the most recent last.
+    cache: VecDeque<(Arc<Archived>, u64)>,
+}
+
+pub(super) fn timeline(_: &Engine) -> u64 {
+    0
+}
+
+pub(super) fn timeline_of(_: &Access<'_>) -> u64 {
+    0
+}
+
+fn download(_: &Server, _: u64) -> Option<Download> {
+    let _ = DOWNLOAD_BYTES;
+    None
+}
+
+/// Archived frames that include this one; `None` if there is no archive, or it lacks the frame.
+///
+/// # Errors
+/// [`Rerun::Waiting`] during the download, and an error reply if the archive is unavailable.
+pub(super) fn frames(
+    ctx: &mut Context<'_, '_>,
+    frame: u64,
+) -> Result<Option<Arc<Archived>>, Fault> {
+    let (server, session) = (ctx.caller.server, &mut *ctx.caller.session);
+    let fetch = session.running.fetch.as_ref().filter(|fetch| fetch.frame == frame);
+    if let Some((fetch, job)) = fetch.zip(session.job()) {
+        let outcome = job.outcome().ok_or(Fault::Rerun(Rerun::Waiting))?;
+        outcome.map_err(|why| format!("TRYAGAIN cannot read the archive: {why}"))?;
+        return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
+    }
+    let fetcher = &server.feed().archive;
+    if let Some(frames) = fetcher.cached(frame) {
+        return Ok(Some(frames));
+    }
+    let Some(download) = download(server, frame) else { return Ok(None) };
+    let ((job, done), slot) = (Job::new(), Slot::default());
+    session.running.fetch = Some(Fetch { frame, slot: Arc::clone(&slot) });
+    session.set_job(job);
+    fetcher.start((download, slot, done));
+    Err(Fault::Rerun(Rerun::Waiting))
+}
+
+impl Fetcher {
+    pub(super) fn release_unused(&self) {
+        let (mut state, now_ms) = (self.0.lock(), steady_ms());
+        let unused = state.cache.partition_point(|(_, used_ms)| used_ms + CACHE_MS < now_ms);
+        let unused: Vec<_> = state.cache.drain(..unused).collect();
+        // Large buffers are freed without the lock.
+        drop((state, unused));
+    }
+
+    fn cached(&self, frame: u64) -> Option<Arc<Archived>> {
+        let cache = &mut self.0.lock().cache;
+        let (frames, _) = cache.remove(cache.iter().position(|it| it.0.contains(frame))?)?;
+        cache.push_back((Arc::clone(&frames), steady_ms()));
+        Some(frames)
+    }
+
+    fn start(self: &Arc<Self>, request: (Download, Slot, Done)) {
+        let mut state = self.0.lock();
+        state.queue.push_back(request);
+        if state.threads == MAX_THREADS {
+            return;
+        }
+        let fetcher = Arc::clone(self);
+        match std::thread::Builder::new().name("ferric-feed".into()).spawn(move || fetcher.run()) {
+            Ok(_) => state.threads += 1,
+            Err(error) => {
+                let request = state.queue.pop_back();
+                drop(state);
+                request.into_iter().for_each(|(.., done)| done(Err(error.to_string())));
+            }
+        }
+    }
+
+    fn run(&self) {
+        while let Some((download, slot, done)) = self.next_request() {
+            // Nobody else has the slot once the client has gone.
+            if Arc::strong_count(&slot) == 1 {
+                continue;
+            }
+            let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(download));
+            let outcome = outcome.unwrap_or_else(|_| Err("internal error".into()));
+            done(outcome.map(|frames| *slot.lock() = frames.map(|frames| self.keep(frames))));
+        }
+    }
+
+    /// If there is none, the calling thread ends.
+    fn next_request(&self) -> Option<(Download, Slot, Done)> {
+        let mut state = self.0.lock();
+        let request = state.queue.pop_front();
+        state.threads -= usize::from(request.is_none());
+        request
+    }
+
+    fn keep(&self, frames: Archived) -> Arc<Archived> {
+        let (mut state, frames, mut evicted) = (self.0.lock(), Arc::new(frames), Vec::new());
+        while state.cache.iter().map(|it| it.0.size()).sum::<usize>() > CACHE_BYTES {
+            evicted.extend(state.cache.pop_front());
+        }
+        state.cache.push_back((Arc::clone(&frames), steady_ms()));
+        drop((state, evicted));
+        frames
+    }
+}

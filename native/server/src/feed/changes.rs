@@ -1,0 +1,179 @@
+//! `FERRICSTORE.CHANGES cursor [COUNT n] [BLOCK ms] [MATCH pattern]`
+
+use ferric_commands::arguments::{check_end, parse_i64_or_fault};
+use ferric_engine::Lsn;
+use ferric_engine::feed::{Archived, FeedError, Reader};
+use ferric_resp::Encoder;
+use ferric_values::Kind;
+use ferric_values::pattern::{self, is_option};
+
+use super::cursor::{Cursor, Signer, fault_of};
+use super::{archive, check_available, events};
+use crate::clock::steady_ms;
+use crate::context::{Args, BlockRequest, Caller, Context, Fault, InVain, Outcome};
+
+const DEFAULT_COUNT: u64 = 100;
+/// A reply takes no further event once it has so many bytes.
+const MAX_REPLY: usize = 1 << 20;
+/// The [work](Reader::work) after which a call returns, whatever it has found.
+const MAX_WORK: u64 = 32 << 20;
+/// The work, and the length of a pattern, beyond which a call leaves an event loop.
+const MAX_QUICK_WORK: u64 = 256 << 10;
+const MAX_QUICK_PATTERN: usize = 256;
+
+const SYNTAX: Fault = Fault::error("ERR syntax error");
+
+struct Options<'a> {
+    count: u64,
+    block_ms: Option<u64>,
+    pattern: Option<&'a [u8]>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(args: Args<'a>, now_ms: u64) -> Result<Options<'a>, Fault> {
+        let mut options = Options { count: DEFAULT_COUNT, block_ms: None, pattern: None };
+        for pair in args.chunks(2) {
+            let [name, value] = *pair else { return Err(SYNTAX) };
+            if is_option(name, "count") {
+                let count = u64::try_from(parse_i64_or_fault(value)?).ok().filter(|it| *it > 0);
+                options.count = count.ok_or(Fault::error("ERR COUNT must be positive"))?;
+            } else if is_option(name, "block") {
+                let timeout_ms = u64::try_from(parse_i64_or_fault(value)?);
+                let timeout_ms = timeout_ms.map_err(|_| Fault::error("ERR timeout is negative"))?;
+                options.block_ms = Some(check_end(now_ms, timeout_ms)?);
+            } else if is_option(name, "match") {
+                options.pattern = Some(value);
+            } else {
+                return Err(SYNTAX);
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// The events that one call has found.
+struct Page {
+    encoded: Encoder,
+    /// How many there are, with the ends of frames.
+    len: usize,
+    /// The place after them.
+    cursor: Cursor,
+    /// The end of the committed log, if that has been reached.
+    end: Option<Lsn>,
+}
+
+pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let options = Options::parse(&args[2..], ctx.now_ms())?;
+    let server = ctx.caller.server;
+    check_available(server)?;
+    ctx.bound(options.pattern.map_or(0, <[u8]>::len), MAX_QUICK_PATTERN)?;
+    let cursor = Cursor::of_argument(ctx, args[1])?;
+    // Also the place that is left behind: the client comes back to it if it misses the reply.
+    server.feed().lease(ctx.access, cursor.position.address());
+    let (mut page, error) = read(ctx, args, &options, cursor, None)?;
+    if let Some(error) = error {
+        // The position may have advanced, but the rerun starts over, and so asks for the same frame.
+        let frames = archive::frames(ctx, page.cursor.position.next_frame())?;
+        let frames = frames.ok_or_else(|| fault_of(error))?;
+        let (found, error) = read(ctx, args, &options, page.cursor.clone(), Some(&frames))?;
+        if let Some(error) = error.filter(|_| found.cursor == page.cursor) {
+            return Err(fault_of(error));
+        }
+        page = found;
+    }
+    let Page { encoded, len, cursor, end } = page;
+    server.feed().lease(ctx.access, cursor.position.address());
+    let text = Signer::of(server).sign(&cursor.position, cursor.owes_commit);
+    if let (0, Some(end), Some(timeout_ms)) = (len, end, options.block_ms)
+        && !has_timed_out(ctx)
+    {
+        // It resumes after what it has filtered out, on whichever node leads by then.
+        let words = [&[args[0], &text][..], &args[2..]].concat();
+        let request = BlockRequest::new(&words, &[], Kind::String, timeout_ms);
+        let fault = ctx.caller.wait(BlockRequest { in_vain: InVain::NoChanges, ..request });
+        if let Some(waiter) = ctx.caller.session.blocked() {
+            server.feed().sleepers.add(server, waiter, cursor.position.address(), end);
+        }
+        return Err(fault);
+    }
+    ctx.reply.array(2);
+    ctx.reply.bulk(&text);
+    ctx.reply.array(len);
+    ctx.reply.raw(encoded.as_slice());
+    Ok(())
+}
+
+/// The reply after a timeout.
+pub(crate) fn reply_without_events(reply: &mut Encoder, cursor: &[u8]) {
+    reply.array(2);
+    reply.bulk(cursor);
+    reply.array(0);
+}
+
+/// Commits without events for this client may wake it so often that its timer never does.
+fn has_timed_out(ctx: &Context<'_, '_>) -> bool {
+    let deadline_ms = ctx.caller.session.resumed().and_then(|(_, deadline_ms)| deadline_ms);
+    deadline_ms.is_some_and(|deadline_ms| steady_ms() > deadline_ms)
+}
+
+/// Reads one page. If the log lacks a frame before any event is found, also returns that error.
+fn read(
+    ctx: &Context<'_, '_>,
+    args: Args<'_>,
+    options: &Options<'_>,
+    cursor: Cursor,
+    archived: Option<&Archived>,
+) -> Result<(Page, Option<FeedError>), Fault> {
+    let (server, user) = (ctx.caller.server, ctx.caller.session.account().user());
+    let may_read = user.key_filter(ctx.caller.entry, args);
+    let matches = |key: &[u8]| options.pattern.is_none_or(|it| pattern::matches(it, key));
+    let is_wanted = |key: &[u8]| matches(key) && may_read(key);
+    let reader = server.engine().read_changes(cursor.position.clone(), archived, ctx.long);
+    let encoded = Encoder::with_buffer(Vec::new(), ctx.reply.protocol());
+    let mut page = Page { encoded, len: 0, cursor, end: None };
+    let outcome = reader.and_then(|mut reader| {
+        let limits = (options.count, ctx.long);
+        let outcome = page.fill(&mut reader, &Signer::of(server), limits, &is_wanted);
+        page.cursor.position.clone_from(reader.position());
+        outcome
+    });
+    match outcome {
+        Ok(()) => Ok((page, None)),
+        // The next call reports it.
+        Err(error) if page.len > 0 && !matches!(error, FeedError::WouldBlock) => Ok((page, None)),
+        Err(error @ (FeedError::Missing | FeedError::Damaged(_))) => Ok((page, Some(error))),
+        Err(error) => Err(fault_of(error)),
+    }
+}
+
+impl Page {
+    fn fill(
+        &mut self,
+        reader: &mut Reader<'_>,
+        signer: &Signer,
+        (mut count, may_take_long): (u64, bool),
+        is_wanted: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<(), FeedError> {
+        while count > 0 && self.encoded.len() < MAX_REPLY && reader.work() < MAX_WORK {
+            if reader.work() > MAX_QUICK_WORK && !may_take_long {
+                return Err(FeedError::WouldBlock);
+            }
+            let Some(event) = reader.read()? else {
+                self.end = Some(reader.end());
+                break;
+            };
+            if events::key_of(&event).is_none_or(is_wanted)
+                && events::write(&mut self.encoded, &event)
+            {
+                (self.len, count) = (self.len + 1, count - 1);
+                self.cursor.owes_commit = true;
+            }
+            if self.cursor.owes_commit && reader.position().is_at_frame_end() {
+                events::write_commit(&mut self.encoded, &signer.sign(reader.position(), false));
+                self.len += 1;
+                self.cursor.owes_commit = false;
+            }
+        }
+        Ok(())
+    }
+}

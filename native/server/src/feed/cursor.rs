@@ -1,0 +1,120 @@
+//! Cursors as clients see them.
+//!
+//! A cursor is a signature, a timeline, a flag and a position, in hexadecimal. The signature's key
+//! is the store's secret identity. It rejects mistyped cursors and those of other stores, and it
+//! keeps a client from pointing a reader into the middle of a record.
+
+use ferric_engine::feed::{FeedError, Position};
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+use crate::context::{Context, Fault, Rerun};
+use crate::server::Server;
+
+/// Stands for the end of the committed log.
+const NOW: &[u8] = b"$";
+const SIGNATURE_BYTES: usize = 8;
+/// More than a cursor takes with every database flushed.
+const MAX_TEXT: usize = 2 << 20;
+
+const INVALID: Fault = Fault::error("ERR invalid cursor");
+const FOREIGN: Fault =
+    Fault::error("NOCURSOR the cursor belongs to another store, or has been altered");
+const DIVERGED: Fault = Fault::error(
+    "NOCURSOR the cursor belongs to another history of this store, as from before a restore or a \
+     forced recovery",
+);
+const EXPIRED: Fault =
+    Fault::error("NOCURSOR the cursor has expired: the changes after it are no longer kept");
+
+/// Where a consumer continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub timeline: u64,
+    /// Events of the position's frame have been returned, so its end is still to be marked.
+    pub owes_commit: bool,
+    pub position: Position,
+}
+
+impl Cursor {
+    /// The cursor that an argument stands for.
+    ///
+    /// # Errors
+    /// It is not one of this store's history, or finding the end of the log has to block.
+    pub(super) fn of_argument(ctx: &Context<'_, '_>, text: &[u8]) -> Result<Cursor, Fault> {
+        let server = ctx.caller.server;
+        let (signer, engine) = (Signer::of(server), server.engine());
+        if text == NOW {
+            // Writes that have been acknowledged are before the cursor, even if not yet synced.
+            let after = if server.config().is_async() { engine.written() } else { 0 };
+            let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
+            return Ok(Cursor { timeline: signer.timeline, owes_commit: false, position });
+        }
+        ctx.bound(text.len(), 16 << 10)?;
+        let bytes = from_hex(text).ok_or(INVALID)?;
+        let (signature, body) = bytes.split_first_chunk::<SIGNATURE_BYTES>().ok_or(INVALID)?;
+        let cursor = Cursor::decode(body).ok_or(INVALID)?;
+        if !bool::from(signer.signature(body).ct_eq(signature)) {
+            return Err(FOREIGN);
+        }
+        if cursor.timeline == signer.timeline { Ok(cursor) } else { Err(DIVERGED) }
+    }
+
+    /// Reads a cursor that the store has kept itself, without verifying it.
+    pub(super) fn of_stored(text: &[u8]) -> Option<Cursor> {
+        Cursor::decode(from_hex(text)?.get(SIGNATURE_BYTES..)?)
+    }
+
+    fn decode(body: &[u8]) -> Option<Cursor> {
+        let (timeline, rest) = body.split_first_chunk()?;
+        let (flag, position) = rest.split_first()?;
+        let (timeline, position) = (u64::from_le_bytes(*timeline), Position::decode(position)?);
+        Some(Cursor { timeline, owes_commit: *flag != 0, position })
+    }
+}
+
+/// Makes the cursors of one store and timeline.
+pub(super) struct Signer {
+    keyed: Sha256,
+    timeline: u64,
+}
+
+impl Signer {
+    pub(super) fn of(server: &Server) -> Signer {
+        let keyed = Sha256::new().chain_update(server.engine().identity().to_bytes());
+        Signer { keyed, timeline: super::archive::timeline(server.engine()) }
+    }
+
+    /// The text of a cursor.
+    pub(super) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
+        let mut body = self.timeline.to_le_bytes().to_vec();
+        body.push(owes_commit.into());
+        position.encode(&mut body);
+        let digits = |byte: u8| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[it as usize]);
+        self.signature(&body).into_iter().chain(body).flat_map(digits).collect()
+    }
+
+    fn signature(&self, body: &[u8]) -> [u8; SIGNATURE_BYTES] {
+        let digest = self.keyed.clone().chain_update(body).finalize();
+        std::array::from_fn(|at| digest[at])
+    }
+}
+
+fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
+    if text.len() > MAX_TEXT || !text.len().is_multiple_of(2) {
+        return None;
+    }
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    text.chunks_exact(2).map(|pair| Some((digit(pair[0])? << 4 | digit(pair[1])?) as u8)).collect()
+}
+
+/// What a client is told if no archive makes up for an error.
+pub(super) fn fault_of(error: FeedError) -> Fault {
+    match error {
+        FeedError::WouldBlock => Fault::Rerun(Rerun::Long),
+        FeedError::Missing => EXPIRED,
+        FeedError::Diverged => DIVERGED,
+        FeedError::Damaged(_) => format!("NOCURSOR the cursor cannot advance: {error}").into(),
+        FeedError::Io(error) => format!("TRYAGAIN cannot read the log: {error}").into(),
+    }
+}

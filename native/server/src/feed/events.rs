@@ -1,0 +1,73 @@
+//! Events as replies. Each is a map whose first field is `event`.
+
+use ferric_engine::Meta;
+use ferric_engine::feed::Event;
+use ferric_resp::Encoder;
+use ferric_values::{Kind, string, type_name};
+
+/// The key that an event is about, if it is about one.
+pub(super) fn key_of<'e>(event: &Event<'e>) -> Option<&'e [u8]> {
+    match *event {
+        Event::Put { key, .. } | Event::Changed { key, .. } | Event::Delete { key, .. } => {
+            Some(key)
+        }
+        Event::Flush { .. } | Event::Swap { .. } | Event::Nothing => None,
+    }
+}
+
+/// Writes an event; false if there is nothing to tell.
+pub(super) fn write(out: &mut Encoder, event: &Event<'_>) -> bool {
+    match *event {
+        Event::Put { space, key, meta, value } if is_plain_string(meta) => {
+            begin(out, "set", space, 4);
+            describe(out, key, meta);
+            out.bulk_str("value");
+            out.bulk(value);
+        }
+        // The images of other values are private encodings.
+        Event::Put { space, key, meta, .. } | Event::Changed { space, key, meta } => {
+            begin(out, "changed", space, 3);
+            describe(out, key, meta);
+        }
+        Event::Delete { space, key } => {
+            begin(out, "delete", space, 1);
+            out.bulk_str("key");
+            out.bulk(key);
+        }
+        Event::Flush { space } => begin(out, "flush", space, 0),
+        Event::Swap { spaces: (first, second) } => {
+            begin(out, "swap", first, 1);
+            out.bulk_str("other_db");
+            out.integer(second.into());
+        }
+        Event::Nothing => return false,
+    }
+    true
+}
+
+/// Marks the end of a frame.
+pub(super) fn write_commit(out: &mut Encoder, cursor: &[u8]) {
+    out.map(2);
+    ["event", "commit", "cursor"].into_iter().for_each(|word| out.bulk_str(word));
+    out.bulk(cursor);
+}
+
+fn is_plain_string(meta: Meta) -> bool {
+    meta.kind == Kind::String as u8 && meta.flags & string::SPARSE == 0
+}
+
+fn begin(out: &mut Encoder, name: &str, db: u16, further_fields: usize) {
+    out.map(2 + further_fields);
+    ["event", name, "db"].into_iter().for_each(|word| out.bulk_str(word));
+    out.integer(db.into());
+}
+
+fn describe(out: &mut Encoder, key: &[u8], meta: Meta) {
+    out.bulk_str("key");
+    out.bulk(key);
+    ["type", type_name(meta.kind), "expires_at"].into_iter().for_each(|word| out.bulk_str(word));
+    match meta.end_ms() {
+        0 => out.null(),
+        at_ms => out.integer(i64::try_from(at_ms).unwrap_or(i64::MAX)),
+    }
+}

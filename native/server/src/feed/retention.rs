@@ -1,0 +1,122 @@
+//! Which part of the log is kept from compaction.
+//!
+//! Every read takes a *lease* on its segment for a minute, and a named consumer *pins* its cursor.
+//! Neither counts once it is more than `feed-retention` behind. Pins are stored, and so is the
+//! oldest lease, which the next leader or the restarted server renews once. The engine asks before
+//! each round of compaction, so there is no moment at which they have yet to be restored.
+
+use std::collections::BTreeMap;
+
+use ferric_engine::{Access, Lsn};
+use ferric_values::string;
+
+use super::{Feed, archive, consumers};
+use crate::clock::steady_ms;
+use crate::config::Config;
+use crate::context::{Fault, Rerun};
+
+/// In the reserved key space: where the oldest leased segment begins.
+const KEY: &[u8] = b"feed lease";
+const LEASE_MS: u64 = 60_000;
+/// Bounds the reads of a record that keeps leaving memory.
+const MAX_ATTEMPTS: u32 = 100;
+
+#[derive(Default)]
+pub(super) struct Leases {
+    /// When each lease ends, by [`steady_ms`], under the address of its segment.
+    pub ends_ms: BTreeMap<Lsn, u64>,
+    /// The stored lease has been taken over since the store was opened.
+    is_restored: bool,
+}
+
+impl Leases {
+    fn renew(&mut self, segment: Lsn) {
+        if self.ends_ms.insert(segment, steady_ms() + LEASE_MS).is_none() {
+            self.remove_ended();
+        }
+    }
+
+    fn remove_ended(&mut self) {
+        let now_ms = steady_ms();
+        self.ends_ms.retain(|_, end_ms| *end_ms > now_ms);
+    }
+}
+
+/// The segment from which the log is kept for a reader at `address`, if it is.
+pub(super) fn kept_from(access: &Access<'_>, config: &Config, address: Lsn) -> Option<Lsn> {
+    let limit = config.tunables().feed_retention.get().unsigned_abs();
+    access.segment_start(address).filter(|_| access.log_after(address) < limit)
+}
+
+impl Feed {
+    /// To be called before the store is opened.
+    pub(crate) fn reopen(&self) {
+        self.leases.lock().is_restored = false;
+    }
+
+    /// Keeps the log from `address` on for a minute.
+    pub(super) fn lease(&self, access: &Access<'_>, address: Lsn) {
+        if let Some(segment) = access.segment_start(address) {
+            self.leases.lock().renew(segment);
+        }
+    }
+
+    /// See [`ferric_engine::Observer::needs_log_from`].
+    pub(crate) fn needs_log_from(&self, access: &mut Access<'_>, config: &Config) -> Option<Lsn> {
+        self.archive.release_unused();
+        let (stored, pins) = match (waiting(access, read_lease), waiting(access, consumers::read)) {
+            // What is damaged keeps nothing. The consumer commands report it.
+            (stored @ (Ok(_) | Err(Fault::Error(_))), pins @ (Ok(_) | Err(Fault::Error(_)))) => {
+                (stored.unwrap_or_default(), pins.unwrap_or_default())
+            }
+            // The next round will know better.
+            _ => return Some(0),
+        };
+        self.sleepers.addresses().into_iter().for_each(|address| self.lease(access, address));
+        let mut leases = self.leases.lock();
+        if !std::mem::replace(&mut leases.is_restored, true) {
+            stored.into_iter().for_each(|segment| leases.renew(segment));
+        }
+        leases.remove_ended();
+        let segments: Vec<Lsn> = leases.ends_ms.keys().copied().collect();
+        drop(leases);
+        let leased = segments.into_iter().find_map(|segment| kept_from(access, config, segment));
+        if leased != stored {
+            // If the log takes no writes, the next round tries again.
+            let _ = waiting(access, |access| write_lease(access, leased));
+        }
+        let timeline = archive::timeline_of(access);
+        let pinned = pins.iter().filter_map(|it| it.address(timeline));
+        pinned.filter_map(|address| kept_from(access, config, address)).chain(leased).min()
+    }
+}
+
+fn read_lease(access: &mut Access<'_>) -> Result<Option<Lsn>, Fault> {
+    let key = access.reserved_key(KEY);
+    let mut locked = access.acquire(&key)?;
+    Ok(locked.get(&key)?.and_then(|entry| entry.value.try_into().ok()).map(Lsn::from_le_bytes))
+}
+
+fn write_lease(access: &mut Access<'_>, segment: Option<Lsn>) -> Result<(), Fault> {
+    let key = access.reserved_key(KEY);
+    let mut locked = access.acquire(&key)?;
+    Ok(match segment {
+        Some(segment) => locked.put(&key, string::meta(0), &segment.to_le_bytes()),
+        None => locked.delete(&key),
+    }?)
+}
+
+/// Runs an operation until it needs nothing more from disk.
+fn waiting<T>(
+    access: &mut Access<'_>,
+    operation: impl Fn(&mut Access<'_>) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    for attempt in 0..MAX_ATTEMPTS {
+        match operation(access) {
+            Err(Fault::Rerun(Rerun::Cold)) => access.wait_for_missing(attempt),
+            Err(Fault::Rerun(Rerun::Contended)) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(Fault::Rerun(Rerun::Busy))
+}

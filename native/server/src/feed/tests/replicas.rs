@@ -1,0 +1,165 @@
+//! A store, alone or with a follower whose frames and commits the test controls.
+
+use std::sync::Arc;
+
+use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use parking_lot::Mutex;
+
+use super::*;
+
+/// The frames that a leader has yet to send.
+#[derive(Default)]
+struct Outbox {
+    frames: Mutex<Vec<FrameAt>>,
+    is_upgraded: bool,
+}
+
+impl Agreement for Outbox {
+    fn sealed(&self, frame: FrameAt) {
+        self.frames.lock().push(frame);
+    }
+
+    fn written(&self, _: u64, _: u32) {}
+
+    fn is_finalized(&self) -> bool {
+        !self.is_upgraded
+    }
+}
+
+fn replica(disk: SimIo, outbox: &Arc<Outbox>, start: (Option<Identity>, Option<u64>)) -> Store {
+    open_with(disk, |options| {
+        manual(options);
+        options.agreement = Some(Arc::clone(outbox) as _);
+        (options.identity, options.last_frame) = start;
+    })
+}
+
+struct Follower {
+    store: Store,
+    /// Its own, and that of its leader.
+    outboxes: [Arc<Outbox>; 2],
+    committed: u64,
+    term: u32,
+}
+
+pub(super) struct Group {
+    pub leader: Store,
+    follower: Option<Follower>,
+    /// Opens a single server.
+    reopen: Box<dyn Fn(SimIo) -> Store>,
+}
+
+impl Group {
+    pub(super) fn single(open: impl Fn(SimIo) -> Store + 'static) -> Group {
+        Group { leader: open(SimIo::new()), follower: None, reopen: Box::new(open) }
+    }
+
+    pub(super) fn replicated() -> Group {
+        let outboxes: [Arc<Outbox>; 2] = Default::default();
+        let leader = replica(SimIo::new(), &outboxes[1], (None, None));
+        let identity = leader.server.engine().identity();
+        let store = replica(SimIo::new(), &outboxes[0], (Some(identity), None));
+        leader.server.engine().lead(1).expect("an empty log");
+        let follower = Some(Follower { store, outboxes, committed: 0, term: 1 });
+        let mut group = Group { leader, follower, reopen: Box::new(open) };
+        group.commit();
+        group
+    }
+
+    pub(super) fn is_replicated(&self) -> bool {
+        self.follower.is_some()
+    }
+
+    /// Commits everything that has been written.
+    pub(super) fn commit(&mut self) {
+        let (engine, written) =
+            (self.leader.server.engine(), self.leader.server.engine().written());
+        let Some(follower) = &mut self.follower else { return self.leader.settle(written) };
+        let other = follower.store.server.engine();
+        engine.sync_soon();
+        while !engine.is_durable(written) {
+            assert_eq!(engine.failure(), None);
+            let frames = std::mem::take(&mut *follower.outboxes[1].frames.lock());
+            for frame in frames {
+                other.receive(&engine.read_frame(&frame).expect("a new frame")).expect("the next");
+                [engine, other].into_iter().for_each(|engine| engine.agree(frame.number));
+                follower.committed = frame.number;
+            }
+            std::thread::yield_now();
+        }
+    }
+
+    /// Compacts every replica.
+    pub(super) fn compact(&mut self) {
+        let engine = Arc::clone(self.leader.server.engine());
+        for step in [ferric_engine::Engine::checkpoint, ferric_engine::Engine::merge_now] {
+            let (sender, done) = mpsc::channel();
+            step(&engine, Box::new(move |outcome| _ = sender.send(outcome)));
+            // Compaction waits for its own writes to be committed.
+            loop {
+                self.commit();
+                if let Ok(outcome) = done.recv_timeout(Duration::from_millis(1)) {
+                    break outcome.expect("it succeeds");
+                }
+            }
+        }
+        self.commit();
+        self.follower.iter().for_each(|follower| follower.store.compact());
+    }
+
+    /// Cuts the leader's power. It restarts, as a follower if there is one to take over.
+    pub(super) fn crash(&mut self, seed: u64) {
+        let image = crash_image(&self.leader, seed);
+        let Some(follower) = &mut self.follower else { return self.leader = (self.reopen)(image) };
+        follower.outboxes = [Arc::default(), Arc::clone(&follower.outboxes[0])];
+        let restarted = replica(image, &follower.outboxes[0], (None, Some(follower.committed)));
+        self.leader = std::mem::replace(&mut follower.store, restarted);
+        follower.term += 1;
+        self.leader.server.engine().lead(follower.term).expect("it can lead");
+        self.commit();
+    }
+}
+
+#[test]
+fn a_frame_that_only_the_leader_has_is_not_fed() {
+    let mut group = Group::replicated();
+    let mut cursor = group.leader.cursor();
+    group.leader.say("SET a committed");
+    group.commit();
+    group.leader.say("SET a lost");
+    let outbox = Arc::clone(&group.follower.as_ref().expect("replicated").outboxes[1]);
+    while outbox.frames.lock().is_empty() {
+        group.leader.server.engine().commit();
+    }
+    assert_eq!(group.leader.events(&mut cursor, ""), "set 0 a string nil committed, |");
+    assert_eq!(group.leader.cursor(), cursor);
+    group.crash(1);
+    group.leader.say("SET b next");
+    group.commit();
+    assert_eq!(group.leader.events(&mut cursor, ""), "set 0 b string nil next, |");
+}
+
+#[test]
+fn the_next_leader_honours_a_lease() {
+    let mut group = Group::replicated();
+    let mut cursor = group.leader.cursor();
+    group.leader.say("SET a 1");
+    for _ in 0..12 {
+        group.leader.say(&format!("SET filler {}", "x".repeat(SEGMENT / 4)));
+        group.commit();
+    }
+    group.compact();
+    group.crash(1);
+    group.compact();
+    assert_eq!(group.leader.events(&mut cursor, "MATCH a"), "set 0 a string nil 1, |");
+}
+
+#[test]
+fn a_cluster_that_is_not_finalized_has_no_feed() {
+    let outbox = Arc::new(Outbox { is_upgraded: true, ..Outbox::default() });
+    let mut store = replica(SimIo::new(), &outbox, (None, None));
+    store.server.engine().lead(1).expect("an empty log");
+    for call in ["FERRICSTORE.CHANGES $", "FERRICSTORE.CONSUMER SET c $"] {
+        assert!(store.say(call).contains("finalize"));
+    }
+}
