@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use ferric_engine::Engine;
+use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
 use ferric_engine::replica::{Agreement, FrameAt};
 use parking_lot::{Mutex, RwLock};
+use sha2::{Digest, Sha256};
 
 use crate::backlog::Backlog;
 use crate::driver::Input;
@@ -91,6 +93,12 @@ impl Agreement for Shared {
 
     fn is_finalized(&self) -> bool {
         self.board.is_finalized()
+    }
+
+    fn timeline(&self) -> Timeline {
+        // The cluster's ID contains the hash seed, and clients see the timeline.
+        let digest = Sha256::digest(self.own.read().cluster.to_le_bytes());
+        Timeline(digest.first_chunk().copied().map_or(0, u64::from_le_bytes))
     }
 
     fn confirms_reads(&self) -> bool {

@@ -1,6 +1,7 @@
 //! What a store that shares its log tells whoever brings the stores to agree.
 
 use crate::Lsn;
+use crate::history::Timeline;
 use crate::record::frame::Frame;
 
 /// A frame of the log: what one group commit writes.
@@ -39,6 +40,11 @@ pub trait Agreement: Send + Sync + 'static {
     /// the store is opened, and before each frame that it writes until the answer is true.
     fn is_finalized(&self) -> bool {
         false
+    }
+
+    /// The history that all stores of this log continue. Asked when the store is opened.
+    fn timeline(&self) -> Timeline {
+        Timeline::default()
     }
 
     /// Whether replies wait until a majority has confirmed that this store still leads.

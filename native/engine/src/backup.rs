@@ -273,13 +273,7 @@ impl Backup {
     }
 
     fn list(&self) -> IoResult<Option<SegmentsFile>> {
-        let file = match self.files.open(&self.files.list_path(), OpenMode::Read) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            file => file?,
-        };
-        let mut bytes = vec![0; file.len()? as usize];
-        file.read_exact_at(&mut bytes, 0)?;
-        SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
+        read_list(&self.files)
     }
 
     /// Names of what is not a segment: the checkpoints that the list names, the list, the manifest.
@@ -363,6 +357,17 @@ impl Backup {
             drop(self.files.sync_dir(&self.path));
         }
     }
+}
+
+/// The list of segments as it is on disk, if there is one.
+pub(crate) fn read_list(files: &Files) -> IoResult<Option<SegmentsFile>> {
+    let file = match files.open(&files.list_path(), OpenMode::Read) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
 }
 
 /// Reads block by block what cannot be read at once; returns how many bytes cannot be read, and are zeros.

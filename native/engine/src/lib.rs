@@ -30,6 +30,7 @@ mod expiry_mark;
 pub mod feed;
 mod fetch;
 mod format;
+pub mod history;
 mod index;
 pub mod io;
 mod lasting;

@@ -6,6 +6,7 @@
 
 mod gather;
 mod reclaim;
+mod yielding;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -111,6 +112,9 @@ pub(crate) struct Worker {
     reclaim: Reclaim,
     gather: Gather,
     manual: Option<Manual>,
+    /// The pinned address that writes have last waited for, and since when.
+    pinned_since: Option<(u64, Instant)>,
+    files: Arc<Files>,
     /// Whether the next round of merging may begin at once.
     more_to_merge: bool,
     /// The last checkpoint.
@@ -270,7 +274,7 @@ impl Worker {
         let (begin, sequence) = (start.begin, start.sequence);
         let (core, control) = (Arc::clone(&shared.core), Arc::clone(&shared.merging));
         let attendant = Attendant::new(Arc::clone(&start.files));
-        let merger = Merger::new(core, start.files, control, options);
+        let merger = Merger::new(core, Arc::clone(&start.files), control, options);
         Worker {
             disk: Arc::clone(&shared.disk),
             shared,
@@ -288,6 +292,8 @@ impl Worker {
             reclaim: Reclaim::default(),
             gather: Gather::default(),
             manual: None,
+            pinned_since: None,
+            files: start.files,
             more_to_merge: false,
             last: Taken { begin, sequence, bytes: 0, left_over: None },
             taken_at: Instant::now(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::agreement::Agreement;
 use crate::clock::{Clock, SystemClock};
 use crate::error::OpenError;
+use crate::history::PinOptions;
 use crate::io::Io;
 use crate::object::{Codec, NoObjects};
 use crate::observer::{Observer, Unobserved};
@@ -90,6 +91,11 @@ pub struct Options {
     pub identity: Option<Identity>,
     /// The frame that the log is to end with: those behind it, of which most stores know nothing, are given up.
     pub last_frame: Option<u64>,
+    /// The store's pins, at most 15. They are set before anything is compacted.
+    pub pins: Vec<PinOptions>,
+    /// Whether the frames must be valid on top of any earlier [`crate::history::Snapshot`], as those
+    /// of a cluster are. A large value that compaction has moved is then rewritten when it changes.
+    pub replayable: bool,
     /// Where the files are.
     pub io: Arc<dyn Io>,
     /// What time it is.
@@ -128,6 +134,8 @@ impl Options {
             agreement: None,
             identity: None,
             last_frame: None,
+            pins: Vec::new(),
+            replayable: false,
             io,
             clock: Arc::new(SystemClock),
             cancelled: Arc::default(),

@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use super::Locked;
+use crate::format::Format;
+use crate::history::Flush;
 use crate::index::Slot;
 use crate::shard::Space;
 use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
@@ -108,6 +110,25 @@ impl Locked<'_, '_> {
         let arranged = plan.order.iter().map(|&space| ids[usize::from(space)]);
         let table = SpaceTable { next, ids: arranged.filter(|&id| !is_hidden(id)).collect() };
         Arranging { plan, ids, record: table.encode(), table }
+    }
+
+    /// Whether the plan deletes keys in a log that may be replayed. If so, its record begins a
+    /// frame, so that a restore can stop just before it and lose no earlier write.
+    pub(super) fn begin_flush(&self, plan: &Arrangement) -> Option<Flush> {
+        let core = self.access.core;
+        let deletes = self.shards.iter().any(|(_, shard)| {
+            shard
+                .spaces
+                .iter()
+                .zip(&plan.emptied)
+                .any(|(it, emptied)| *emptied && it.index.len() > 0)
+        });
+        if !deletes || !core.is_replayable || self.format() < Format::V5 {
+            return None;
+        }
+        core.log.end_frame();
+        let is_all = plan.emptied.iter().take(core.reserved_space().into()).all(|emptied| *emptied);
+        Some(if is_all { Flush::All } else { Flush::Some })
     }
 
     /// Tells who wants to hear of it.

@@ -191,7 +191,7 @@ impl Locked<'_, '_> {
     /// Has the value's image written anew if it is where no other record may name it: at once if it is small.
     fn renew_base(&mut self, key: &Key<'_>, handle: u32) -> Result<(), WriteError> {
         let (position, core) = (self.position(key), self.access.core);
-        if !core.log.is_shared() {
+        if !core.is_replayable {
             return Ok(());
         }
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);

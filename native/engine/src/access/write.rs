@@ -7,6 +7,7 @@ use super::find::{Found, Location};
 use super::{Key, Locked};
 use crate::address::is_in_log;
 use crate::error::WriteError;
+use crate::history::Flush;
 use crate::index::{Place, Slot};
 use crate::log::{Tier, Write};
 use crate::meta::{End, Meta};
@@ -178,7 +179,8 @@ impl Locked<'_, '_> {
             SmallVec::with_capacity(ops.len() + usize::from(arranging.is_some()));
         let mut effective: SmallVec<[(&Op<'_>, &Old); 8]> = SmallVec::with_capacity(ops.len());
         let mut absent: SmallVec<[Key<'_>; 2]> = SmallVec::new();
-        writes.extend(arranging.map(|it| table_record(&it.record)));
+        let flush = plan.and_then(|plan| self.begin_flush(plan));
+        writes.extend(arranging.map(|it| table_record(&it.record, flush)));
         for (number, (op, old)) in ops.iter().zip(&old).enumerate() {
             let write = match (op, &old.lead) {
                 (Op::Put { key, meta, value }, _) => {
@@ -406,8 +408,9 @@ impl Locked<'_, '_> {
 }
 
 /// The record that says which incarnation each key space has.
-fn table_record(value: &[u8]) -> Write<'_> {
-    Write { kind: Kind::Spaces, space: 0, tag: 0, expiry_ms: 0, key: &[], lead: &[], value }
+fn table_record(value: &[u8], flush: Option<Flush>) -> Write<'_> {
+    let tag = flush.map_or(0, |flush| flush as u8);
+    Write { kind: Kind::Spaces, space: 0, tag, expiry_ms: 0, key: &[], lead: &[], value }
 }
 
 pub(super) fn check_sizes(key: &[u8], value_len: usize) -> Result<(), WriteError> {

@@ -7,7 +7,7 @@ mod time;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crossbeam_epoch::Guard;
 use crossbeam_utils::CachePadded;
@@ -18,6 +18,7 @@ use crate::cache::chunks::Chunks;
 use crate::chains::{Chains, HeapGauge, Objects};
 use crate::expiry_mark::MarkWriter;
 use crate::fetch::Fetcher;
+use crate::history::{Pins, Snapshots};
 use crate::index::{HASH_BITS, Slot};
 use crate::lasting::Lasting;
 use crate::live::{DataSize, Live, Plain, Share};
@@ -57,6 +58,12 @@ pub(crate) struct Core {
     pub leaving: Mutex<Vec<Range<u64>>>,
     /// Which records of the log others may name.
     pub lasting: Lasting,
+    /// See [`Options::replayable`]. Always set in a cluster.
+    pub is_replayable: bool,
+    /// Set once, while the store is opened.
+    pub timeline: AtomicU64,
+    pub pins: Pins,
+    pub snapshots: Snapshots,
     /// Held by whoever changes which files the store consists of, while it replaces the list of
     /// segments and removes what that no longer has; and by a backup while it takes hold of them.
     pub layout: Mutex<()>,
@@ -138,6 +145,10 @@ impl Core {
             scrub: Scrub::default(),
             leaving: Mutex::default(),
             lasting: Lasting::default(),
+            is_replayable: options.replayable || options.agreement.is_some(),
+            timeline: AtomicU64::new(0),
+            pins: Pins::default(),
+            snapshots: Snapshots::default(),
             layout: Mutex::default(),
         }
     }

@@ -17,6 +17,7 @@ use crate::core::Core;
 use crate::damage::DamagedKey;
 use crate::disk::Disk;
 use crate::error::{CloseError, OpenError};
+use crate::history::{History, TIMELINE_FILE};
 use crate::io::LockGuard;
 use crate::log::{Committer, Files, Waiter, commit_here, run_committer};
 use crate::maintain::{LogEnded, Maintainer, Start, Worker};
@@ -59,6 +60,7 @@ pub struct Engine {
     pub(crate) identity: Identity,
     /// As it was when the store was opened.
     pub(crate) log_end: LogEnd,
+    pub(crate) history: History,
 }
 
 impl Engine {
@@ -74,6 +76,8 @@ impl Engine {
         if let Some(note) = &report.note {
             core.notices.push(true, format!("{note}; the index was recovered without it"));
         }
+        let history = History::open(&files, &options, &core);
+        let history = history.map_err(OpenError::io("update", &options.dir.join(TIMELINE_FILE)))?;
         let lock: Arc<dyn LockGuard> = Arc::from(lock);
         let (shared, segments) = (|| Arc::clone(&core), Arc::clone(&files));
         let disk = Disk::new(shared(), Arc::clone(&files), &options);
@@ -91,6 +95,7 @@ impl Engine {
             io: options.io.name(),
             identity,
             log_end,
+            history,
         });
         // If not all can be started, dropping the engine stops the others.
         engine.start_threads(committer, start, &options)?;
@@ -164,6 +169,7 @@ impl Engine {
     /// The log had failed, or fails now.
     pub fn close(&self) -> Result<(), CloseError> {
         self.stop();
+        self.history.wait_for_writer();
         self.threads.join();
         match self.core.log.failure() {
             Some(failure) => Err(CloseError::Failed(failure.0.clone())),

@@ -11,7 +11,8 @@ use crate::stats::Counters;
 impl Core {
     /// Whether a record that is logged now may name the one at `address`.
     pub(crate) fn may_be_named(&self, address: u64) -> bool {
-        !self.log.is_shared() || self.is_everywhere(address)
+        // A single server needs no list: its snapshots have every segment that it still has.
+        !self.is_replayable || self.is_everywhere(address)
     }
 
     fn is_everywhere(&self, address: u64) -> bool {

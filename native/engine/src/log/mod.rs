@@ -523,6 +523,13 @@ impl Log {
         true
     }
 
+    /// Has the next record begin a new frame.
+    pub(crate) fn end_frame(&self) {
+        let mut tail = self.hold();
+        let sealed = tail.seal();
+        tail.sealed.extend(sealed);
+    }
+
     /// Adds a waiter for `lsn`; gives it back when there is nothing to wait for.
     pub(crate) fn wait_durable(&self, lsn: Lsn, waiter: Waiter) -> Option<Waiter> {
         let back = self.durability_waiters.add(lsn, waiter, || {

@@ -275,6 +275,12 @@ impl Segments {
         self.list.lock().get(&number).map(|segment| segment.state(number))
     }
 
+    /// The segment that has `address`, or else the first one after it.
+    pub(crate) fn at_or_after(&self, address: u64) -> Option<SegmentState> {
+        let from = self.number_of(address).unwrap_or(address >> self.shift);
+        self.list.lock().range(from..).next().map(|(&number, segment)| segment.state(number))
+    }
+
     /// Size of all segment files.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let files: Vec<Arc<dyn File>> =

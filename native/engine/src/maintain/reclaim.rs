@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::yielding::Yielded;
 use super::{Done, Worker};
 use crate::address::is_in_log;
 use crate::disk::{Budget, USUAL_GARBAGE};
@@ -134,6 +135,9 @@ impl Worker {
         if !self.settling.is_done(core) {
             return Progress::Pending;
         }
+        if budget.blocked().is_some() && core.snapshots.revoke_removed(core, &self.files) {
+            return Progress::Worked;
+        }
         let is_prevented = core.awaits_records() || self.shared.merging.is_paused();
         // Asked before the survey, which misses what becomes garbage while it is taken.
         let is_pending =
@@ -158,7 +162,8 @@ impl Worker {
             },
         };
         let (copy, costly) = (budget.copy_limits(), &self.costly_segments(budget));
-        match self.merger.plan(&Goal { effort, copy, only: None, costly }) {
+        let goal = Goal { effort, copy, only: None, costly };
+        match self.merger.plan(&goal) {
             Planned::Round(plan) => {
                 self.disk.set_paced(budget.is_tight());
                 match self.run_round(*plan, budget) {
@@ -171,6 +176,11 @@ impl Worker {
                 }
             }
             Planned::NotYet => Progress::Worked,
+            Planned::Nothing if budget.blocked().is_some() => match self.yield_pins(&goal) {
+                Yielded::Released => Progress::Worked,
+                Yielded::Soon => Progress::Pending,
+                Yielded::Nothing => self.step_without_round(budget, is_pending),
+            },
             Planned::Nothing => self.step_without_round(budget, is_pending),
         }
     }

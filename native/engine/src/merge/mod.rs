@@ -191,6 +191,16 @@ impl Merger {
 
     /// Chooses the inputs of a round, which must run before anything else is merged.
     pub(crate) fn plan(&mut self, goal: &Goal<'_>) -> Planned {
+        let pinned = self.core.pins.lowest(self.core.log.position());
+        self.plan_below(goal, pinned.unwrap_or(u64::MAX))
+    }
+
+    /// What [`Merger::plan`] would choose if there were no pins.
+    pub(crate) fn plan_ignoring_pins(&mut self, goal: &Goal<'_>) -> Planned {
+        self.plan_below(goal, u64::MAX)
+    }
+
+    fn plan_below(&mut self, goal: &Goal<'_>, pinned: u64) -> Planned {
         if self.core.log.failure().is_some() {
             return Planned::Nothing;
         }
@@ -208,6 +218,7 @@ impl Merger {
         }
         let must_stay = |known: &&Known| {
             !self.may_go(known, folding_from)
+                || is_in_log(known.start) && known.summary.end > pinned
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };

@@ -20,8 +20,8 @@ use std::path::Path;
 use parking_lot::{Condvar, Mutex};
 
 pub(crate) use progress::PROGRESS_FILE;
-pub(crate) use verify::is_loss;
 pub use verify::{Corruption, Verifier, VerifyError};
+pub(crate) use verify::{is_loss, verify_checkpoint, verify_segment};
 pub(crate) use worker::Worker;
 
 use crate::Lsn;

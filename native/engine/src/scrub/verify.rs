@@ -283,6 +283,30 @@ impl Verifier {
     }
 }
 
+/// Verifies the open segment file that begins at the address `start`, and whose frames end at
+/// `end` if that is known. Returns its length without a corrupt or unfinished hint.
+pub(crate) fn verify_segment(
+    path: PathBuf,
+    file: Arc<dyn File>,
+    log_id: u64,
+    start: Lsn,
+    end: Option<Lsn>,
+) -> Result<u64, VerifyError> {
+    let file = Subject::new(path, Ok(file), Arc::new(|_| Ok(())))?;
+    let header = file.header(log_id, start)?;
+    let (len, covered) = (file.len()?, u64::from(header.span) << header.shift);
+    file.frames(log_id, start, end)?;
+    let hint = file.hint(log_id, start, covered)?;
+    Ok(hint.map_or(len.min(covered), |it| covered + HINT_HEADER as u64 + it.header.body_len))
+}
+
+/// Verifies an open checkpoint file, and returns its length.
+pub(crate) fn verify_checkpoint(path: PathBuf, file: Arc<dyn File>) -> Result<u64, VerifyError> {
+    let file = Subject::new(path, Ok(file), Arc::new(|_| Ok(())))?;
+    file.checkpoint()?;
+    Ok(file.len()?)
+}
+
 fn subject(io: &dyn Io, path: PathBuf) -> Result<Arc<Subject>, VerifyError> {
     let opened = io.open(&path, OpenMode::Read);
     Subject::new(path, opened, Arc::new(|_| Ok(())))

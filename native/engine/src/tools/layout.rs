@@ -123,6 +123,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
             report.note(format!("{name}: unfinished or spare file, ignored"));
         } else if name != LOCK_FILE
             && name != crate::replica::OWNER_FILE
+            && name != crate::history::TIMELINE_FILE
             && name != crate::scrub::PROGRESS_FILE
             && !name.starts_with(crate::log::reserve::RESERVE_PREFIX)
         {

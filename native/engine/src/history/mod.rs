@@ -1,0 +1,26 @@
+//! The log as a history that others read: archives and change feeds.
+//!
+//! - A [`Timeline`] identifies one linear history.
+//! - [`Engine::read_log`](crate::Engine::read_log) returns committed frames, and [`frames`] walks
+//!   them.
+//! - [Pins](PinOptions) keep compaction from removing frames that have not been read yet.
+//! - A [`Snapshot`] is the store's files at a frame boundary. An [`Appender`] adds later frames to
+//!   a copy of them, which gives the store as it was at any of those frames.
+
+mod append;
+mod frames;
+mod pins;
+mod read;
+mod snapshot;
+mod timeline;
+
+pub use append::Appender;
+pub use frames::{Flush, LogFrame, frames};
+pub use pins::PinOptions;
+pub use read::{LogError, LogPosition};
+pub use snapshot::{Snapshot, SnapshotFile};
+pub use timeline::{TIMELINE_FILE, Timeline};
+
+pub(crate) use pins::Pins;
+pub(crate) use snapshot::Snapshots;
+pub(crate) use timeline::History;

@@ -1,0 +1,66 @@
+//! Named positions from which compaction leaves the log alone.
+//!
+//! A pin is a request, never a promise. It holds a bounded part of the log, and the disk budget
+//! releases it before a write is refused for its sake. Its owner finds out from
+//! [`LogError::Compacted`](super::LogError::Compacted).
+
+use parking_lot::Mutex;
+
+use crate::Lsn;
+use crate::engine::Engine;
+
+/// A pin that a store has from the moment it is opened.
+#[derive(Clone, Copy, Debug)]
+pub struct PinOptions {
+    /// At most 16 bytes.
+    pub name: &'static str,
+    /// It holds no more than this much of the log's end.
+    pub max_bytes: u64,
+    /// Where it is unless [`Engine::save_pin`] has stored a position.
+    pub initial: Option<Lsn>,
+}
+
+/// The pins of an open store. Its lock is a leaf.
+#[derive(Default)]
+pub(crate) struct Pins(Mutex<Vec<(PinOptions, Option<Lsn>)>>);
+
+impl Pins {
+    pub(crate) fn add(&self, options: PinOptions, saved: Option<Lsn>) {
+        self.0.lock().push((options, saved.or(options.initial)));
+    }
+
+    /// The lowest pinned address of a log that ends at `end`.
+    pub(crate) fn lowest(&self, end: Lsn) -> Option<Lsn> {
+        let pins = self.0.lock();
+        let held = pins.iter().filter_map(|(it, from)| Some((*from)?.max(window(it, end))));
+        held.min()
+    }
+
+    /// Releases the pins that hold anything below `address`, and returns their names.
+    pub(crate) fn release_below(&self, address: Lsn, end: Lsn) -> Vec<&'static str> {
+        let mut pins = self.0.lock();
+        let released = pins.iter_mut().filter_map(|(options, from)| {
+            from.take_if(|from| (*from).max(window(options, end)) < address).map(|_| options.name)
+        });
+        released.collect()
+    }
+}
+
+fn window(options: &PinOptions, end: Lsn) -> Lsn {
+    end.saturating_sub(options.max_bytes)
+}
+
+impl Engine {
+    /// Moves a pin of [`Options::pins`](crate::Options::pins), or releases it. Does no I/O. A store
+    /// that was opened without this pin ignores it.
+    pub fn pin(&self, name: &str, from: Option<Lsn>) {
+        let mut pins = self.core().pins.0.lock();
+        pins.iter_mut().filter(|(options, _)| options.name == name).for_each(|pin| pin.1 = from);
+    }
+
+    /// The first address of the open segment. A pin at or after it holds nothing yet.
+    pub fn open_segment_start(&self) -> Lsn {
+        let log = &self.core().log;
+        log.segments.start(log.open_segment().0)
+    }
+}
