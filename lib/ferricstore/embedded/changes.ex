@@ -118,7 +118,7 @@ defmodule FerricStore.Embedded.Changes do
         {progress(next, given), {next, next}}
 
       [^cursor, []] ->
-        {progress(cursor, given), :done}
+        {if("MATCH" in feed.words, do: progress(cursor, given), else: []), :done}
 
       [next, events] ->
         events = Enum.map(events, &decode/1)

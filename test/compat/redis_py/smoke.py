@@ -8,6 +8,8 @@ from redis.backoff import NoBackoff
 from redis.cache import CacheConfig
 from redis.retry import Retry
 
+import change_feed
+
 PORT = int(os.environ["SERVER_PORT"])
 PASSWORD = "sesame"
 
@@ -145,6 +147,7 @@ def main():
     # The reference server is Redis 7.0.
     if os.environ["SERVER_PRODUCT"] == "ferricstore":
         client_side_caching()
+        change_feed.check(connect(3), PORT)
 
 
 main()

@@ -3,7 +3,7 @@ defmodule FerricStore.Embedded.ChangesTest do
   import FerricStore.Test.Stores
 
   setup context do
-    start_store(Map.get(context, :store, []))
+    start_store([name: FerricStore] ++ Map.get(context, :store, []))
     %{cursor: FerricStore.changes_cursor()}
   end
 
@@ -25,12 +25,13 @@ defmodule FerricStore.Embedded.ChangesTest do
     assert changed(FerricStore.changes(cursor, db: 2)) == [{:set, 2, "a"}, {:swap, 1, nil}]
     cursor = FerricStore.changes_cursor()
     :ok = FerricStore.set("c", 1)
-    progress = [%{event: :progress, cursor: FerricStore.changes_cursor()}]
-    assert Enum.to_list(FerricStore.changes(cursor, match: "other*")) == progress
+    events = Enum.to_list(FerricStore.changes(cursor, match: "other*"))
+    assert [%{event: :progress, cursor: cursor}] = events
+    assert changed(FerricStore.changes(cursor)) == []
   end
 
   test "waits for changes when it follows" do
-    task = Task.async(fn -> Enum.at(FerricStore.changes("$", follow: true), 0) end)
+    task = Task.async(fn -> Enum.find(FerricStore.changes("$", follow: true), & &1[:key]) end)
     wait_until(fn -> FerricStore.command(["INFO", "clients"]) =~ "blocked_clients:1" end)
     :ok = FerricStore.set("a", 1, exat: 4_102_444_800)
     assert %{event: :set, key: "a", expires_at: 4_102_444_800_000} = Task.await(task, :infinity)

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ferric_engine::feed::Archived;
-use ferric_engine::{Access, Engine};
 use parking_lot::Mutex;
 
 use crate::clock::steady_ms;
@@ -44,14 +43,6 @@ struct State {
     threads: usize,
     /// With the time of their last use, the most recent last.
     cache: VecDeque<(Arc<Archived>, u64)>,
-}
-
-pub(super) fn timeline(_: &Engine) -> u64 {
-    0
-}
-
-pub(super) fn timeline_of(_: &Access<'_>) -> u64 {
-    0
 }
 
 fn download(_: &Server, _: u64) -> Option<Download> {

@@ -5,11 +5,12 @@
 
 use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
+use ferric_engine::history::Timeline;
 use ferric_engine::{Access, Key, Locked, Lsn, ReadError};
 use ferric_values::string;
 
 use super::cursor::{Cursor, Signer, fault_of};
-use super::{archive, check_available, retention};
+use super::{check_available, retention};
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 
 const KEY: &[u8] = b"feed consumers";
@@ -32,11 +33,11 @@ pub(super) struct Consumer {
 
 impl Consumer {
     /// The address from which it needs the log; `None` if it followed another timeline.
-    pub(super) fn address(&self, timeline: u64) -> Option<Lsn> {
+    pub(super) fn address(&self, timeline: Timeline) -> Option<Lsn> {
         self.cursor_in(timeline).map(|cursor| cursor.position.address())
     }
 
-    fn cursor_in(&self, timeline: u64) -> Option<Cursor> {
+    fn cursor_in(&self, timeline: Timeline) -> Option<Cursor> {
         Cursor::of_stored(&self.cursor).filter(|cursor| cursor.timeline == timeline)
     }
 
@@ -164,7 +165,7 @@ pub(super) fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let (access, reply) = (&*ctx.access, &mut *ctx.reply);
     reply.array(consumers.len());
     for consumer in consumers {
-        let position = consumer.cursor_in(archive::timeline(server.engine())).map(|it| it.position);
+        let position = consumer.cursor_in(access.timeline()).map(|it| it.position);
         reply.map(6);
         let Consumer { name, user, cursor, updated_ms } = &consumer;
         for (field, text) in [("name", name), ("user", user), ("cursor", cursor)] {

@@ -5,6 +5,7 @@
 //! keeps a client from pointing a reader into the middle of a record.
 
 use ferric_engine::feed::{FeedError, Position};
+use ferric_engine::history::Timeline;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -30,7 +31,7 @@ const EXPIRED: Fault =
 /// Where a consumer continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
-    pub timeline: u64,
+    pub timeline: Timeline,
     /// Events of the position's frame have been returned, so its end is still to be marked.
     pub owes_commit: bool,
     pub position: Position,
@@ -68,7 +69,8 @@ impl Cursor {
     fn decode(body: &[u8]) -> Option<Cursor> {
         let (timeline, rest) = body.split_first_chunk()?;
         let (flag, position) = rest.split_first()?;
-        let (timeline, position) = (u64::from_le_bytes(*timeline), Position::decode(position)?);
+        let (timeline, position) =
+            (Timeline(u64::from_le_bytes(*timeline)), Position::decode(position)?);
         Some(Cursor { timeline, owes_commit: *flag != 0, position })
     }
 }
@@ -76,18 +78,18 @@ impl Cursor {
 /// Makes the cursors of one store and timeline.
 pub(super) struct Signer {
     keyed: Sha256,
-    timeline: u64,
+    timeline: Timeline,
 }
 
 impl Signer {
     pub(super) fn of(server: &Server) -> Signer {
         let keyed = Sha256::new().chain_update(server.engine().identity().to_bytes());
-        Signer { keyed, timeline: super::archive::timeline(server.engine()) }
+        Signer { keyed, timeline: server.engine().timeline() }
     }
 
     /// The text of a cursor.
     pub(super) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
-        let mut body = self.timeline.to_le_bytes().to_vec();
+        let mut body = self.timeline.0.to_le_bytes().to_vec();
         body.push(owes_commit.into());
         position.encode(&mut body);
         let digits = |byte: u8| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[it as usize]);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ferric_engine::{Access, Lsn};
 use ferric_values::string;
 
-use super::{Feed, archive, consumers};
+use super::{Feed, consumers};
 use crate::clock::steady_ms;
 use crate::config::Config;
 use crate::context::{Fault, Rerun};
@@ -85,7 +85,7 @@ impl Feed {
             // If the log takes no writes, the next round tries again.
             let _ = waiting(access, |access| write_lease(access, leased));
         }
-        let timeline = archive::timeline_of(access);
+        let timeline = access.timeline();
         let pinned = pins.iter().filter_map(|it| it.address(timeline));
         pinned.filter_map(|address| kept_from(access, config, address)).chain(leased).min()
     }

@@ -37,6 +37,19 @@ fn a_cursor_does_not_continue_in_a_disk_that_was_rolled_back() {
 }
 
 #[test]
+fn a_restored_backup_refuses_even_a_cursor_from_before_it() {
+    let mut store = open(SimIo::new());
+    store.write("SET a 1; FERRICSTORE.CONSUMER SET c $");
+    let cursor = store.cursor();
+    store.write("FERRICSTORE.BACKUP /backup");
+    let mut restored = open_with(store.disk.clone(), |options| options.dir = "/backup".into());
+    assert_eq!(restored.say("GET a"), "1");
+    assert!(error_of(&mut restored, &cursor).contains("another history"));
+    let listed = fields(&items(&restored.ask("FERRICSTORE.CONSUMER LIST"))[0]);
+    assert_eq!([&listed["pinned"], &listed["lag_bytes"]], ["0", "nil"]);
+}
+
+#[test]
 fn a_damaged_record_is_neither_returned_nor_skipped() {
     let mut store = open(SimIo::new());
     let mut cursor = store.cursor();
