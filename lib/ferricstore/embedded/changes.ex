@@ -69,7 +69,7 @@ defmodule FerricStore.Embedded.Changes do
       iex> [set, %{event: :commit, cursor: cursor}] = Enum.to_list(FerricStore.changes(cursor))
       iex> set
       %{event: :set, db: 0, key: "user:1", type: "string", expires_at: nil, value: "Ada"}
-      iex> FerricStore.hset("user:2", "name", "Grace")
+      iex> FerricStore.hset("user:2", %{"name" => "Grace"})
       iex> FerricStore.changes(cursor, follow: true, match: "user:*") |> Enum.take(1)
       [%{event: :changed, db: 0, key: "user:2", type: "hash", expires_at: nil}]
 
