@@ -33,6 +33,14 @@ defmodule FerricStore.RESTTest do
              {200, ~S({"result":"OK"})}
   end
 
+  test "the change feed is read with commands" do
+    {store, port} = start()
+    cursor = FerricStore.changes_cursor(store: store)
+    :ok = FerricStore.set("key", "value", store: store)
+    assert {200, body} = post(port, "/", ~s(["FERRICSTORE.CHANGES", "#{cursor}", "BLOCK", 0]))
+    assert body =~ ~S(["event","set","db",0,"key","key","type","string","expires_at",null,)
+  end
+
   test "several commands wait together, or are a transaction" do
     {_store, port} = start()
     commands = ~S([["SET","a","text"],["INCR","a"],["INCR","b"]])

@@ -158,6 +158,10 @@ defmodule FerricStore.Embedded.ClusterTest do
     await(fn -> api(leader, :exists, ["ferricstore:computing:value"]) == 1 end)
     pop = async(follower, ~s[FerricStore.blpop("empty", :infinity)])
     await(fn -> info(follower, "clients", "blocked_clients") == 1 end)
+    changes = ~s[FerricStore.changes("$", follow: true, match: "fed")]
+    feed = async(other, changes <> " |> Stream.filter(& &1[:key]) |> Enum.take(2)")
+    await(fn -> info(other, "clients", "blocked_clients") == 1 end)
+    :ok = api(leader, :set, ["fed", "before"])
 
     Process.unlink(leader)
     signal(call(leader, System, :pid, []), "KILL")
@@ -166,6 +170,8 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert ["0", rest] = api(other, :command, [~w(HSCAN hash #{cursor} COUNT 5000)])
     assert length(first ++ rest) == 2 * 2000
     assert run(follower, ~s[FerricStore.fetch("value", 60, fn -> :taken_over end)]) == :taken_over
+    :ok = api(other, :set, ["fed", "after"])
+    assert [%{value: "before"}, %{value: "after"}] = Task.await(feed, :infinity)
   end
 
   test "options of a node are checked without showing its secret" do
