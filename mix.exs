@@ -143,7 +143,8 @@ defmodule FerricStore.MixProject do
               "Change feed",
               "Transactions and pipelines",
               "Locks and limits",
-              "Scripts"
+              "Scripts",
+              "Export"
             ] do
           {group, &(&1[:group] == group)}
         end

@@ -15,6 +15,7 @@ defmodule FerricStore.ReleaseScripts do
       salvage        Copies the intact data of a data directory to a new one
       stat           Describes a data directory
       import         Imports an RDB or AOF file into the running server
+      export         Writes an RDB file for Redis or Valkey
       verify         Compares two servers key by key
       cli            A client for the terminal, like redis-cli
       bench          Measures a server, or two side by side

@@ -87,6 +87,8 @@ pub(crate) struct Backup {
     path: PathBuf,
     companions: Vec<Companion>,
     pub(crate) attachments: Vec<Attachment>,
+    /// It is for this process only, so it may be anywhere and is not announced.
+    pub(crate) is_temporary: bool,
     /// Files made so far.
     names: Vec<PathBuf>,
     /// The directory was made for it.
@@ -113,8 +115,18 @@ impl Backup {
         companions: Vec<Companion>,
     ) -> Backup {
         let summary = BackupSummary { path: path.clone(), ..BackupSummary::default() };
-        let (attachments, names) = Default::default();
-        Backup { core, files, path, companions, attachments, names, made: false, summary }
+        let (attachments, names, is_temporary) = Default::default();
+        Backup {
+            core,
+            files,
+            path,
+            companions,
+            attachments,
+            is_temporary,
+            names,
+            made: false,
+            summary,
+        }
     }
 
     /// Waits until the log is durable up to `awaited`, and takes the backup.
@@ -131,7 +143,9 @@ impl Backup {
         self.summary.files = self.names.len() as u64;
         self.summary.elapsed = started.elapsed();
         self.summary.damaged_keys = self.core.damaged_keys();
-        self.core.notices.push(self.summary.is_damaged(), self.summary.to_string());
+        if !self.is_temporary {
+            self.core.notices.push(self.summary.is_damaged(), self.summary.to_string());
+        }
         Ok(self.summary)
     }
 
@@ -142,10 +156,10 @@ impl Backup {
     /// Makes the directory unless it is there and empty.
     fn prepare(&mut self) -> Result<(), String> {
         let shown = self.path.display().to_string();
-        if !self.path.is_absolute() {
+        if !self.is_temporary && !self.path.is_absolute() {
             return Err(format!("{shown}: the backup path must be absolute"));
         }
-        if self.path.starts_with(&self.files.dir) {
+        if !self.is_temporary && self.path.starts_with(&self.files.dir) {
             return Err(format!("{shown}: a backup cannot be inside its store"));
         }
         let parent = self.path.parent().ok_or_else(|| format!("{shown}: not a usable path"))?;

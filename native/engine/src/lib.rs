@@ -49,6 +49,7 @@ mod paged;
 mod pages;
 mod platform;
 mod prefetch;
+mod read_only;
 mod record;
 mod recovery;
 pub mod replica;
@@ -87,6 +88,7 @@ pub use paged::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, 
 pub use pages::PageReader;
 pub use platform::trim_memory;
 pub use prefetch::{prefetch, prefetch_all};
+pub use read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use record::compressed::Compression;
 pub use scrub::{Corruption, ScrubStatus, Verifier, VerifyError};
 pub use stats::Stats;

@@ -96,6 +96,8 @@ pub struct Options {
     /// Whether the frames must be valid on top of any earlier [`crate::history::Snapshot`], as those
     /// of a cluster are. A large value that compaction has moved is then rewritten when it changes.
     pub replayable: bool,
+    /// Takes no writes and does no maintenance. Set by [`crate::ReadOnlyStore::open`].
+    pub is_read_only: bool,
     /// Where the files are.
     pub io: Arc<dyn Io>,
     /// What time it is.
@@ -136,6 +138,7 @@ impl Options {
             last_frame: None,
             pins: Vec::new(),
             replayable: false,
+            is_read_only: false,
             io,
             clock: Arc::new(SystemClock),
             cancelled: Arc::default(),

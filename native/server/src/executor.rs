@@ -193,6 +193,9 @@ impl Server {
         if session.is_closing() {
             return Progress::closed();
         }
+        if session.exporting.is_streaming() {
+            return Progress::of(self.send_export(session, out));
+        }
         let (start, permit) = (out.len(), self.permit_call(session));
         let mut kept = None;
         if permit.routes {

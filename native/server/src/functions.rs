@@ -12,6 +12,7 @@ use ferric_commands::table::{entries, lookup_full};
 
 const ALL: &[Functions] = &[
     migrate::FUNCTIONS,
+    crate::export::commands::FUNCTIONS,
     replay::FUNCTIONS,
     administration::databases::FUNCTIONS,
     transactions::commands::FUNCTIONS,

@@ -18,6 +18,7 @@ pub mod control;
 mod cursor_tests;
 pub mod discovery;
 pub mod executor;
+pub mod export;
 mod feed;
 pub mod forward;
 mod functions;

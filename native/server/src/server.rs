@@ -81,6 +81,7 @@ struct Node {
     run_id: String,
     /// The largest `used_memory` that has been seen, in bytes.
     memory_peak: AtomicU64,
+    export_slots: crate::export::slots::Slots,
     saves: JobStatus,
     rewrites: JobStatus,
     started: Instant,
@@ -132,6 +133,7 @@ impl Node {
             gates,
             run_id: random_hex(&random),
             memory_peak: AtomicU64::new(0),
+            export_slots: Default::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),
             started: Instant::now(),
@@ -161,6 +163,7 @@ impl Server {
         let engine = Server::open_engine(engine, &observer)?;
         let node = Arc::new(Node::new(observer, acl, disabled, files));
         let server = Server::new(node, engine, Opening::new(0, false));
+        server.remove_unfinished_exports();
         server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
         server.restore_functions()?;
         if is_single {
@@ -406,6 +409,10 @@ impl Server {
         let account = session.account();
         account.is_unrestricted()
             || named_by(args).is_some_and(|entry| account.user().reads_all_keys(entry, args))
+    }
+
+    pub(crate) fn export_slots(&self) -> &crate::export::slots::Slots {
+        &self.node.export_slots
     }
 
     /// The runs of BGSAVE.

@@ -91,6 +91,7 @@ pub struct Session {
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: crate::discovery::Service,
+    pub(crate) exporting: crate::export::commands::Exporting,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
     pub(crate) forward: Forward,
@@ -112,6 +113,8 @@ pub(crate) struct Running {
     pub(crate) fetch: Option<crate::feed::Fetch>,
     /// The keys that MIGRATE has sent away.
     pub(crate) migration: Option<Box<Migration>>,
+    /// The export to a file that it waits for.
+    pub(crate) export: Option<crate::export::transfer::Transfer>,
     /// Set by ONCE around a blocking command.
     pub(crate) once: crate::once::Wait,
     /// What those who watch are to see of the commands within it.
@@ -186,6 +189,7 @@ impl Session {
             replay: None,
             debugs_scripts: false,
             service: Default::default(),
+            exporting: Default::default(),
             reply_mode: ReplyMode::On,
             input: Input::default(),
             forward: Forward::default(),

@@ -17,6 +17,7 @@ Commands for a data directory that no server has open:
 Other commands:
 
     import FILE         load Redis data into a running server
+    export FILE         write an RDB file for Redis or Valkey
     verify A B          compare two servers key by key
     cli [COMMAND]       a client, compatible with redis-cli
     bench               benchmark a server, or compare two

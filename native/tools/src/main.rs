@@ -10,6 +10,7 @@ mod companions;
 mod control;
 mod distribution;
 mod doctor;
+mod export;
 mod health;
 mod import;
 mod input;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => {
             control::run(name, &words[1..])
         }
+        "export" => return ExitCode::from(export::run(&words[1..])),
         "verify" => return ExitCode::from(verify::run(&words[1..])),
         "daemon" => start::daemon::run(),
         _ => return run_on_files(name, &words),

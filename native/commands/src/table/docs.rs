@@ -223,6 +223,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.consumer|get", "name:string"),
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
+    ("ferricstore.export", "target:string [MODULES] [SKIP] [FILE~path:string]"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
     ("ferricstore.once|get", "id:string request:string"),
     ("ferricstore.replay", "enabled=<ON | OFF>"),

@@ -311,7 +311,12 @@ impl Access<'_> {
     }
 
     /// Visits an entry whose shard is locked, unless it has expired.
-    fn visit(&self, slot: Slot, entry: Visit<'_>, visit: &mut dyn FnMut(&[u8], Entry<'_>)) {
+    pub(super) fn visit(
+        &self,
+        slot: Slot,
+        entry: Visit<'_>,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) {
         let idle_seconds = slot.idle_s(self.now_s);
         match entry {
             Visit::Record(record) => {

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::find::Location;
 use super::{Access, Entry, Key, Locked, Op};
-use crate::address::{is_in_log, lasting_record};
+use crate::address::is_in_log;
 use crate::error::{ReadError, WriteError};
 use crate::log::Tier;
 use crate::meta::Meta;
@@ -133,10 +133,7 @@ impl<'e> Access<'e> {
         let mut records = Vec::new();
         for space in &shard.spaces[..usize::from(core.reserved_space())] {
             space.index.find(hash, |slot| {
-                records.push(match space.chains.of_slot(slot) {
-                    Some((_, chain)) => chain.records.newest().address(),
-                    None => lasting_record(core.origin(slot, &self.guard)),
-                });
+                records.push(self.newest_record(space, slot));
                 false
             });
         }

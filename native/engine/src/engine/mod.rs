@@ -136,7 +136,13 @@ impl Engine {
             let _ended = ended;
             run_committer(&committer);
         };
-        self.threads.start("ferric-commit", commit).map_err(no_thread())?;
+        if options.is_read_only {
+            self.core.log.stop();
+            // For as long as the store is open.
+            std::mem::forget(self.hold_expiry());
+        } else {
+            self.threads.start("ferric-commit", commit).map_err(no_thread())?;
+        }
 
         let sweeper = Arc::clone(&self.sweeper);
         self.threads.start("ferric-sweep", move || sweeper.run()).map_err(no_thread())?;
@@ -150,6 +156,9 @@ impl Engine {
         let core = Arc::clone(&self.core);
         let make_objects = move || objects::run(&core);
         self.threads.start("ferric-objects", make_objects).map_err(no_thread())?;
+        if options.is_read_only {
+            return Ok(());
+        }
 
         let pages = Arc::clone(&self.pages);
         self.threads.start("ferric-pages", move || pages.run()).map_err(no_thread())?;
@@ -336,6 +345,17 @@ impl Engine {
         self.start_backup(path, Vec::new(), Vec::new(), 0, done);
     }
 
+    /// The directory's lock, which a backup keeps while it reads the store's files.
+    pub(crate) fn lock_for_backup(&self) -> Result<Arc<dyn LockGuard>, String> {
+        let lock = self.threads.lock().filter(|_| !self.core.stopped.load(Ordering::Relaxed));
+        lock.ok_or_else(|| "the store is closed".into())
+    }
+
+    /// A backup to `path` that has not begun.
+    pub(crate) fn new_backup(&self, path: &Path, companions: Vec<Companion>) -> Backup {
+        Backup::new(Arc::clone(&self.core), Arc::clone(&self.files), path.to_owned(), companions)
+    }
+
     /// The backup is taken once the log is durable up to `awaited`.
     fn start_backup(
         &self,
@@ -345,13 +365,14 @@ impl Engine {
         awaited: Lsn,
         done: BackupDone,
     ) {
-        let lock = self.threads.lock().filter(|_| !self.core.stopped.load(Ordering::Relaxed));
-        let Some(lock) = lock else { return done(Err("the store is closed".into())) };
+        let lock = match self.lock_for_backup() {
+            Ok(lock) => lock,
+            Err(why) => return done(Err(why)),
+        };
         if self.backing_up.swap(true, Ordering::AcqRel) {
             return done(Err("a backup is already in progress".into()));
         }
-        let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
-        let mut backup = Backup::new(core, files, path.to_owned(), companions);
+        let mut backup = self.new_backup(path, companions);
         backup.attachments = attachments;
         // Taken by the thread, or below if that cannot be started.
         let done = Arc::new(Mutex::new(Some(done)));

@@ -76,6 +76,11 @@ impl Writer {
         }
     }
 
+    /// Whether it writes a file.
+    pub fn is_file(&self) -> bool {
+        self.file.is_some()
+    }
+
     /// Whether the sink has refused a part of the file, so that writing more is in vain.
     pub fn has_failed(&self) -> bool {
         self.file.as_ref().is_some_and(|file| file.error.is_some())

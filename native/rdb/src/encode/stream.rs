@@ -43,6 +43,7 @@ pub struct StreamWriter {
     count: u64,
     node: Option<Node>,
     limits: NodeLimits,
+    has_begun: bool,
 }
 
 /// The node that takes the next entry.
@@ -59,7 +60,23 @@ struct Node {
 impl StreamWriter {
     /// A stream, as it becomes when its entries are added one by one.
     pub fn new(limits: NodeLimits) -> StreamWriter {
-        StreamWriter { nodes: Writer::default(), count: 0, node: None, limits }
+        StreamWriter { nodes: Writer::default(), count: 0, node: None, limits, has_begun: false }
+    }
+
+    /// Writes the beginning of a stream with this many nodes, which can then be
+    /// [flushed](StreamWriter::flush) one by one. It must be finished in the same form.
+    pub fn begin(&mut self, writer: &mut Writer, value_type: ValueType, nodes: u64) {
+        writer.begin(value_type);
+        writer.put_count(nodes);
+        self.has_begun = true;
+    }
+
+    /// Writes the complete nodes, if the stream has been begun.
+    pub fn flush(&mut self, writer: &mut Writer) {
+        if self.has_begun {
+            writer.put_raw(&self.nodes.out);
+            self.nodes.out.clear();
+        }
     }
 
     /// The next entry.
@@ -96,6 +113,16 @@ impl StreamWriter {
         self.put(writer, ValueType::StreamListpacks2, state, groups.map(adopt_released));
     }
 
+    /// [`StreamWriter::finish`] in the form of Redis 7.2, which says when consumers were active.
+    pub fn finish_with_activity(
+        self,
+        writer: &mut Writer,
+        state: &StreamState,
+        groups: impl ExactSizeIterator<Item = GroupContents>,
+    ) {
+        self.put(writer, ValueType::StreamListpacks3, state, groups.map(adopt_released));
+    }
+
     /// [`StreamWriter::finish`] in the form of Redis 8.8, which loses nothing.
     pub fn finish_latest(
         self,
@@ -128,9 +155,10 @@ impl StreamWriter {
         groups: impl ExactSizeIterator<Item = GroupContents>,
     ) {
         self.end_node();
-        writer.begin(value_type);
-        writer.put_count(self.count);
-        writer.out.append(&mut self.nodes.out);
+        if !self.has_begun {
+            self.begin(writer, value_type, self.count);
+        }
+        self.flush(writer);
         writer.put_count(state.len);
         for id in [state.last, state.first, state.max_deleted] {
             writer.put_id(id);
@@ -138,7 +166,7 @@ impl StreamWriter {
         writer.put_count(state.added);
         writer.put_count(groups.len() as u64);
         for group in groups {
-            writer.put_group(&group, value_type == ValueType::StreamListpacks5);
+            writer.put_group(&group, value_type);
         }
     }
 }
@@ -163,7 +191,7 @@ impl Writer {
         self.put_count(id.seq);
     }
 
-    fn put_group(&mut self, contents: &GroupContents, is_latest: bool) {
+    fn put_group(&mut self, contents: &GroupContents, value_type: ValueType) {
         let GroupContents { group, pending, consumers, released } = contents;
         self.put_string(&group.name);
         self.put_id(group.last);
@@ -179,13 +207,13 @@ impl Writer {
         for (consumer, ids) in consumers {
             self.put_string(&consumer.name);
             self.put_u64_le(consumer.seen_ms);
-            if is_latest {
+            if value_type != ValueType::StreamListpacks2 {
                 // -1 stands for "never".
                 self.put_u64_le(consumer.active_ms.unwrap_or(u64::MAX));
             }
             self.put_raw_ids(ids);
         }
-        if is_latest {
+        if value_type == ValueType::StreamListpacks5 {
             self.put_raw_ids(released);
         }
     }

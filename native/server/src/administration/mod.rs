@@ -69,8 +69,6 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("module|loadex", module::refuse),
     ("module|unload", module::refuse),
     ("monitor", monitor::monitor),
-    ("psync", replication::refuse_replica),
-    ("replconf", replication::refuse_replica),
     ("replicaof", replication::replicaof),
     ("role", replication::role),
     ("save", persistence::save),
@@ -80,7 +78,6 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("slowlog|help", slowlog::print_help),
     ("slowlog|len", slowlog::len),
     ("slowlog|reset", slowlog::reset),
-    ("sync", replication::refuse_replica),
     ("time", time),
 ];
 

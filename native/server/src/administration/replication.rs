@@ -38,10 +38,6 @@ pub(super) fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn refuse_replica(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    Err(Fault::error("ERR FerricStore cannot be the master of a Redis server"))
-}
-
 pub(super) fn failover(_: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Err(match args[1..] {
         [option] if is_option(option, "abort") => Fault::error("ERR No failover in progress."),

@@ -17,7 +17,7 @@ pub(crate) mod run;
 mod running;
 mod shebang;
 mod source;
-mod stored;
+pub(crate) mod stored;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

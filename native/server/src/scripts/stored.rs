@@ -22,11 +22,11 @@ fn key_of(name: &[u8]) -> Vec<u8> {
 }
 
 /// What a store has.
-pub(super) struct Stored {
+pub(crate) struct Stored {
     pub(super) version: u64,
     /// All texts are behind the version.
     pub(super) is_packed: bool,
-    pub(super) texts: Vec<Vec<u8>>,
+    pub(crate) texts: Vec<Vec<u8>>,
 }
 
 /// Parts the value with the version into that and the texts behind it; there is none before the first change.
@@ -39,7 +39,7 @@ fn parted(value: &[u8]) -> (u64, &[u8]) {
 ///
 /// # Errors
 /// They cannot be read.
-pub(super) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String> {
+pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String> {
     let (mut access, space) = (engine.enter(now_ms), engine.reserved_space());
     let key = access.key(space, slot::shard_of(VERSION, shards), VERSION);
     let value = patiently(&mut access, |access| {

@@ -102,6 +102,15 @@ impl Connection {
         self.sender.socket.set_write_timeout(timeout)
     }
 
+    /// Lets the system notice a server that has vanished while no timeout is set.
+    pub(crate) fn keep_alive(&self) -> io::Result<()> {
+        let socket = &self.sender.socket;
+        if socket.local_addr()?.is_unix() {
+            return Ok(());
+        }
+        socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(Duration::from_secs(60)))
+    }
+
     /// The two halves, which different threads may use.
     pub(crate) fn split(self) -> (Sender, Receiver) {
         (self.sender, self.receiver)

@@ -3,13 +3,15 @@
 use ferric_engine::{Object, PageSource};
 use ferric_rdb::encode::{GroupContents, NodeLimits, StreamWriter, Writer};
 use ferric_rdb::packed::Element;
-use ferric_rdb::{self as rdb, Error, StreamState};
+use ferric_rdb::{self as rdb, Error, StreamState, ValueType};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
 use ferric_values::stream::{
     Consumer, Delta, Group, Id, Idempotence, Order, Retention, Stream, UNKNOWN,
 };
 use smallvec::SmallVec;
+
+use super::target::{Flavor, Loss, Target};
 
 /// A delta cannot be applied, because it says something twice or out of order.
 const MALFORMED: Error = Error::Malformed("the stream is malformed");
@@ -27,17 +29,39 @@ fn inner(id: rdb::Id) -> Id {
     Id::new(id.ms, id.seq)
 }
 
+fn form(stream: &Stream, target: Target) -> ValueType {
+    match target.flavor {
+        _ if stream.has_redis_8_state() && target.holds(Loss::Producers) => {
+            ValueType::StreamListpacks5
+        }
+        Flavor::Any | Flavor::Redis7 => ValueType::StreamListpacks2,
+        _ => ValueType::StreamListpacks3,
+    }
+}
+
 /// Writes a stream.
 pub(super) fn write(
     writer: &mut Writer,
     stream: &Stream,
     pages: &mut dyn PageSource,
+    target: Target,
 ) -> Result<(), PageFault> {
     let (mut nodes, view) = (StreamWriter::new(NO_LIMITS), stream.view());
+    let form = form(stream, target);
+    if writer.is_file() {
+        // The number of nodes comes first, and they need not fit in memory.
+        let mut count = 0;
+        view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
+            count += u64::from(chunk.entries().next().is_some());
+            true
+        })?;
+        nodes.begin(writer, form, count);
+    }
     // The words of an entry, one behind the other, and where each ends.
     let (mut text, mut ends) = (Vec::new(), Vec::new());
     view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
         nodes.end_node();
+        nodes.flush(writer);
         for entry in chunk.entries() {
             text.clear();
             ends.clear();
@@ -53,7 +77,7 @@ pub(super) fn write(
                 ends.chunks_exact(2).map(|ends| (word(ends[0]), word(ends[1]))).collect();
             nodes.entry(outer(entry.id), &pairs);
         }
-        true
+        !writer.has_failed()
     })?;
     let state = view.state();
     let state = StreamState {
@@ -64,11 +88,13 @@ pub(super) fn write(
         added: state.added,
     };
     let groups = stream.groups().map(|(name, group)| contents(name, group));
-    if stream.has_redis_8_state() {
-        let idempotence = stream.idempotence().map(records).unwrap_or_default();
-        nodes.finish_latest(writer, &state, groups, &idempotence);
-    } else {
-        nodes.finish(writer, &state, groups);
+    match form {
+        ValueType::StreamListpacks5 => {
+            let idempotence = stream.idempotence().map(records).unwrap_or_default();
+            nodes.finish_latest(writer, &state, groups, &idempotence);
+        }
+        ValueType::StreamListpacks3 => nodes.finish_with_activity(writer, &state, groups),
+        _ => nodes.finish(writer, &state, groups),
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use ferric_engine::Entry;
 use ferric_values::hash::{self, Hash};
+use ferric_values::stream::Stream;
 use ferric_values::{Kind, StoredValue};
 use smallvec::SmallVec;
 
@@ -75,6 +76,10 @@ pub enum Loss {
     Value(Kind),
     /// The fields stay, but never expire.
     FieldExpiry,
+    /// What a stream remembers of its idempotent producers.
+    Producers,
+    /// Pending entries that XNACK has released. They go to a consumer called `nobody`.
+    Released,
 }
 
 impl fmt::Display for Loss {
@@ -88,6 +93,8 @@ impl fmt::Display for Loss {
             Loss::Value(Kind::TDigest) => "t-digests",
             Loss::Value(kind) => kind.name(),
             Loss::FieldExpiry => "expiry times of hash fields",
+            Loss::Producers => "idempotent producers of streams",
+            Loss::Released => "pending stream entries without a consumer",
         })
     }
 }
@@ -106,6 +113,7 @@ impl Target {
             ) => self.has_modules && self.flavor != Flavor::Valkey,
             Loss::Value(_) => true,
             Loss::FieldExpiry => self.flavor != Flavor::Redis7,
+            Loss::Producers | Loss::Released => matches!(self.flavor, Flavor::Any | Flavor::Redis8),
         }
     }
 
@@ -126,6 +134,11 @@ impl Target {
                 });
             }
             losses.extend(expires.then_some(Loss::FieldExpiry));
+        } else if kind == Kind::Stream && !self.holds(Loss::Producers) {
+            let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
+            let has_released = stream.groups().any(|(_, group)| group.released_count() > 0);
+            losses.extend(stream.idempotence().map(|_| Loss::Producers));
+            losses.extend(has_released.then_some(Loss::Released));
         }
         Ok(losses)
     }

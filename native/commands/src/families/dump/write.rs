@@ -84,7 +84,7 @@ pub fn write_value(
         }
         Kind::Stream => {
             let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
-            stream::write(writer, &stream, pages)?;
+            stream::write(writer, &stream, pages, target)?;
         }
         Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
             modules::write(writer, kind, entry)?;
@@ -96,7 +96,7 @@ pub fn write_value(
 /// The payload of a stream.
 pub(super) fn stream(stream: &Stream, pages: &mut dyn PageSource) -> Result<Vec<u8>, Fault> {
     let mut writer = Writer::default();
-    stream::write(&mut writer, stream, pages)?;
+    stream::write(&mut writer, stream, pages, Target::ANY)?;
     Ok(payload::seal(writer))
 }
 

@@ -45,6 +45,14 @@ pub static COMMANDS: &[Command] = &[
         ..JOB
     },
     Command {
+        name: "ferricstore.export",
+        arity: -2,
+        summary: "Sends the whole store as an RDB file for a given server, then closes the connection.",
+        complexity: "O(N) with N bytes of data",
+        of_server: true,
+        ..JOB
+    },
+    Command {
         name: "ferricstore.hotkeys",
         arity: -1,
         summary: "Lists the keys that commands name most often. Commands are sampled for a minute after each call.",

@@ -33,7 +33,7 @@ const REPLICAOF: Command = Command {
 /// What a replica of Redis sends to its master.
 const FROM_REPLICAS: Command = Command {
     flags: &[Admin, NoScript, NoAsyncLoading, NoMulti],
-    summary: "For replicas of Redis, which there cannot be.",
+    summary: "Lets a client such as redis-cli --rdb fetch a snapshot. Replicas are refused.",
     of_server: true,
     ..ADMIN_ROW
 };

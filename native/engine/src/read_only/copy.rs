@@ -1,0 +1,62 @@
+//! A temporary copy of an open store, to be read while the store goes on.
+
+use std::io::{ErrorKind, Result};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::io::Io;
+use crate::{Engine, Options};
+
+/// The files of a store at one position of its log. They are removed when this is dropped.
+pub struct TemporaryCopy {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+    options: Options,
+}
+
+impl Engine {
+    /// Makes a backup in `dir`, which may be inside the store, and waits for it. It has everything
+    /// that was written before, or on a follower everything that is known to be committed.
+    ///
+    /// # Errors
+    /// Why the backup has failed. Nothing is left behind.
+    pub fn temporary_copy(&self, dir: &Path) -> std::result::Result<TemporaryCopy, String> {
+        let io = Arc::clone(&self.files().io);
+        TemporaryCopy::remove(&*io, dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        let awaited = if self.follows() { 0 } else { self.written() };
+        let (_lock, mut backup) = (self.lock_for_backup()?, self.new_backup(dir, Vec::new()));
+        backup.is_temporary = true;
+        backup.run(awaited)?;
+        let mut options = Options::new(dir, Arc::clone(&io));
+        // Only then can the checkpoint be used.
+        options.shards = self.shards() as u16;
+        Ok(TemporaryCopy { io, dir: dir.to_owned(), options })
+    }
+}
+
+impl TemporaryCopy {
+    /// Where and how to open it.
+    pub fn options(&self) -> Options {
+        self.options.clone()
+    }
+
+    /// Removes a copy that a crash has left, if there is one.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn remove(io: &dyn Io, dir: &Path) -> Result<()> {
+        let files = match io.list(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            files => files?,
+        };
+        files.iter().try_for_each(|file| io.remove(file))?;
+        io.remove_dir(dir)
+    }
+}
+
+impl Drop for TemporaryCopy {
+    fn drop(&mut self) {
+        // The next copy in this place tries again, and reports the error.
+        let _ = TemporaryCopy::remove(&*self.io, &self.dir);
+    }
+}

@@ -1,0 +1,247 @@
+//! SYNC, PSYNC and REPLCONF for clients that want only a snapshot, and FERRICSTORE.EXPORT.
+//!
+//! A command that starts an export for a connection is its last one. The executor then calls
+//! [`Server::send_export`] instead of running commands, and the connection is closed at the end.
+
+use std::ffi::OsStr;
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_resp::{Encoder, Protocol};
+use ferric_values::pattern::is_option;
+
+use super::transfer::{CHUNK, Destination, Event, Transfer};
+use super::{Error, Flavor, Request, Summary, Target};
+use crate::clients::Transport;
+use crate::clock::steady_ms;
+use crate::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::control::Control;
+use crate::executor::Next;
+use crate::server::Server;
+use crate::session::Session;
+
+pub(crate) const FUNCTIONS: Functions =
+    &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
+
+const SYNTAX: Fault = Fault::error("ERR syntax error");
+const NO_REPLICAS: Fault = Fault::error(
+    "ERR FerricStore cannot be the master of a replica: it sends a snapshot but no later writes. \
+     For a snapshot, use redis-cli --rdb or REPLCONF rdb-only 1",
+);
+/// How long to wait for a client to read, where the connection does not do so by itself.
+const POLL_MS: u64 = 2;
+
+/// A session's part in exports.
+#[derive(Default)]
+pub(crate) struct Exporting {
+    /// What REPLCONF has said.
+    reads_eof_mark: bool,
+    is_rdb_only: bool,
+    is_functions_only: bool,
+    stream: Option<Box<Stream>>,
+}
+
+impl Exporting {
+    /// Whether the connection carries an export instead of replies.
+    #[inline]
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.stream.is_some()
+    }
+}
+
+struct Stream {
+    transfer: Transfer,
+    framing: Framing,
+}
+
+enum Framing {
+    /// Bulk strings, then the summary or an error.
+    Replies,
+    /// As a master of Redis sends it. `head` is taken when the first byte is ready.
+    Sync { head: Option<String>, tail: String },
+}
+
+/// `REPLCONF [option value ...]`
+fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (pairs, []) = args[1..].as_chunks::<2>() else { return Err(SYNTAX) };
+    let state = &mut ctx.caller.session.exporting;
+    for &[option, value] in pairs {
+        match &option.to_ascii_lowercase()[..] {
+            b"capa" => state.reads_eof_mark |= is_option(value, "eof"),
+            b"rdb-only" => match parse_i64_or_fault(value)? {
+                flag @ (0 | 1) => state.is_rdb_only = flag == 1,
+                _ => return Err(Fault::error("ERR value is out of range, must be 0 or 1")),
+            },
+            b"rdb-filter-only" if is_option(value, "functions") => state.is_functions_only = true,
+            b"rdb-filter-only" => {
+                return Err(Fault::error("ERR the only rdb-filter-only option is 'functions'"));
+            }
+            // They only describe the client.
+            b"listening-port" | b"ip-address" | b"version" => {}
+            b"ack" | b"getack" => return Err(NO_REPLICAS),
+            _ => {
+                let name = option[..option.len().min(128)].escape_ascii();
+                return Err(format!("ERR Unrecognized REPLCONF option: {name}").into());
+            }
+        }
+    }
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `SYNC` and `PSYNC replication-id offset`
+fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let Exporting { reads_eof_mark, is_rdb_only, is_functions_only, .. } =
+        ctx.caller.session.exporting;
+    if !is_rdb_only {
+        return Err(NO_REPLICAS);
+    }
+    let mut head = match ctx.name {
+        "psync" => format!("+FULLRESYNC {} 0\r\n", ctx.caller.server.run_id()),
+        _ => String::new(),
+    };
+    let (mut tail, mut destination) = (String::new(), Destination::ClientWithLength);
+    if reads_eof_mark {
+        // Nobody who writes values may be able to guess it.
+        let mut random = [0; 20];
+        getrandom::fill(&mut random).map_err(|error| format!("ERR no random numbers: {error}"))?;
+        tail = random.map(|byte| format!("{byte:02x}")).concat();
+        head = format!("{head}$EOF:{tail}\r\n");
+        destination = Destination::Client;
+    }
+    let request = Request { target: Target::ANY, skips_unsupported: false, is_functions_only };
+    start_stream(ctx, request, destination, Framing::Sync { head: Some(head), tail })
+}
+
+/// `FERRICSTORE.EXPORT target [MODULES] [SKIP] [FILE path]`
+fn export(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let flavor = Flavor::named(args[1]).map_err(|why| format!("ERR {why}"))?;
+    let target = Target { flavor, has_modules: false };
+    let mut request = Request { target, skips_unsupported: false, is_functions_only: false };
+    let (mut options, mut path) = (args[2..].iter(), None);
+    while let Some(option) = options.next() {
+        match &option.to_ascii_lowercase()[..] {
+            b"modules" => request.target.has_modules = true,
+            b"skip" => request.skips_unsupported = true,
+            b"file" => path = Some(*options.next().ok_or(SYNTAX)?),
+            _ => return Err(SYNTAX),
+        }
+    }
+    match path {
+        Some(path) => export_to_file(ctx, request, path),
+        None => start_stream(ctx, request, Destination::Client, Framing::Replies),
+    }
+}
+
+fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> Outcome {
+    let session = &mut *ctx.caller.session;
+    // A remote client could replace any file that the server may write.
+    if session.peer().transport != Transport::Embedded {
+        return Err(Fault::error("ERR FILE is only for an embedded store; use ferricstore export"));
+    }
+    let transfer = match session.running.export.take() {
+        Some(transfer) => transfer,
+        None => {
+            let destination = Destination::File(OsStr::from_bytes(path).into());
+            Transfer::start(ctx.caller.server, request, destination).map_err(|it| it.reply())?
+        }
+    };
+    match transfer.poll() {
+        Ok(Event::End(outcome)) => put_summary(ctx.reply, &outcome.map_err(|it| it.reply())?),
+        Ok(Event::Length(_) | Event::Chunk(_)) => return Err(Fault::error("ERR internal error")),
+        Err(job) => {
+            session.running.export = Some(transfer);
+            session.set_job(job);
+            return Err(Fault::Rerun(Rerun::Waiting));
+        }
+    }
+    Ok(())
+}
+
+fn start_stream(
+    ctx: &mut Context<'_, '_>,
+    request: Request,
+    destination: Destination,
+    framing: Framing,
+) -> Outcome {
+    let session = &mut *ctx.caller.session;
+    if !session.has_own_thread() || session.forward.is_remote {
+        return Err(Fault::error("ERR an export needs a connection that speaks RESP"));
+    }
+    let transfer =
+        Transfer::start(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
+    session.exporting.stream = Some(Box::new(Stream { transfer, framing }));
+    // Opening the copy may take longer than a client may be idle.
+    session.client().no_timeout.store(true, Relaxed);
+    // Ends this call, so that no further command runs.
+    session.running.control = Some(Control::Sleep(0));
+    Ok(())
+}
+
+fn put_summary(reply: &mut Encoder, summary: &Summary) {
+    reply.map(3);
+    for (name, count) in [("keys", summary.keys), ("libraries", summary.libraries)] {
+        reply.bulk_str(name);
+        reply.integer(count as i64);
+    }
+    reply.bulk_str("left-out");
+    reply.array(summary.left_out.len());
+    summary.left_out.iter().for_each(|line| reply.bulk_str(line));
+}
+
+impl Framing {
+    fn put(&mut self, event: &Event, out: &mut Vec<u8>, protocol: Protocol) {
+        let mut reply = Encoder::with_buffer(std::mem::take(out), protocol);
+        match (self, event) {
+            (Framing::Replies, Event::Length(_)) => {}
+            (Framing::Replies, Event::Chunk(chunk)) => reply.bulk(chunk),
+            (Framing::Replies, Event::End(Ok(summary))) => put_summary(&mut reply, summary),
+            (Framing::Replies | Framing::Sync { head: Some(_), .. }, Event::End(Err(error))) => {
+                reply.error(&Error::reply(error));
+            }
+            // The client notices that the file has not ended.
+            (Framing::Sync { head: None, .. }, Event::End(Err(_))) => {}
+            (Framing::Sync { head, .. }, Event::Length(length)) => {
+                let mut line = head.take().unwrap_or_default().into_bytes();
+                // Writing to a vector does not fail.
+                let _ = write!(line, "${length}\r\n");
+                reply.raw(&line);
+            }
+            (Framing::Sync { head, .. }, Event::Chunk(chunk)) => {
+                reply.raw(head.take().unwrap_or_default().as_bytes());
+                reply.raw(chunk);
+            }
+            (Framing::Sync { tail, .. }, Event::End(Ok(_))) => reply.raw(tail.as_bytes()),
+        }
+        *out = reply.into_inner();
+    }
+}
+
+impl Server {
+    /// Appends the next piece of a session's export to `out`.
+    pub(crate) fn send_export(&self, session: &mut Session, out: &mut Vec<u8>) -> Next {
+        // With `client-output-buffer-limit normal`, a connection does not wait for its client.
+        if session.client().output_bytes() > CHUNK {
+            return Next::Control(Control::Sleep(POLL_MS));
+        }
+        let (start, protocol) = (out.len(), session.protocol());
+        let Some(stream) = &mut session.exporting.stream else { return Next::Read };
+        let event = match stream.transfer.poll() {
+            Ok(event) => event,
+            Err(job) => {
+                session.set_job(job);
+                return Next::Waiting;
+            }
+        };
+        stream.framing.put(&event, out, protocol);
+        session.touch(steady_ms());
+        self.stats().sent(out.len() - start);
+        if matches!(event, Event::End(_)) {
+            session.close();
+            return Next::Control(Control::Close);
+        }
+        Next::Again
+    }
+}

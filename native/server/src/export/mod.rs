@@ -1,0 +1,69 @@
+//! Exports: the whole store at one position of its log, as an RDB file.
+//!
+//! Every export reads a [`ReadOnlyStore`]. A running server first makes a temporary copy of its
+//! files, out of hard links, so its writers neither wait nor show through. `walk` encodes the keys,
+//! `transfer` runs that on a thread and hands the bytes to a connection, and `commands` has SYNC
+//! and FERRICSTORE.EXPORT.
+
+pub(crate) mod commands;
+mod file;
+pub(crate) mod slots;
+mod summary;
+#[cfg(test)]
+mod tests;
+pub(crate) mod transfer;
+mod walk;
+
+use std::io::Write;
+
+pub use ferric_commands::families::dump::{Flavor, Target};
+use ferric_engine::{OpenError, Options, ReadOnlyStore};
+pub use file::OutputFile;
+pub use summary::{Error, Summary};
+
+use crate::clock::wall_clock_us;
+use crate::server::Server;
+use walk::Source;
+
+/// Memory for reading, besides the index and the largest value.
+const MAX_MEMORY: u64 = 64 << 20;
+
+/// Numbers of databases to open a directory with. A store does not say how many it needs, and
+/// each takes memory.
+const DATABASES: [u16; 3] = [16, 256, 10_000];
+
+/// What to export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The server that is to load the file.
+    pub target: Target,
+    /// Leave out what the target cannot hold, instead of failing.
+    pub skips_unsupported: bool,
+    /// Leave out all keys.
+    pub is_functions_only: bool,
+}
+
+/// Exports a backup or a stopped store, which is not changed.
+///
+/// # Errors
+/// See [`Error`]. What `sink` has received is then no complete file.
+pub fn export_directory(
+    mut options: Options,
+    request: Request,
+    sink: Box<dyn Write + Send>,
+) -> Result<Summary, Error> {
+    options.max_memory = MAX_MEMORY;
+    let mut opened = open(&options, DATABASES[0]);
+    for databases in &DATABASES[1..] {
+        if matches!(opened, Err(OpenError::Config(_))) {
+            opened = open(&options, *databases);
+        }
+    }
+    opened.map_err(Error::failed)?.write(request, sink)
+}
+
+fn open(options: &Options, databases: u16) -> Result<Source, OpenError> {
+    let now_ms = wall_clock_us() / 1000;
+    let store = ReadOnlyStore::open(Server::for_values(options.clone(), databases))?;
+    Ok(Source { store, databases, now_ms, cancelled: options.cancelled.clone() })
+}

@@ -1,0 +1,91 @@
+//! The outcome of an export.
+
+use std::fmt::{self, Display};
+
+use ferric_commands::families::dump::Loss;
+
+/// Keys that are named for each kind of loss, and bytes of each name.
+const MAX_EXAMPLES: usize = 20;
+const MAX_NAME: usize = 200;
+
+/// A complete export.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Keys in the file.
+    pub keys: u64,
+    /// Function libraries in the file.
+    pub libraries: u64,
+    /// A line for each kind of data that was left out.
+    pub left_out: Vec<String>,
+}
+
+/// Why there is no export.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// The target cannot hold what this text names.
+    Unsupported(String),
+    /// Any other cause.
+    Failed(String),
+}
+
+impl Error {
+    /// The code that an error reply has for [`Error::Unsupported`].
+    pub const UNSUPPORTED: &str = "UNSUPPORTED ";
+
+    /// A failure with this cause.
+    pub fn failed(cause: impl Display) -> Error {
+        Error::Failed(cause.to_string())
+    }
+
+    /// The error reply, without its `-`.
+    pub(super) fn reply(&self) -> String {
+        match self {
+            Error::Unsupported(text) => format!("{}{text}", Error::UNSUPPORTED),
+            Error::Failed(text) => format!("ERR {text}"),
+        }
+    }
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Error::Unsupported(text) | Error::Failed(text)) = self;
+        f.write_str(text)
+    }
+}
+
+/// What a target cannot hold: each kind with its number of keys, and the first of them.
+#[derive(Default)]
+pub(super) struct Losses(Vec<(Loss, u64, Vec<String>)>);
+
+impl Losses {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, loss: Loss, db: u16, key: &[u8]) {
+        let at = self.0.iter().position(|(known, ..)| *known == loss).unwrap_or_else(|| {
+            self.0.push((loss, 0, Vec::new()));
+            self.0.len() - 1
+        });
+        let (_, count, examples) = &mut self.0[at];
+        *count += 1;
+        if examples.len() < MAX_EXAMPLES {
+            examples.push(key_name(db, key));
+        }
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let line = |(loss, count, examples): &(Loss, u64, Vec<String>)| {
+            let keys = if *count == 1 { "key" } else { "keys" };
+            let more = if *count > examples.len() as u64 { ", ..." } else { "" };
+            format!("{loss} ({count} {keys}: {}{more})", examples.join(", "))
+        };
+        self.0.iter().map(line).collect()
+    }
+}
+
+/// A key as printable ASCII.
+pub(super) fn key_name(db: u16, key: &[u8]) -> String {
+    let more = if key.len() > MAX_NAME { "..." } else { "" };
+    format!("db {db} \"{}\"{more}", key[..key.len().min(MAX_NAME)].escape_ascii())
+}

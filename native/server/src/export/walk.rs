@@ -1,0 +1,127 @@
+//! Encodes a read-only store as an RDB file.
+
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use ferric_commands::Fault;
+use ferric_commands::families::dump::{Encoding, Loss, write_value};
+use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
+use ferric_rdb::encode::{NodeSize, Writer};
+
+use super::summary::{Losses, key_name};
+use super::{Error, Request, Summary};
+use crate::scripts::stored;
+
+/// Redis's default for `list-max-listpack-size`.
+const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
+
+/// A store, and the time at which its keys are looked at.
+pub(super) struct Source {
+    pub store: ReadOnlyStore,
+    pub databases: u16,
+    pub now_ms: u64,
+    pub cancelled: Arc<AtomicBool>,
+}
+
+struct Walk {
+    request: Request,
+    encoding: Encoding,
+    writer: Writer,
+    keys: u64,
+    losses: Losses,
+}
+
+impl Source {
+    /// Writes the same bytes each time.
+    pub(super) fn write(
+        &self,
+        request: Request,
+        sink: Box<dyn Write + Send>,
+    ) -> Result<Summary, Error> {
+        let (engine, now_ms, target) = (self.store.engine(), self.now_ms, request.target);
+        let mut writer = Writer::file(target.flavor.file_version(), sink);
+        writer.auxiliary("ferricstore-ver", env!("CARGO_PKG_VERSION"));
+        writer.auxiliary("ctime", &(now_ms / 1000).to_string());
+        let libraries = stored::read(engine, now_ms, engine.shards() as u16)
+            .map_err(|why| Error::Failed(format!("cannot read the function libraries: {why}")))?
+            .texts;
+        libraries.iter().for_each(|text| writer.library(text));
+        let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
+        let mut walk = Walk { request, encoding, writer, keys: 0, losses: Losses::default() };
+        for db in (0..self.databases).filter(|_| !request.is_functions_only) {
+            self.write_database(&mut walk, db)?;
+        }
+        let left_out = walk.losses.lines();
+        if walk.is_refused() {
+            let name = target.flavor.name();
+            return Err(Error::Unsupported(format!("{name} cannot hold {}", left_out.join("; "))));
+        }
+        walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
+        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out })
+    }
+
+    fn write_database(&self, walk: &mut Walk, db: u16) -> Result<(), Error> {
+        let mut access = self.store.engine().enter(self.now_ms);
+        let (keys, expiring) = (access.len(db), access.expires(db));
+        drop(access);
+        if keys == 0 || walk.writer.has_failed() {
+            return Ok(());
+        }
+        walk.writer.database(db.into(), keys, expiring);
+        let mut outcome = Ok(());
+        let walked = self.store.for_each(db, self.now_ms, &mut |key, entry, pages| {
+            outcome = match self.cancelled.load(Relaxed) {
+                true => Err(Error::failed("the client has gone")),
+                false => {
+                    walk.add(db, key, entry, pages).map_err(|fault| unreadable(db, key, &fault))
+                }
+            };
+            let is_over = outcome.is_err() || walk.writer.has_failed();
+            if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        walked.map_err(|ScanError { key, cause }| {
+            let key = key.map_or_else(|| format!("a key of db {db}"), |key| key_name(db, &key));
+            Error::Failed(match cause {
+                ReadError::Damaged => {
+                    format!("{key} is damaged on disk: delete it, or export a salvaged store")
+                }
+                other => format!("cannot read {key}: {other:?}"),
+            })
+        })?;
+        outcome
+    }
+}
+
+impl Walk {
+    /// From now on it only looks for more that the target cannot hold.
+    fn is_refused(&self) -> bool {
+        !self.request.skips_unsupported && !self.losses.is_empty()
+    }
+
+    fn add(
+        &mut self,
+        db: u16,
+        key: &[u8],
+        entry: Entry<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<(), Fault> {
+        let losses = self.request.target.losses(entry, self.encoding.now_ms)?;
+        losses.iter().for_each(|loss| self.losses.add(*loss, db, key));
+        if self.is_refused() || losses.iter().any(|loss| matches!(loss, Loss::Value(_))) {
+            return Ok(());
+        }
+        self.keys += 1;
+        self.writer.key(key, entry.meta.expiry_ms);
+        write_value(&mut self.writer, entry, pages, self.encoding)
+    }
+}
+
+fn unreadable(db: u16, key: &[u8], fault: &Fault) -> Error {
+    let why = match fault {
+        Fault::Error(text) => text.trim_start_matches("ERR ").to_owned(),
+        other => format!("{other:?}"),
+    };
+    Error::Failed(format!("cannot read {}: {why}", key_name(db, key)))
+}
