@@ -36,12 +36,15 @@ defmodule FerricStore.Embedded.Export do
     flags = for {flag, true} <- [{"MODULES", modules?}, {"SKIP", skip?}], do: flag
     name = target |> Atom.to_string() |> String.replace("_", ".")
 
-    case Embedded.command(["FERRICSTORE.EXPORT", name, "FILE", Path.expand(path) | flags], options) do
+    case Embedded.command(
+           ["FERRICSTORE.EXPORT", name, "FILE", Path.expand(path) | flags],
+           options
+         ) do
       {:error, message} -> {:error, message}
       reply -> {:ok, summary(reply)}
     end
   end
 
-  defp summary(["keys", keys, "libraries", libraries, "left-out", left_out]),
+  defp summary(%{"keys" => keys, "libraries" => libraries, "left-out" => left_out}),
     do: %{keys: keys, libraries: libraries, left_out: left_out}
 end

@@ -128,7 +128,7 @@ fn filled() -> Fixture {
     run_all(&mut fixture, "SET s v PXAT 4102444800000; RPUSH l 1 b; SADD ints 1 2; ZADD z -inf a");
     run_all(&mut fixture, "HSET h a 1 b 2; HPEXPIREAT h 4102444800001 FIELDS 1 a; BF.ADD bf a");
     run_all(&mut fixture, "JSON.SET j $ [1.5]; SETRANGE sparse 100000 x; SET gone v PXAT 1");
-    run_all(&mut fixture, "ONCE id INCR counted; SELECT 15; SET last v; SELECT 0");
+    run_all(&mut fixture, "ONCE id 3600 INCR counted; SELECT 15; SET last v; SELECT 0");
     for i in 0..400 {
         let text = noise(300);
         let large = format!("RPUSH L {text}; XADD X * f {text}; SADD S {text}; HSET H {i} {text}");
