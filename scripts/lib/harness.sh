@@ -24,3 +24,19 @@ harness() {
     cargo run --quiet --locked -p ferric-harness --bin "$program" -- "$@"
   fi
 }
+
+# reference_servers: Debian's Redis 7.0 and, where they can be installed, Redis 8 and Valkey 9, with
+# commas between them.
+reference_servers() {
+  local peer program status programs=redis-server
+  for peer in redis valkey; do
+    status=0
+    program="$(scripts/lib/peers "$peer")" || status=$?
+    case "$status" in
+      0) programs+=",$program" ;;
+      77) echo "skipping the current $peer: it cannot be installed on this machine" >&2 ;;
+      *) fail "cannot install $peer" ;;
+    esac
+  done
+  echo "$programs"
+}

@@ -15,6 +15,14 @@ defmodule FerricStore.HTTP.Metrics do
      :bytes}
   ]
 
+  @migration [
+    {"lag_bytes", :gauge, "Bytes received from the source and not yet applied.", "lag_bytes"},
+    {"offset", :gauge, "The source's replication offset that is applied.", "offset"},
+    {"sync_keys", :gauge, "Keys loaded by the current or last full sync.", "sync_keys"},
+    {"full_syncs_total", :counter, "Full syncs begun.", "full_syncs"},
+    {"skipped", :gauge, "Values and commands skipped since the last full sync began.", "skipped"}
+  ]
+
   # {name, type, help, key}
   @figures [
     {"connections", :gauge, "Open client connections.", :connections},
@@ -122,6 +130,7 @@ defmodule FerricStore.HTTP.Metrics do
       segments(stats),
       merge_state(stats.merge_state),
       recovery(stats),
+      migration(Map.new(stats.migration)),
       commands(stats.commands),
       latency(stats),
       virtual_machine()
@@ -249,6 +258,23 @@ defmodule FerricStore.HTTP.Metrics do
         )
       ]
     )
+  end
+
+  defp migration(status) do
+    states =
+      for state <- ~w(off connecting syncing streaming waiting stopped),
+          do: {"", labels(state: state), if(state == (status["state"] || "off"), do: 1, else: 0)}
+
+    [
+      metric("migration_state", :gauge, "1 for the current state of the migration.", states),
+      metric("migration_lag_seconds", :gauge, "Age of the oldest data not yet applied.", [
+        {"", "", Map.get(status, "lag_ms", 0) / 1000}
+      ]),
+      for(
+        {name, type, help, key} <- @migration,
+        do: metric("migration_" <> name, type, help, [{"", "", Map.get(status, key, 0)}])
+      )
+    ]
   end
 
   defp recovery(stats) do

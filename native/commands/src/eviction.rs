@@ -154,7 +154,8 @@ impl Eviction {
 
     fn is_exceeded(&self, access: &Access<'_>) -> bool {
         let limit = self.limit();
-        limit != 0 && (limit < LEAST || access.exceeds(limit))
+        // A copy of another server keeps all keys, as a replica of Redis does.
+        limit != 0 && (limit < LEAST || access.exceeds(limit)) && !access.has_source()
     }
 
     /// Keys given up since the start.

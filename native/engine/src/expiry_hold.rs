@@ -6,13 +6,22 @@
 //!
 //! Whoever removes a key checks for holds under the lock of its shard, so a hold protects every
 //! key that is written after it was taken. Followers learn of holds from a flag in each frame.
+//!
+//! A store that follows another server holds expiry for as long as it has the record
+//! [`SOURCE_KEY`]. That hold is in effect from the moment the store opens, on every replica.
 
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
+use crate::error::ReadError;
 use crate::log::Log;
+use crate::record::{Header, Kind};
+use crate::spaces::RESERVED;
 use crate::{Engine, Lsn};
+
+/// The key, in the reserved key space, of the record that names the server which the store follows.
+pub const SOURCE_KEY: &[u8] = b"source";
 
 /// The holds of one store.
 #[derive(Default)]
@@ -22,13 +31,17 @@ pub(crate) struct ExpiryHolds {
     released_at: AtomicU64,
     /// On a follower: the leader held expiry in the last frame received.
     by_leader: AtomicBool,
+    /// The store has the record [`SOURCE_KEY`].
+    pub(crate) has_source: AtomicBool,
 }
 
 impl ExpiryHolds {
     /// Whether expired keys must stay.
     #[inline]
     pub(crate) fn any(&self) -> bool {
-        self.count.load(Acquire) > 0 || self.by_leader.load(Relaxed)
+        self.count.load(Acquire) > 0
+            || self.by_leader.load(Relaxed)
+            || self.has_source.load(Acquire)
     }
 
     /// Whether the frame that starts at `address` may contain records written under a hold.
@@ -39,6 +52,14 @@ impl ExpiryHolds {
     /// Records whether the leader holds expiry.
     pub(crate) fn follow(&self, held: bool) {
         self.by_leader.store(held, Relaxed);
+    }
+
+    /// On a follower, looks at a record that has been received.
+    #[inline]
+    pub(crate) fn note_record(&self, header: &Header, key: &[u8]) {
+        if header.space == RESERVED && key == SOURCE_KEY {
+            self.has_source.store(header.kind != Kind::Delete, Release);
+        }
     }
 }
 
@@ -60,6 +81,29 @@ impl Engine {
     /// Suspends the removal of expired keys.
     pub fn hold_expiry(&self) -> ExpiryHold {
         ExpiryHold::new(&self.core().log)
+    }
+
+    /// Whether the store has the record [`SOURCE_KEY`].
+    #[inline]
+    pub fn has_source(&self) -> bool {
+        self.core().log.expiry_holds.has_source.load(Acquire)
+    }
+
+    /// To be called by whoever writes or deletes that record, while its shard is still locked.
+    pub fn set_has_source(&self, has_source: bool) {
+        self.core().log.expiry_holds.has_source.store(has_source, Release);
+    }
+
+    /// Looks that record up when the store opens. If it is unreadable, it counts as present.
+    pub(crate) fn find_source(&self) {
+        let mut access = self.enter(0);
+        let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);
+        for attempt in 0.. {
+            match access.about(&key) {
+                Err(ReadError::Cold) => access.wait_for_missing(attempt),
+                found => return self.set_has_source(!matches!(found, Ok(None))),
+            }
+        }
     }
 
     /// The number of [`ExpiryHold`]s that exist.

@@ -76,7 +76,7 @@ pub use damage::DamagedKey;
 pub use disk::usable_space;
 pub use engine::Engine;
 pub use error::{CloseError, Contended, Failure, OpenError, ReadError, WriteError};
-pub use expiry_hold::ExpiryHold;
+pub use expiry_hold::{ExpiryHold, SOURCE_KEY};
 pub use format::Format;
 pub use meta::Meta;
 pub use missing::{Missing, Part};

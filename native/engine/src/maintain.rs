@@ -54,7 +54,7 @@ pub(crate) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
 /// What others tell the thread, and it them.
 pub(crate) struct Maintainer {
     core: Arc<Core>,
-    disk: Arc<Disk>,
+    pub(crate) disk: Arc<Disk>,
     state: Mutex<State>,
     wake: Condvar,
     /// Stops and pauses merging.

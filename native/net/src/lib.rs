@@ -6,6 +6,7 @@
 
 mod balance;
 mod byte_queue;
+pub mod client_tls;
 mod connection;
 mod event_loop;
 mod inbox;

@@ -1,6 +1,7 @@
 //! The figures behind metrics, health and the ready line.
 
 use ferric_engine::Durability;
+use ferric_server::replicaof::Field;
 use ferric_server::statistics::CommandFigures;
 use rustler::{Atom, Encoder, Env, NifMap, ResourceArc, Term};
 
@@ -84,6 +85,8 @@ struct Figures<'a> {
     recovery_ms: u64,
     commands: Vec<(&'static str, u64, u64, u64)>,
     latency: Vec<(Term<'a>, u64)>,
+    /// Empty unless the store follows a source.
+    migration: Vec<(&'static str, Term<'a>)>,
 }
 
 /// Measuring waits for the lock of every shard, which a long command may have: no normal scheduler does that.
@@ -99,6 +102,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         Some(us) => us.encode(env),
         None => atoms::infinity().encode(env),
     };
+    let migration = server.migration_status().into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
     Figures {
         version: server.version().to_owned(),
@@ -179,8 +183,16 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         recovery_ms: stats.recovery_ms,
         commands: server.stats().commands().into_iter().map(command).collect(),
         latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
+        migration: migration.map(|(name, value)| (name, field(env, value))).collect(),
     }
     .encode(env)
+}
+
+fn field(env: Env<'_>, field: Field) -> Term<'_> {
+    match field {
+        Field::Text(text) => text.encode(env),
+        Field::Number(number) => number.encode(env),
+    }
 }
 
 /// What operators should hear of and have not yet: whether it is bad, and a line.

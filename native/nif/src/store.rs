@@ -13,6 +13,7 @@ use ferric_net::Links;
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::clock::steady_ms;
 use ferric_server::machine::budget;
+use ferric_server::replicaof::Hooks;
 use ferric_server::{Server, ServerOptions, Session};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
@@ -197,6 +198,9 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
         Ok(Membership { node, links, options: template })
     });
     let cluster = cluster.transpose()?;
+    let woken = Box::new(move || waiting::deliver(messenger));
+    let hooks = Hooks { secure: ferric_net::client_tls::secure_source, woken };
+    server.run_migrations(hooks).map_err(|error| (atoms::io(), error.to_string()))?;
     if shares_memory {
         memory::join(&server);
     }

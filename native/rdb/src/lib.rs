@@ -22,6 +22,7 @@ pub mod lzf;
 pub mod module;
 pub mod packed;
 pub mod payload;
+pub mod pieces;
 mod sink;
 mod skip;
 

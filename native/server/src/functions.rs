@@ -14,6 +14,7 @@ const ALL: &[Functions] = &[
     migrate::FUNCTIONS,
     crate::export::commands::FUNCTIONS,
     replay::FUNCTIONS,
+    crate::replicaof::FUNCTIONS,
     administration::databases::FUNCTIONS,
     transactions::commands::FUNCTIONS,
     once::FUNCTIONS,

@@ -40,6 +40,7 @@ pub mod pubsub;
 mod redaction;
 mod refusal;
 mod replay;
+pub mod replicaof;
 mod scripts;
 #[cfg(test)]
 mod security_tests;

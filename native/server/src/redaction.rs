@@ -22,6 +22,7 @@ pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
         "acl|setuser" | "acl|deluser" | "acl|getuser" | "ferricstore.token|revoke" => {
             (2..args.len()).collect()
         }
+        "ferricstore.follow|start" => (4..args.len()).collect(),
         "migrate" => after_options(args),
         "acl|dryrun" if args.len() > 3 => {
             let asked = named_by(&args[3..]).map(|entry| secrets(entry, &args[3..]));
@@ -76,6 +77,7 @@ mod tests {
             ("MIGRATE h 1 k 0 5 AUTH", &[]),
             ("ACL DRYRUN bob HELLO 3 AUTH me word", &[6, 7]),
             ("FERRICSTORE.TOKEN REVOKE word", &[2]),
+            ("FERRICSTORE.FOLLOW START h 1 PASSWORD word", &[4, 5]),
             ("ONCE id 60 AUTH me word", &[4, 5]),
             ("HELLO 3 AUTH me word", &[3, 4]),
             ("CONFIG SET maxclients 5 requirepass word", &[5]),

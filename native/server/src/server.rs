@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::notifications::Post;
-use ferric_commands::table::{CommandEntry, lookup, lookup_full, named_by};
+use ferric_commands::table::{CommandEntry, Flag, lookup, lookup_full, named_by};
 use ferric_commands::{Args, slot};
 use ferric_engine::io::Io;
 use ferric_engine::{Engine, OpenError, Options};
@@ -39,7 +39,7 @@ use crate::statistics::observation::Observation;
 use crate::statistics::slowlog::Slow;
 use crate::tracking::Tracking;
 use crate::transactions::watches::Watches;
-use crate::{catalog, refusal, sidecars};
+use crate::{catalog, refusal, replicaof, sidecars};
 
 /// An open store and what belongs to it. Shared by all sessions.
 pub struct Server {
@@ -76,6 +76,7 @@ struct Node {
     pause: Arc<Pause>,
     gates: Gates,
     scripts: Scripts,
+    migration: Arc<replicaof::State>,
     tracking: Arc<Tracking>,
     version: String,
     run_id: String,
@@ -130,6 +131,7 @@ impl Node {
             catalog: catalog::State::new(startup),
             listeners: Listeners::default(),
             pause: Arc::default(),
+            migration: Arc::default(),
             gates,
             run_id: random_hex(&random),
             memory_peak: AtomicU64::new(0),
@@ -244,6 +246,10 @@ impl Server {
 
     pub(crate) fn catalog(&self) -> &catalog::State {
         &self.node.catalog
+    }
+
+    pub(crate) fn migration(&self) -> &Arc<replicaof::State> {
+        &self.node.migration
     }
 
     pub(crate) fn settings_file(&self) -> &File {
@@ -398,10 +404,13 @@ impl Server {
             return Err(refusal::disabled(disabled, args));
         }
         let account = session.account();
-        if account.is_unrestricted() {
-            return Ok(());
+        if !account.is_unrestricted() {
+            self.node.acl.check(account, session.client(), (entry, args), place)?;
         }
-        self.node.acl.check(account, session.client(), (entry, args), place)
+        if entry.has(Flag::Write) && self.is_read_only() && !session.is_source {
+            return Err(replicaof::READ_ONLY.into());
+        }
+        Ok(())
     }
 
     /// Whether the session's user may run this command and read any key besides.

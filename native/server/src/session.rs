@@ -88,6 +88,9 @@ pub struct Session {
     changed_key: Option<Box<[u8]>>,
     /// The client replays a log; see [`crate::replay`].
     pub(crate) replay: Option<ExpiryHold>,
+    /// It applies a migration's commands, which are in `source_work`; see [`crate::replicaof`].
+    pub(crate) is_source: bool,
+    pub(crate) source_work: Option<Box<crate::replicaof::Work>>,
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: crate::discovery::Service,
@@ -187,6 +190,8 @@ impl Session {
             resumed: None,
             changed_key: None,
             replay: None,
+            is_source: false,
+            source_work: None,
             debugs_scripts: false,
             service: Default::default(),
             exporting: Default::default(),

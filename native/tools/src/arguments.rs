@@ -17,6 +17,7 @@ Commands for a data directory that no server has open:
 Other commands:
 
     import FILE         load Redis data into a running server
+    import --follow URL follow a running Redis or Valkey server
     export FILE         write an RDB file for Redis or Valkey
     verify A B          compare two servers key by key
     cli [COMMAND]       a client, compatible with redis-cli

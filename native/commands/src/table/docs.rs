@@ -224,6 +224,14 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
     ("ferricstore.export", "target:string [MODULES] [SKIP] [FILE~path:string]"),
+    ("ferricstore.follow|resume", "[RESYNC] [SKIP~name:string+]"),
+    (
+        "ferricstore.follow|start",
+        "host:string port:integer [USER~username:string] [PASSWORD~password:string] [TLS] \
+         [CACERT~authorities:string] [CERT~certificate:string] [KEY~private-key:string] \
+         [SNI~server-name:string] [SKIP~name:string+] [REPLACE]",
+    ),
+    ("ferricstore.follow|stop", "[FORCE]"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
     ("ferricstore.once|get", "id:string request:string"),
     ("ferricstore.replay", "enabled=<ON | OFF>"),

@@ -59,8 +59,6 @@ const NAMES: &[&str] = &[
     "loadmodule-ex",
     "locale-collate",
     "lookahead",
-    "masterauth",
-    "masteruser",
     "max-new-connections-per-cycle",
     "max-new-tls-connections-per-cycle",
     "maxmemory-eviction-tenacity",
@@ -83,7 +81,6 @@ const NAMES: &[&str] = &[
     "tls-cluster",
     "tls-dh-params-file",
     "tls-prefer-server-ciphers",
-    "tls-replication",
 ];
 
 /// Whether such a parameter exists in Redis or Valkey.
@@ -96,7 +93,7 @@ pub(crate) fn refusal(name: &str, value: &str) -> Option<&'static str> {
     let is_on = !value.is_empty() && !value.eq_ignore_ascii_case("no") && value != "0";
     Some(match name {
         "replicaof" | "slaveof" if is_on && !value.eq_ignore_ascii_case("no one") => {
-            "Redis replication is not supported; this server would be an independent store"
+            "a restart after the cutover would delete the data; use the command REPLICAOF once"
         }
         "cluster-enabled" if is_on => {
             "Redis Cluster is not supported; use FERRICSTORE_CLUSTER_NODES for a Raft cluster"

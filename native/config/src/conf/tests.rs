@@ -105,7 +105,7 @@ fn ignored_directives_are_reported() {
 #[test]
 fn errors_name_the_directive() {
     for (line, why) in [
-        ("replicaof 10.0.0.1 6379", "replication is not supported"),
+        ("replicaof 10.0.0.1 6379", "use the command REPLICAOF"),
         ("cluster-enabled yes", "not supported"),
         ("rename-command CONFIG secret", "cannot be renamed"),
         ("tls-ca-cert-dir /etc/ssl", "tls-ca-cert-file"),

@@ -46,9 +46,7 @@ pub const CONSTANTS: &[Setting] = &[
     fixed("lfu-decay-time", "1"),
     fixed("lfu-log-factor", "10"),
     immutable("logfile", ""),
-    // Redis replication does not exist here.
-    fixed("masterauth", ""),
-    fixed("masteruser", ""),
+    // There are no Redis replicas of this server.
     fixed("min-replicas-to-write", "0"),
     fixed("min-slaves-to-write", "0"),
     fixed("no-appendfsync-on-rewrite", "no"),
@@ -56,6 +54,9 @@ pub const CONSTANTS: &[Setting] = &[
     immutable("pidfile", ""),
     // Every record has a checksum.
     immutable("rdbchecksum", "yes"),
+    fixed("replica-ignore-maxmemory", "yes"),
+    fixed("replica-read-only", "yes"),
+    fixed("replica-serve-stale-data", "yes"),
     immutable("replicaof", ""),
     fixed("sanitize-dump-payload", "yes"),
     immutable("slaveof", ""),

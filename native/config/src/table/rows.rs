@@ -16,6 +16,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "TLS", settings: TLS },
     Section { title: "Cluster", settings: CLUSTER },
     Section { title: "Cluster and Sentinel clients", settings: DISCOVERY },
+    Section { title: "Migration from Redis", settings: MIGRATION },
     Section { title: "Logging and monitoring", settings: MONITORING },
     Section { title: "Scripts and scheduling", settings: RUNTIME },
     Section { title: "Redis compatibility", settings: COMPATIBILITY },
@@ -356,6 +357,31 @@ const DISCOVERY: &[Setting] = &[
     setting("announce-sentinel-data-port", PORT, "")
         .doc("Port that clients are told in place of `sentinel-data-port`.")
         .config("announce-sentinel-data-port", Immutable),
+];
+
+const MIGRATION: &[Setting] = &[
+    setting("masteruser", Text, "")
+        .doc("User with which `REPLICAOF` logs in to the source. `CONFIG GET` does not show it.")
+        .config("masteruser", Mutable)
+        .secret(),
+    setting("masterauth", Text, "")
+        .doc("Password of that user, or of the source's default user. It is not shown either.")
+        .config("masterauth", Mutable)
+        .secret(),
+    setting("tls-replication", Bool, "no")
+        .doc(
+            "Whether the connection to the source uses TLS. The source's certificate is checked \
+             against `tls-ca-file`, or else against the system's authorities.",
+        )
+        .config("tls-replication", Mutable),
+    setting("tls-client-cert-file", Text, "")
+        .doc("PEM file with the certificate for the source. Defaults to `tls-cert-file`.")
+        .config("tls-client-cert-file", Mutable)
+        .per_node(),
+    setting("tls-client-key-file", Text, "")
+        .doc("PEM file with its private key, which must not be encrypted.")
+        .config("tls-client-key-file", Mutable)
+        .per_node(),
 ];
 
 const MONITORING: &[Setting] = &[

@@ -208,6 +208,11 @@ impl<'e> Access<'e> {
         self.core.log.expiry_holds.any()
     }
 
+    /// See [`Engine::has_source`](crate::Engine::has_source).
+    pub fn has_source(&self) -> bool {
+        self.core.log.expiry_holds.has_source.load(Ordering::Acquire)
+    }
+
     /// Addresses `bytes` in key space `space`; `shard` must be what the store's route says.
     pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
         Key { space, shard, hash: self.core.hash(bytes), bytes }

@@ -97,8 +97,11 @@ impl Engine {
             log_end,
             history,
         });
+        // Nothing may expire before it is known whether the store follows a source.
+        engine.set_has_source(true);
         // If not all can be started, dropping the engine stops the others.
         engine.start_threads(committer, start, &options)?;
+        engine.find_source();
         if options.agreement.is_some() {
             engine.core.read_lasting().map_err(OpenError::Config)?;
         }
@@ -184,6 +187,11 @@ impl Engine {
             Some(failure) => Err(CloseError::Failed(failure.0.clone())),
             None => Ok(()),
         }
+    }
+
+    /// Whether [`Engine::close`] has been called.
+    pub fn is_closed(&self) -> bool {
+        self.core.stopped.load(Ordering::Relaxed)
     }
 
     /// What the threads share.
@@ -429,6 +437,11 @@ impl Engine {
             true if self.core.log.follows() => 0,
             true => 2 * self.core.log.segments.size(),
         }
+    }
+
+    /// Disk space that was free at the last measurement, beyond the reserve.
+    pub fn spare_disk_bytes(&self) -> u64 {
+        self.maintainer.disk.budget().slack().try_into().unwrap_or(0)
     }
 
     /// Bytes written and not yet durable.

@@ -77,6 +77,7 @@ impl Engine {
                     if let Some(before_ms) = expiry_mark::time_of(&record.header, record.key) {
                         core.time.note_mark(before_ms);
                     }
+                    core.log.expiry_holds.note_record(&record.header, record.key);
                     access.keep_locked(true);
                     let entered = access.enter_record((address, &record), key, &records);
                     entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;

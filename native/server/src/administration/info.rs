@@ -261,7 +261,11 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let master = roles::master_of(ctx);
-    text.field("role", if master.is_some() { "slave" } else { "master" });
+    let source = crate::replicaof::as_replica(ctx);
+    text.field("role", if master.is_some() || source.is_some() { "slave" } else { "master" });
+    if let Some(source) = &source {
+        source.write_info(|name, value| text.field(name, value));
+    }
     if let Some(master) = master {
         text.field("master_host", master.host);
         text.field("master_port", master.port);
@@ -278,9 +282,11 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
         ));
     }
     text.field("master_failover_state", "no-failover");
-    text.field("master_replid", ctx.caller.server.run_id());
+    let own = (ctx.caller.server.run_id(), ctx.caller.server.replication_offset());
+    let (id, offset) = source.as_ref().and_then(|source| source.history()).unwrap_or(own);
+    text.field("master_replid", id);
     text.line(format_args!("master_replid2:{:040}", 0));
-    text.field("master_repl_offset", ctx.caller.server.replication_offset());
+    text.field("master_repl_offset", offset);
     text.field("second_repl_offset", -1);
     text.field("repl_backlog_active", 0);
     text.field("repl_backlog_size", 0);

@@ -6,13 +6,18 @@ use crate::context::{Args, Context, Fault, Outcome};
 
 /// A single server is a master without replicas.
 pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    if let Some(master) = crate::discovery::roles::master_of(ctx) {
+    let source = crate::replicaof::as_replica(ctx).map(|it| (it.role(), it.port, it.host));
+    let leader = crate::discovery::roles::master_of(ctx).map(|it| {
+        let state = if it.is_up { "connected" } else { "connect" };
+        ((state, ctx.caller.server.replication_offset() as i64), it.port, it.host)
+    });
+    if let Some(((state, offset), port, host)) = source.or(leader) {
         ctx.reply.array(5);
         ctx.reply.bulk_str("slave");
-        ctx.reply.bulk_str(&master.host);
-        ctx.reply.integer(master.port.into());
-        ctx.reply.bulk_str(if master.is_up { "connected" } else { "connect" });
-        ctx.reply.integer(ctx.caller.server.replication_offset() as i64);
+        ctx.reply.bulk_str(&host);
+        ctx.reply.integer(port.into());
+        ctx.reply.bulk_str(state);
+        ctx.reply.integer(offset);
         return Ok(());
     }
     let replicas = crate::discovery::roles::replicas_of(ctx);
@@ -26,15 +31,6 @@ pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ctx.reply.bulk_str(&port.to_string());
         ctx.reply.bulk_str(&replica.synced.to_string());
     }
-    Ok(())
-}
-
-/// `REPLICAOF NO ONE` asks for what is; `REPLICAOF host port` for what cannot be.
-pub(super) fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    if !is_option(args[1], "no") || !is_option(args[2], "one") {
-        return Err(Fault::error("ERR FerricStore cannot be a replica of a Redis server"));
-    }
-    ctx.reply.ok();
     Ok(())
 }
 

@@ -100,10 +100,11 @@ fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
 
 /// `CONFIG SET` of parameters that have been validated.
 pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
+    crate::replicaof::store_login(ctx, pairs)?;
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
     let cluster_wide =
         |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());
-    let (shared, local): (Vec<_>, Vec<_>) =
+    let (shared, local): (Vec<(&[u8], &[u8])>, Vec<_>) =
         pairs.iter().partition(|(name, _)| cluster_wide(name).is_some());
     if shared.is_empty() || !server.has_catalog() {
         config.set(pairs)?;
@@ -112,6 +113,10 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
         }
         return Ok(());
     }
+    // The catalog has no secrets, so this node keeps these for its next REPLICAOF.
+    let is_login =
+        |name: &[u8]| table::parameter(name).is_some_and(|it| it.0.starts_with("master"));
+    let local: Vec<_> = shared.iter().copied().filter(|it| is_login(it.0)).chain(local).collect();
     if ctx.caller.session.running.answer.is_some() {
         // The leader has set the shared ones, but its catalog has only a hash of the password.
         let password = shared.iter().find(|(name, _)| name.eq_ignore_ascii_case(b"requirepass"));

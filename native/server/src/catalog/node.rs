@@ -199,7 +199,7 @@ impl Server {
     }
 
     /// Runs an operation on a thread that may wait, until it needs no further attempt.
-    pub(super) fn with_access<T>(
+    pub(crate) fn with_access<T>(
         &self,
         mut operation: impl FnMut(&mut Access<'_>) -> Result<T, Fault>,
     ) -> Result<T, Fault> {

@@ -172,7 +172,8 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     let protocol = i64::from(protocol_number(ctx.caller.session.protocol()));
     let id = i64::try_from(ctx.caller.session.id()).unwrap_or(i64::MAX);
     let service = ctx.caller.session.service;
-    let role = if roles::master_of(ctx).is_some() { "replica" } else { "master" };
+    let is_replica = roles::master_of(ctx).is_some() || crate::replicaof::as_replica(ctx).is_some();
+    let role = if is_replica { "replica" } else { "master" };
     let reply = &mut *ctx.reply;
     reply.map(if service.is_sentinel() { 6 } else { 7 });
     reply.bulk_str("server");

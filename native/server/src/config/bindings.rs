@@ -10,6 +10,7 @@ use ferric_config::parse_redis_size;
 use ferric_values::numbers::{parse_f64, parse_i64};
 
 use super::Config;
+use super::source::SourceSettings;
 use crate::clients::output_limits::OutputLimits;
 
 /// Where the value of a parameter lives.
@@ -81,6 +82,7 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "slowlog-log-slower-than" => limit!(tunables.slowlog_slower_than),
         "slowlog-max-len" => limit!(tunables.slowlog_max_len),
         "timeout" => limit!(tunables.timeout_s),
+        "tls-replication" => limit!(tunables.tls_replication),
 
         "hash-max-listpack-entries" => limit!(thresholds.hash_max_entries),
         "hash-max-listpack-value" => limit!(thresholds.hash_max_value),
@@ -98,6 +100,15 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
 
         "client-output-buffer-limit" => Text(|c| c.output_limits().text().into(), output_limits),
         "latency-tracking-info-percentiles" => Text(show_percentiles, percentiles),
+        "masterauth" => Text(|_| Vec::new(), |word| source(word, |it| &mut it.login[1])),
+        "masteruser" => Text(|_| Vec::new(), |word| source(word, |it| &mut it.login[0])),
+        "tls-client-cert-file" => Text(
+            |c| c.source.read().certificate_file.clone(),
+            |path| source(path, |it| &mut it.certificate_file),
+        ),
+        "tls-client-key-file" => {
+            Text(|c| c.source.read().key_file.clone(), |path| source(path, |it| &mut it.key_file))
+        }
         "notify-keyspace-events" => Text(|c| c.events.text().into(), events),
         "requirepass" => Text(Config::password, password),
         "save" => Text(|c| c.save_points.read().clone(), save_points),
@@ -130,6 +141,11 @@ fn password(value: &[u8]) -> Result<Change, String> {
         config.acl.set_password(&password);
         *config.password.write() = password;
     }))
+}
+
+fn source(value: &[u8], field: fn(&mut SourceSettings) -> &mut Vec<u8>) -> Result<Change, String> {
+    let value = value.to_vec();
+    Ok(Box::new(move |config| *field(&mut config.source.write()) = value))
 }
 
 fn events(value: &[u8]) -> Result<Change, String> {

@@ -6,6 +6,7 @@
 mod bindings;
 mod cluster_wide;
 mod saved;
+mod source;
 pub mod startup;
 pub mod tunables;
 
@@ -44,6 +45,7 @@ pub struct Config {
     percentiles: RwLock<Vec<f64>>,
     /// When Redis would write a snapshot (`save`).
     save_points: RwLock<Vec<u8>>,
+    source: RwLock<source::SourceSettings>,
     limits: Limits,
     tunables: Tunables,
     events: Wanted,
@@ -72,6 +74,7 @@ impl Config {
             largest_reply: AtomicUsize::new(usize::MAX),
             percentiles: RwLock::default(),
             save_points: RwLock::default(),
+            source: RwLock::default(),
             limits: Limits::new(options.databases),
             tunables: Tunables::default(),
             events: Wanted::default(),

@@ -23,4 +23,6 @@ pub struct Tunables {
     pub once_max_ids: Limit,
     /// Most bytes of log that are kept for consumers of the change feed.
     pub feed_retention: Limit,
+    /// Whether the connection to a migration's source uses TLS.
+    pub tls_replication: Limit,
 }

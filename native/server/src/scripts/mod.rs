@@ -133,6 +133,11 @@ impl Scripts {
         }
     }
 
+    /// The number of function libraries.
+    pub(crate) fn library_count(&self) -> usize {
+        self.libraries.read().0.all().len()
+    }
+
     /// All known scripts.
     pub(crate) fn all(&self) -> Vec<Arc<Script>> {
         self.known.read().all()

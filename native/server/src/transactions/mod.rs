@@ -90,6 +90,13 @@ impl Multi {
         Ok(())
     }
 
+    /// Forgets the commands, but keeps their memory.
+    pub(crate) fn clear(&mut self) {
+        self.text.clear();
+        self.ends.clear();
+        self.commands.clear();
+    }
+
     /// How many commands there are.
     pub(crate) fn len(&self) -> usize {
         self.commands.len()

@@ -74,10 +74,7 @@ impl Connection {
         let socket = connect(endpoint)?;
         socket.set_read_timeout(endpoint.connect_timeout())?;
         let (input, stream): (Box<dyn Read + Send>, Box<dyn Write + Send>) = match &endpoint.tls {
-            Some(settings) => {
-                let (input, output) = tls::secure(&socket, endpoint.place().0, settings)?;
-                (Box::new(input), Box::new(output))
-            }
+            Some(settings) => tls::secure(&socket, endpoint.place().0, settings)?,
             None => (Box::new(socket.try_clone()?), Box::new(socket.try_clone()?)),
         };
         let receiver = Receiver(BufReader::with_capacity(READ_SIZE, input));

@@ -4,7 +4,6 @@ pub(crate) mod command;
 mod connection;
 mod endpoint;
 mod tls;
-mod trust;
 
 pub(crate) use connection::{Connection, Receiver, Sender, items, pairs, text};
 pub(crate) use endpoint::Endpoint;

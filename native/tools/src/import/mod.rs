@@ -7,11 +7,11 @@
 
 mod aof;
 mod folder;
+pub(crate) mod follow;
 mod group;
 mod log_forms;
 mod manifest;
 pub(crate) mod options;
-mod pieces;
 mod pipe;
 mod report;
 mod snapshot;
@@ -49,6 +49,9 @@ pub(crate) enum Failure {
 
 /// Does what the options say; the exit status.
 pub(crate) fn run(options: &Options) -> u8 {
+    if options.follow.is_wanted {
+        return follow::run(options);
+    }
     let mut report = Report::new(options);
     let began = Instant::now();
     let ended = import(options, &mut report);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use lexopt::{Parser, ValueExt};
 
+use super::follow::Follow;
 use crate::Outcome;
 use crate::arguments::{Word, next_word, value_of};
 use crate::client::Endpoint;
@@ -13,6 +14,7 @@ use crate::input::read_text_file;
 
 pub(crate) const HELP: &str = "\
 import [options] FILE
+import [options] --follow URL
 
 Loads data from Redis, Valkey or a compatible server into a running server. FILE is a snapshot
 (dump.rdb), an append-only file, a data directory or appendonlydir, or a text file of commands. It
@@ -38,8 +40,20 @@ Expired keys are skipped. With --db, so are scripts and function libraries, whic
 database. Access times and frequencies are not kept, nor are deleted pending entries of a stream
 that is sent in pieces. The summary names everything else that was not imported.
 
+Live migration:
+    --follow URL     have the server follow a running Redis or Valkey server, at
+                     redis[s]://[[USER]:PASSWORD@]HOST[:PORT] as the server reaches it. Shows the
+                     progress until REPLICAOF NO ONE. The migration goes on if this command ends
+    --until-synced   end as soon as the server has caught up
+    --replace        delete the server's own data first. Without it, the server must be empty
+    --skip NAME      leave out this type or command if it cannot be applied; may be repeated
+    --source-user NAME  --source-password WORD
+    --source-cacert FILE  --source-cert FILE  --source-key FILE  --source-sni NAME
+
 Exit status: 0 = complete, 1 = something was not imported, 2 = the import failed.
 ";
+
+const DEFAULT_WHOLE: usize = 64 << 20;
 
 /// What to import, and where to.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,6 +68,7 @@ pub(crate) struct Options {
     pub check: bool,
     pub json: bool,
     pub progress: bool,
+    pub follow: Follow,
 }
 
 /// Understands the words behind `import`; `None` asks for help.
@@ -66,10 +81,11 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
         endpoint: Endpoint::default(),
         databases: BTreeMap::new(),
         replace: false,
-        whole: 64 << 20,
+        whole: DEFAULT_WHOLE,
         check: false,
         json: false,
         progress: false,
+        follow: Follow::default(),
     };
     let mut files = Vec::new();
     let mut parser = Parser::from_args(words);
@@ -96,14 +112,26 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
             "--check" => options.check = true,
             "--json" => options.json = true,
             "--progress" => options.progress = true,
+            _ if options.follow.take(&option, &mut parser)? => {}
             _ => options.endpoint.take(&option, &mut parser)?,
         }
     }
-    let [file] = &files[..] else { return Err("expected one FILE; see --help".into()) };
+    let is_for_files =
+        options.check || !options.databases.is_empty() || options.whole != DEFAULT_WHOLE;
+    match (options.follow.is_wanted, &files[..]) {
+        (true, []) if !is_for_files => {}
+        (true, _) => {
+            return Err("--follow cannot be used with FILE, --check, --db or --whole".into());
+        }
+        (false, _) if options.follow != Follow::default() => {
+            return Err("--skip, --until-synced and the --source options need --follow".into());
+        }
+        (false, [file]) => options.file = file.into(),
+        (false, _) => return Err("expected one FILE; see --help".into()),
+    }
     if options.endpoint.db != 0 {
         return Err("the URL must not name a database: use --db FROM:TO".into());
     }
-    options.file = file.into();
     options.endpoint.complete()?;
     Ok(Some(options))
 }
@@ -170,6 +198,10 @@ mod tests {
             "-u redis://a/3 f",
             "--whole 0 f",
             "--whole 512 f",
+            "--follow a:1 f",
+            "--follow a:1 --db 1",
+            "--follow redis://a/3",
+            "--skip x f",
         ] {
             assert!(parse_line(line).is_err(), "{line}");
         }

@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ferric_rdb::pieces::Output;
 use ferric_resp::Value;
 
 use super::group::Group;
 use super::{Failure, Options};
-use crate::client::command::encode;
+use crate::client::command::{encode, encode_around};
 use crate::client::{self, Connection, Sender, text};
 
 /// Bytes gathered before they are sent: as many as the server reads at a time.
@@ -220,6 +221,25 @@ impl Pipe {
             .join()
             .unwrap_or_else(|_| (Replies::default(), Err(ErrorKind::Other.into())));
         (replies, received.map_err(Failure::Connection).and(flushed))
+    }
+}
+
+impl Output for Pipe {
+    type Error = Failure;
+
+    fn make_way(&mut self, key: &[u8]) -> Result<bool, Failure> {
+        if self.replace {
+            return self.send("DEL", key, &[&encode(&[b"DEL", key])]).map(|()| true);
+        }
+        Ok(self.call("EXISTS", &[b"EXISTS", key])? != Value::Integer(1))
+    }
+
+    fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Failure> {
+        // The last word may be a long string.
+        let last = words.len() - 1;
+        let (front, behind) = encode_around(words, last);
+        let key = words[if name == "XGROUP" { 2 } else { 1 }];
+        Pipe::send(self, name, key, &[&front, words[last], &behind])
     }
 }
 

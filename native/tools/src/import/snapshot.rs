@@ -4,11 +4,11 @@ use std::io::BufRead;
 
 use ferric_commands::families::dump::knows_module;
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
+use ferric_rdb::pieces::{Counted, Pieces, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
 use super::group::MAX_STRING;
-use super::pieces::{Counted, Pieces, Text};
 use super::pipe::SET_NEW;
 use super::report::Report;
 use super::target::{Place, Target};
@@ -225,13 +225,12 @@ impl<R: BufRead> Snapshot<'_, R> {
 
     /// Writes a large value piece by piece; whether there was nothing in it.
     fn pieces(&mut self, key: &Key, value: Option<&[u8]>) -> Result<bool, Failure> {
-        let replace = self.target.replace;
         let Some(pipe) = self.target.pipe(Place::Key(&key.name))? else {
             let mut counted = Counted::default();
             self.reader.value(&mut counted)?;
             return Ok(counted.is_empty());
         };
-        let mut pieces = Pieces::new(pipe, key, replace);
+        let mut pieces = Pieces::new(pipe, key);
         match value {
             Some(value) => decode::value(key.value_type, &mut &value[1..], &mut pieces)?,
             None => self.reader.value(&mut pieces)?,

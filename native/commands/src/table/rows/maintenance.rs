@@ -53,6 +53,14 @@ pub static COMMANDS: &[Command] = &[
         ..JOB
     },
     Command {
+        name: "ferricstore.follow",
+        arity: -2,
+        categories: &["slow"],
+        summary: "Commands about a live migration from Redis or Valkey.",
+        subcommands: FOLLOW,
+        ..ROW
+    },
+    Command {
         name: "ferricstore.hotkeys",
         arity: -1,
         summary: "Lists the keys that commands name most often. Commands are sampled for a minute after each call.",
@@ -95,6 +103,16 @@ const HELP: Command = Command {
     of_server: true,
     ..ROW
 };
+
+const ON_LEADER: Command = Command { of_server: true, runs: Runs::Leader, ..JOB };
+
+static FOLLOW: &[Command] = &[
+    HELP,
+    Command { name: "resume", arity: -2, summary: "Continues a stopped migration.", ..ON_LEADER },
+    Command { name: "start", arity: -4, summary: "Follows a Redis or Valkey server.", ..ON_LEADER },
+    Command { name: "status", arity: 2, summary: "Returns the progress and lag.", ..ON_LEADER },
+    Command { name: "stop", arity: -2, summary: "Takes over from the source.", ..ON_LEADER },
+];
 
 static TOKEN: &[Command] = &[
     Command {

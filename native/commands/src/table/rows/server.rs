@@ -25,8 +25,9 @@ const ADMIN_ROW: Command = Command { flags: ADMIN, categories: ADMIN_CATEGORIES,
 const REPLICAOF: Command = Command {
     arity: 3,
     flags: &[Admin, NoScript, Stale, NoAsyncLoading],
-    summary: "Makes the server a replica, or a master.",
+    summary: "Follows a Redis or Valkey server, or takes over from it.",
     of_server: true,
+    runs: Runs::Leader,
     ..ADMIN_ROW
 };
 

@@ -80,6 +80,9 @@ fn unwatch(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 }
 
 fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+    if ctx.caller.session.is_source {
+        return crate::replicaof::run_work(ctx);
+    }
     let Some(multi) = ctx.caller.session.take_multi() else {
         return Err(Fault::error("ERR EXEC without MULTI"));
     };

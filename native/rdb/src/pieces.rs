@@ -1,13 +1,51 @@
-//! Large values, in pieces.
+//! Turns a large value into the commands that build it, piece by piece.
 
-use ferric_rdb::file::Key;
-use ferric_rdb::packed::Element;
-use ferric_rdb::{Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState};
-use ferric_resp::Value;
+use crate::file::Key;
+use crate::packed::Element;
+use crate::{Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState};
 
-use super::Failure;
-use super::pipe::Pipe;
-use crate::client::command::{encode, encode_around, put_count, put_word};
+/// Where the commands go.
+pub trait Output {
+    /// What may go wrong.
+    type Error: From<Error>;
+
+    /// Deletes the key before its first piece, or returns false if an existing one is to stay.
+    ///
+    /// # Errors
+    /// The output's own, here and below.
+    fn make_way(&mut self, key: &[u8]) -> Result<bool, Self::Error>;
+
+    /// Takes a command, whose first word is `name`.
+    ///
+    /// # Errors
+    /// The output's own.
+    fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Self::Error>;
+}
+
+/// The words of a command, one behind the other, and where each ends.
+#[derive(Default)]
+struct Words {
+    text: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Words {
+    fn push(&mut self, word: &[u8]) {
+        self.text.extend_from_slice(word);
+        self.ends.push(self.text.len());
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = std::iter::once(0).chain(self.ends.iter().copied());
+        starts.zip(&self.ends).map(|(start, end)| &self.text[start..*end])
+    }
+}
+
+fn encode(words: &[&[u8]]) -> Words {
+    let mut encoded = Words::default();
+    words.iter().for_each(|word| encoded.push(word));
+    encoded
+}
 
 /// Bytes of a piece, and its words. The server syncs each before it reads on, and others wait for the key
 /// while it takes one in.
@@ -15,19 +53,18 @@ const PIECE_BYTES: usize = 256 << 10;
 const PIECE_ELEMENTS: usize = 16 << 10;
 
 /// Writes a value in pieces. Until the first is full, nothing is sent.
-pub(super) struct Pieces<'p> {
-    pipe: &'p mut Pipe,
+pub struct Pieces<'p, O> {
+    output: &'p mut O,
     key: &'p Key,
-    replace: bool,
     state: State,
     /// What a piece is written with.
     command: &'static str,
     /// Words of the piece that is being gathered, and how many they are.
-    words: Vec<u8>,
+    words: Words,
     count: usize,
     /// Whole commands to send behind the pieces, and how many they are: a stream's, and the expiry
     /// of fields.
-    commands: Vec<(&'static str, Vec<u8>)>,
+    commands: Vec<(&'static str, Words)>,
     gathered: usize,
     empty: bool,
     stream: Stream,
@@ -52,15 +89,15 @@ struct Stream {
     consumer: Vec<u8>,
 }
 
-impl<'p> Pieces<'p> {
-    pub(super) fn new(pipe: &'p mut Pipe, key: &'p Key, replace: bool) -> Pieces<'p> {
+impl<'p, O: Output> Pieces<'p, O> {
+    /// A sink for the value of `key`.
+    pub fn new(output: &'p mut O, key: &'p Key) -> Pieces<'p, O> {
         Pieces {
-            pipe,
+            output,
             key,
-            replace,
             state: State::Gathering,
             command: "",
-            words: Vec::new(),
+            words: Words::default(),
             count: 0,
             commands: Vec::new(),
             gathered: 0,
@@ -70,31 +107,34 @@ impl<'p> Pieces<'p> {
     }
 
     /// Whether the value has nothing in it.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.empty
     }
 
     /// Writes what is left, and the expiry; whether the server had the key and has kept it.
-    pub(super) fn finish(mut self) -> Result<bool, Failure> {
+    ///
+    /// # Errors
+    /// The output's.
+    pub fn finish(mut self) -> Result<bool, O::Error> {
         self.send_piece()?;
         if self.key.value_type.shape() == Shape::Stream {
             self.add_state();
             self.send_piece()?;
         }
         if let (State::Writing, Some(time)) = (&self.state, self.key.expiry_ms) {
-            let time = time.to_string();
+            let time = time.max(1).to_string();
             let words = [b"PEXPIREAT", &self.key.name[..], time.as_bytes()];
-            self.pipe.send("PEXPIREAT", &self.key.name, &[&encode(&words)])?;
+            self.output.send("PEXPIREAT", &words)?;
         }
         Ok(self.state == State::Existing)
     }
 
     /// Adds words to the piece, and sends it if it is large enough.
-    fn add(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+    fn add(&mut self, words: &[&[u8]]) -> Result<(), O::Error> {
         for word in words {
             self.gathered += word.len() + size_of::<u64>();
             if self.state != State::Existing {
-                put_word(&mut self.words, word);
+                self.words.push(word);
             }
         }
         self.count += words.len();
@@ -103,53 +143,45 @@ impl<'p> Pieces<'p> {
     }
 
     /// Adds a command of its own, to be sent behind the piece.
-    fn add_command(&mut self, name: &'static str, command: Vec<u8>) {
-        self.gathered += command.len();
+    fn add_command(&mut self, name: &'static str, command: Words) {
+        self.gathered += command.text.len();
         if self.state != State::Existing {
             self.commands.push((name, command));
         }
     }
 
-    fn send_if_large(&mut self) -> Result<(), Failure> {
+    fn send_if_large(&mut self) -> Result<(), O::Error> {
         let elements = self.count.max(self.commands.len());
         let full = elements >= PIECE_ELEMENTS || self.gathered >= PIECE_BYTES;
         if full && self.state != State::Existing { self.send_piece() } else { Ok(()) }
     }
 
     /// Sends what has been gathered.
-    fn send_piece(&mut self) -> Result<(), Failure> {
+    fn send_piece(&mut self) -> Result<(), O::Error> {
         if self.state == State::Gathering {
             self.begin_writing()?;
         }
         let name = &self.key.name;
         if self.state == State::Writing {
             if self.count > 0 {
-                let mut head = Vec::new();
-                put_count(&mut head, self.count + 2);
-                put_word(&mut head, self.command.as_bytes());
-                put_word(&mut head, name);
-                self.pipe.send(self.command, name, &[&head, &self.words])?;
+                let head = [self.command.as_bytes(), name].into_iter();
+                let words: Vec<_> = head.chain(self.words.iter()).collect();
+                self.output.send(self.command, &words)?;
             }
-            for (command, bytes) in &self.commands {
-                self.pipe.send(command, name, &[bytes])?;
+            for (command, words) in &self.commands {
+                self.output.send(command, &words.iter().collect::<Vec<_>>())?;
             }
         }
-        self.words.clear();
+        self.words = Words::default();
         self.commands.clear();
         (self.count, self.gathered) = (0, 0);
         Ok(())
     }
 
     /// Makes way for the key, or finds that the server is to keep its own.
-    fn begin_writing(&mut self) -> Result<(), Failure> {
-        let name = &self.key.name[..];
-        self.state = State::Writing;
-        if self.replace {
-            return self.pipe.send("DEL", name, &[&encode(&[b"DEL", name])]);
-        }
-        if self.pipe.call("EXISTS", &[b"EXISTS", name])? == Value::Integer(1) {
-            self.state = State::Existing;
-        }
+    fn begin_writing(&mut self) -> Result<(), O::Error> {
+        let is_free = self.output.make_way(&self.key.name)?;
+        self.state = if is_free { State::Writing } else { State::Existing };
         Ok(())
     }
 
@@ -164,10 +196,10 @@ impl<'p> Pieces<'p> {
     }
 }
 
-impl Sink for Pieces<'_> {
-    type Error = Failure;
+impl<O: Output> Sink for Pieces<'_, O> {
+    type Error = O::Error;
 
-    fn begin(&mut self, shape: Shape, _len: u64) -> Result<(), Failure> {
+    fn begin(&mut self, shape: Shape, _len: u64) -> Result<(), O::Error> {
         self.command = match shape {
             Shape::String => "SET",
             Shape::List => "RPUSH",
@@ -181,7 +213,7 @@ impl Sink for Pieces<'_> {
         Ok(())
     }
 
-    fn string(&mut self, value: Vec<u8>) -> Result<(), Failure> {
+    fn string(&mut self, value: Vec<u8>) -> Result<(), O::Error> {
         if value.len() <= PIECE_BYTES {
             return self.add(&[&value]);
         }
@@ -189,24 +221,23 @@ impl Sink for Pieces<'_> {
         if self.state == State::Existing {
             return Ok(());
         }
-        let (front, behind) = encode_around(&[b"SET", &self.key.name, &value], 2);
-        self.pipe.send("SET", &self.key.name, &[&front, &value, &behind])
+        self.output.send("SET", &[b"SET", &self.key.name, &value])
     }
 
-    fn element(&mut self, element: &[u8]) -> Result<(), Failure> {
+    fn element(&mut self, element: &[u8]) -> Result<(), O::Error> {
         self.add(&[element])
     }
 
-    fn member(&mut self, member: &[u8]) -> Result<(), Failure> {
+    fn member(&mut self, member: &[u8]) -> Result<(), O::Error> {
         self.add(&[member])
     }
 
-    fn scored(&mut self, member: &[u8], score: f64) -> Result<(), Failure> {
+    fn scored(&mut self, member: &[u8], score: f64) -> Result<(), O::Error> {
         // As few digits as give the same number again.
         self.add(&[format!("{score:e}").as_bytes(), member])
     }
 
-    fn field(&mut self, field: &[u8], value: &[u8], expiry_ms: u64) -> Result<(), Failure> {
+    fn field(&mut self, field: &[u8], value: &[u8], expiry_ms: u64) -> Result<(), O::Error> {
         if expiry_ms > 0 {
             let time = expiry_ms.to_string();
             let key = &self.key.name;
@@ -216,7 +247,7 @@ impl Sink for Pieces<'_> {
         self.add(&[field, value])
     }
 
-    fn entry(&mut self, id: Id, fields: &[(Element<'_>, Element<'_>)]) -> Result<(), Failure> {
+    fn entry(&mut self, id: Id, fields: &[(Element<'_>, Element<'_>)]) -> Result<(), O::Error> {
         let texts: Vec<_> =
             fields.iter().flat_map(|(field, value)| [field.text(), value.text()]).collect();
         let (id, key) = (text(id), self.key);
@@ -226,12 +257,12 @@ impl Sink for Pieces<'_> {
         self.send_if_large()
     }
 
-    fn state(&mut self, state: &StreamState) -> Result<(), Failure> {
+    fn state(&mut self, state: &StreamState) -> Result<(), O::Error> {
         self.stream.state = state.clone();
         Ok(())
     }
 
-    fn group(&mut self, group: &Group) -> Result<(), Failure> {
+    fn group(&mut self, group: &Group) -> Result<(), O::Error> {
         self.stream.group.clone_from(&group.name);
         let (last, key) = (text(group.last), self.key);
         // The server's word for "not known" is -1.
@@ -242,7 +273,7 @@ impl Sink for Pieces<'_> {
         self.send_if_large()
     }
 
-    fn consumer(&mut self, consumer: &Consumer) -> Result<(), Failure> {
+    fn consumer(&mut self, consumer: &Consumer) -> Result<(), O::Error> {
         self.stream.consumer.clone_from(&consumer.name);
         let (group, key) = (&self.stream.group, self.key);
         let words = [&b"XGROUP"[..], b"CREATECONSUMER", &key.name, group, &consumer.name];
@@ -250,7 +281,7 @@ impl Sink for Pieces<'_> {
         self.send_if_large()
     }
 
-    fn pending(&mut self, pending: &Pending) -> Result<(), Failure> {
+    fn pending(&mut self, pending: &Pending) -> Result<(), O::Error> {
         let Stream { group, consumer, .. } = &self.stream;
         let key = self.key;
         let (id, time) = (text(pending.id), pending.delivered_ms.to_string());
@@ -266,7 +297,7 @@ impl Sink for Pieces<'_> {
         true
     }
 
-    fn released(&mut self, pending: &Pending) -> Result<(), Failure> {
+    fn released(&mut self, pending: &Pending) -> Result<(), O::Error> {
         let (id, count) = (text(pending.id), pending.deliveries.to_string());
         let release =
             [b"XNACK", &self.key.name[..], &self.stream.group, b"FAIL", b"IDS", b"1", &id];
@@ -275,7 +306,7 @@ impl Sink for Pieces<'_> {
         self.send_if_large()
     }
 
-    fn idempotence(&mut self, known: &Idempotence) -> Result<(), Failure> {
+    fn idempotence(&mut self, known: &Idempotence) -> Result<(), O::Error> {
         let [duration, max_size, added, duplicates] =
             [known.duration_s, known.max_size, known.added, known.duplicates]
                 .map(|number| number.to_string().into_bytes());
@@ -301,7 +332,7 @@ fn text(id: Id) -> Vec<u8> {
 
 /// Takes a string.
 #[derive(Default)]
-pub(super) struct Text(pub Vec<u8>);
+pub struct Text(pub Vec<u8>);
 
 impl Sink for Text {
     type Error = Error;
@@ -318,11 +349,11 @@ impl Sink for Text {
 
 /// Takes a value and only notices whether it has anything in it.
 #[derive(Default)]
-pub(super) struct Counted(bool);
+pub struct Counted(bool);
 
 impl Counted {
     /// Whether the value has nothing in it.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         !self.0
     }
 }

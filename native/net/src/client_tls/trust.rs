@@ -1,4 +1,4 @@
-//! Which server certificates the tools accept.
+//! Which server certificates our clients accept.
 
 use std::sync::Arc;
 
@@ -25,8 +25,7 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-        let standard =
-            standard.map_err(|_| "found no certificate authority to trust; see --cacert")?;
+        let standard = standard.map_err(|_| "found no certificate authority to trust")?;
         Ok(Trust { standard, trusted })
     }
 }
@@ -96,7 +95,7 @@ mod tests {
     #[test]
     fn a_self_signed_certificate_must_be_trusted_current_and_for_the_host() {
         let (own, namesake) = (self_signed(), self_signed());
-        #[allow(deprecated, reason = "it is the provider that the tools use")]
+        #[allow(deprecated, reason = "it is the provider that the client uses")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let trust = Trust::new(vec![own.clone()], provider).expect("an authority");
         let accepts = |certificate, name: &str, days: u64| {

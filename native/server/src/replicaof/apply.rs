@@ -1,0 +1,438 @@
+//! Runs the source's commands through the executor, a batch at a time.
+//!
+//! A batch is the EXEC of a session in replay mode. Unlike a client's, it also writes the position,
+//! and it is rolled back when a command fails, so that the migration stops just before that one.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+use ferric_commands::table::{CommandEntry, keys_of};
+
+use super::connection::Connection;
+use super::records::{Keys, Link, Position, Records, Source};
+use super::{End, Hooks, State, shown};
+use crate::clients::{Peer, Transport};
+use crate::cold::{self, Keyspace};
+use crate::context::{Args, Context, Fault, Outcome};
+use crate::executor::Next;
+use crate::nested::nested;
+use crate::server::Server;
+use crate::session::Session;
+use crate::transactions::{Multi, Words};
+
+/// A batch locks all shards, so it is kept to about a millisecond of work.
+const MAX_COMMANDS: usize = 512;
+const MAX_BYTES: usize = 1 << 20;
+/// Most bytes of one transaction of the source, which is the engine's limit too.
+const MAX_UNIT_BYTES: usize = 1 << 30;
+/// How long to wait before a batch is tried again that the store could not take.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Lines that one connection logs about what it has skipped.
+const MAX_LOGGED: u64 = 20;
+
+/// Commands in *units*, each of which is applied as a whole or not at all.
+#[derive(Default)]
+pub(super) struct Batch {
+    commands: Multi,
+    units: Vec<Unit>,
+    /// What was left out since the last unit ended.
+    skipped: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Unit {
+    /// The number of commands up to its end, and the source's offset there.
+    end: usize,
+    offset: u64,
+    skipped: u64,
+}
+
+impl Batch {
+    pub(super) fn add(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Result<(), End> {
+        let added = self.commands.add(entry, args, MAX_UNIT_BYTES);
+        added.map_err(|_| End::stopped("a transaction of the source is larger than 1 GiB"))
+    }
+
+    pub(super) fn end_unit(&mut self, offset: u64) {
+        let skipped = std::mem::take(&mut self.skipped);
+        self.units.push(Unit { end: self.commands.len(), offset, skipped });
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.commands.len().max(self.units.len()) >= MAX_COMMANDS
+            || self.commands.bytes() >= MAX_BYTES
+    }
+}
+
+/// The opening of the store that an attempt belongs to. It does not keep the store alive.
+#[derive(Clone)]
+pub(super) struct Store {
+    server: Weak<Server>,
+    state: Arc<State>,
+    /// See [`Position::id`].
+    id: u64,
+    pub directory: PathBuf,
+}
+
+impl Store {
+    /// The server, as long as the attempt is to go on.
+    pub(super) fn get(&self) -> Result<Arc<Server>, End> {
+        let id = self.state.view.lock().records.as_ref().map(|it| it.position.id);
+        let is_open = |server: &Arc<Server>| {
+            let engine = server.engine();
+            !server.is_replaced() && !engine.is_closed() && !engine.follows()
+        };
+        self.server.upgrade().filter(is_open).filter(|_| id == Some(self.id)).ok_or(End::Cancelled)
+    }
+
+    /// The disk space that is left for data; 0 if the store has no directory.
+    pub(super) fn usable_bytes(&self) -> u64 {
+        let server = self.get().ok().filter(|_| !self.directory.as_os_str().is_empty());
+        server.map_or(0, |server| server.engine().spare_disk_bytes())
+    }
+
+    /// Shows a position, unless a command has replaced the records.
+    fn show(&self, position: &Position) {
+        let mut view = self.state.view.lock();
+        if let Some(records) = view.records.as_mut().filter(|it| it.position.id == self.id) {
+            records.position.clone_from(position);
+        }
+    }
+
+    fn connection(&self) -> Option<Arc<Connection>> {
+        self.state.view.lock().connection.clone()
+    }
+}
+
+/// Applies batches, and knows the position that the store has.
+pub(super) struct Applier<'h> {
+    store: Store,
+    source: Arc<Source>,
+    position: Position,
+    session: Session,
+    pub hooks: &'h Hooks,
+    logged: u64,
+}
+
+impl<'h> Applier<'h> {
+    pub(super) fn new(server: &Arc<Server>, records: Records, hooks: &'h Hooks) -> Applier<'h> {
+        let Records { source, position } = records;
+        let (address, transport) = (source.address(), Transport::Embedded);
+        let peer = Peer { address, local: String::new(), transport, loopback: false };
+        // Like the session of another node's client, it is not listed and never forwarded.
+        let mut session = server.connect_remote(server.clients().next_id(), peer);
+        session.forward.is_remote = server.is_clustered();
+        session.set_own_thread(false);
+        session.log_out(server.acl());
+        session.set_replay(Some(server.engine().hold_expiry()));
+        session.is_source = true;
+        session.select(position.db.min(server.databases() - 1));
+        let store = Store {
+            server: Arc::downgrade(server),
+            state: Arc::clone(server.migration()),
+            id: position.id,
+            directory: server.config().options().data_dir.clone().into(),
+        };
+        Applier { store, source: source.into(), position, session, hooks, logged: 0 }
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.store
+    }
+
+    pub(super) fn source(&self) -> &Source {
+        &self.source
+    }
+
+    pub(super) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// Leaves out something that cannot be represented, or stops if that has not been allowed.
+    pub(super) fn skip(&mut self, batch: &mut Batch, name: String, why: String) -> Result<(), End> {
+        if !self.source.is_skipped(&name) {
+            return Err(End::Stopped { name, message: why });
+        }
+        batch.skipped += 1;
+        self.log_skipped(&why);
+        Ok(())
+    }
+
+    fn log_skipped(&mut self, why: &str) {
+        self.logged += 1;
+        match self.logged {
+            ..MAX_LOGGED => log::warn!("migration: skipped: {why}"),
+            MAX_LOGGED => log::warn!("migration: skipped: {why}; further cases are only counted"),
+            _ => {}
+        }
+    }
+
+    /// Stores a position without any command.
+    pub(super) fn record(&mut self, position: Position) -> Result<(), End> {
+        let mut batch = Batch::default();
+        batch.end_unit(position.offset);
+        self.apply(&mut batch, &position)
+    }
+
+    /// Stores and logs why the attempt has ended, unless the last one ended the same way.
+    pub(super) fn record_end(&mut self, end: End) {
+        let (link, blocked_by, error) = match end {
+            _ if self.store.get().is_err() => return,
+            End::Cancelled => return,
+            End::Broken(error) => (Link::Connecting, String::new(), error),
+            End::Stopped { name, message } => (Link::Stopped, name, message),
+        };
+        let (old, address) = (&self.position, self.source.address());
+        if (old.link, &old.error) == (link, &error) {
+            return;
+        }
+        match link {
+            Link::Stopped => log::error!("migration from {address} has stopped: {error}"),
+            _ => log::warn!("migration from {address}: {error}; reconnecting"),
+        }
+        let position = Position { link, blocked_by, error, ..old.clone() };
+        self.store.show(&position);
+        // If it cannot be stored, the next attempt finds the same.
+        let _ = self.record(position);
+    }
+
+    /// Applies the complete units of a batch, and empties it. The store gets `position`, with the
+    /// offset of the last unit that was applied.
+    pub(super) fn apply(&mut self, batch: &mut Batch, position: &Position) -> Result<(), End> {
+        let Batch { mut commands, units, .. } = std::mem::take(batch);
+        let (mut first, mut end, mut skipped) = (0, units.len(), position.skipped);
+        while first < units.len() {
+            let start = first.checked_sub(1).map_or(0, |before| units[before].end);
+            let mut position = Position { offset: units[end - 1].offset, ..position.clone() };
+            position.skipped = skipped + units[first..end].iter().map(|it| it.skipped).sum::<u64>();
+            let work = Work {
+                commands,
+                range: start..units[end - 1].end,
+                source: Arc::clone(&self.source),
+                position,
+                skipped: Vec::new(),
+                outcome: Err(Failure::Cancelled),
+            };
+            let work = self.execute(work)?;
+            commands = work.commands;
+            match work.outcome {
+                Ok(()) => {
+                    work.skipped.iter().for_each(|why| self.log_skipped(why));
+                    (first, end, skipped) = (end, units.len(), work.position.skipped);
+                    self.position = work.position;
+                    self.store.show(&self.position);
+                }
+                Err(Failure::Cancelled) => return Err(End::Cancelled),
+                Err(Failure::Full) => self.wait_for_space()?,
+                // What comes before the failure is applied, and then the failing unit by itself.
+                Err(Failure::Command { at, .. }) if end - first > 1 => {
+                    let failed = at.map(|at| units.partition_point(|unit| unit.end <= at));
+                    end = failed.unwrap_or(first.midpoint(end)).max(first + 1);
+                }
+                Err(Failure::Command { name, message, .. }) => {
+                    self.store.get()?;
+                    return Err(End::Stopped { name, message });
+                }
+            }
+        }
+        if commands.bytes() <= 2 * MAX_BYTES {
+            commands.clear();
+            batch.commands = commands;
+        }
+        Ok(())
+    }
+
+    fn wait_for_space(&mut self) -> Result<(), End> {
+        const FULL: &str = "the disk is full";
+        let connection = self.store.connection().filter(|it| !it.is_draining());
+        if self.position.link != Link::Waiting {
+            log::warn!("migration: {FULL}; waiting for space");
+            (self.position.link, self.position.error) = (Link::Waiting, FULL.into());
+            self.store.show(&self.position);
+        }
+        connection.ok_or_else(|| End::Broken(FULL.into()))?;
+        std::thread::sleep(10 * RETRY_INTERVAL);
+        Ok(())
+    }
+
+    /// Calls the executor until the work is done or has failed.
+    fn execute(&mut self, mut work: Work) -> Result<Work, End> {
+        if let Some(connection) = self.store.connection() {
+            (work.position.lag_bytes, work.position.lag_ms) = connection.spool.lag();
+        }
+        self.session.source_work = Some(Box::new(work));
+        loop {
+            let (server, mut out) = (self.store.get()?, Vec::new());
+            let progress = server.call(&mut self.session, &[b"EXEC"], &mut out, true);
+            (self.hooks.woken)();
+            // A wait that takes long is begun again, after a look at the store.
+            let (sender, receiver) = mpsc::channel();
+            let wake = move || _ = sender.send(());
+            match progress.next {
+                Next::Read if out.starts_with(b"+") => {
+                    return self.session.source_work.take().map(|it| *it).ok_or(End::Cancelled);
+                }
+                Next::Read if out.starts_with(b"-ERR internal") => {
+                    return Err(End::stopped("internal error"));
+                }
+                Next::Read if !out.starts_with(b"-BUSY") => {
+                    return Err(End::Broken(format!("cannot apply commands: {}", shown(&out))));
+                }
+                Next::Again | Next::Long => continue,
+                Next::Cold => server.engine().fetch(progress.missing, Box::new(wake)),
+                Next::Busy => drop(server.engine().wait_room(Box::new(move |_| wake()))),
+                // A script, CLIENT PAUSE or a change of leader is in the way.
+                _ => std::thread::sleep(RETRY_INTERVAL),
+            }
+            drop(server);
+            let _ = receiver.recv_timeout(50 * RETRY_INTERVAL);
+        }
+    }
+
+    /// Has the source told of the present offset as soon as it is committed.
+    pub(super) fn acknowledge(&self, connection: &Arc<Connection>, hurry: bool) -> Result<(), End> {
+        let (server, offset) = (self.store.get()?, self.position.offset);
+        let (engine, weak) = (server.engine(), Arc::downgrade(connection));
+        let written = engine.written();
+        if hurry {
+            engine.sync_soon();
+        }
+        let waiter = move |outcome: Result<_, _>| {
+            weak.upgrade().filter(|_| outcome.is_ok()).inspect(|it| it.acknowledge(offset));
+        };
+        if engine.wait_durable(written, Box::new(waiter)).is_some() && engine.is_durable(written) {
+            connection.acknowledge(offset);
+        }
+        Ok(())
+    }
+}
+
+/// What the source's session is to do in its next EXEC, and what came of it.
+pub(crate) struct Work {
+    commands: Multi,
+    range: Range<usize>,
+    source: Arc<Source>,
+    position: Position,
+    /// The failures that were allowed.
+    skipped: Vec<String>,
+    outcome: Result<(), Failure>,
+}
+
+enum Failure {
+    Cancelled,
+    Full,
+    /// `at` is the number of the command, if one is to blame.
+    Command {
+        at: Option<usize>,
+        name: String,
+        message: String,
+    },
+}
+
+/// EXEC in the source's session.
+///
+/// # Errors
+/// It has to be run again. Any other outcome is left in the work.
+pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
+    ctx.bound(usize::MAX, 0)?;
+    let mut work =
+        ctx.caller.session.source_work.take().ok_or(Fault::error("ERR internal error"))?;
+    let before = ctx.caller.session.checkpoint();
+    let outcome = transact(ctx, &mut work);
+    if matches!(outcome, Ok(Ok(()))) {
+        ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
+    } else {
+        ctx.access.roll_back();
+        ctx.events.truncate(0);
+        ctx.caller.session.restore_checkpoint(before);
+    }
+    let failed = |why: &[u8]| {
+        let message = format!("cannot store the source's writes: {}", shown(why));
+        Err(Failure::Command { at: None, name: String::new(), message })
+    };
+    work.outcome = match outcome {
+        Ok(outcome) => outcome,
+        Err(Fault::Rerun(rerun)) => {
+            ctx.caller.session.source_work = Some(work);
+            return Err(Fault::Rerun(rerun));
+        }
+        Err(Fault::Full) => Err(Failure::Full),
+        Err(Fault::Failed | Fault::Blocked(_)) => Err(Failure::Cancelled),
+        Err(Fault::Error(why)) => failed(why.as_bytes()),
+        Err(Fault::Ended(why)) => failed(why.as_bytes()),
+        Err(Fault::Bytes(why) | Fault::Counted(why)) => failed(&why),
+    };
+    ctx.caller.session.source_work = Some(work);
+    ctx.reply.clear();
+    ctx.reply.ok();
+    Ok(())
+}
+
+fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Failure>, Fault> {
+    let queue = work.commands.queue().enumerate().take(work.range.end).skip(work.range.start);
+    prefetch(ctx, queue.clone().map(|(_, command)| command));
+    ctx.access.begin(None)?;
+    ctx.access.let_transaction_wait();
+    work.skipped.clear();
+    for (at, (entry, words)) in queue {
+        ctx.reply.clear();
+        nested(ctx, entry, &words)?;
+        if let Some(error) = ctx.reply.as_slice().strip_prefix(b"-") {
+            let (name, message) = describe(entry, &words, error);
+            if !work.source.is_skipped(&name) {
+                return Ok(Err(Failure::Command { at: Some(at), name, message }));
+            }
+            work.skipped.push(message);
+        }
+    }
+    let mut position = Position { db: ctx.caller.session.db(), ..work.position.clone() };
+    position.skipped += work.skipped.len() as u64;
+    let keys = Keys::new(ctx.caller.server, ctx.access);
+    // The records' shards are locked, so a takeover comes before this batch or after it.
+    let mut locked = keys.lock(ctx.access)?;
+    if keys.read_position(&mut locked)?.map(|stored| stored.id) != Some(position.id) {
+        return Ok(Err(Failure::Cancelled));
+    }
+    keys.write_position(&mut locked, position.clone())?;
+    drop(locked);
+    ctx.access.commit()?;
+    work.position = position;
+    Ok(Ok(()))
+}
+
+/// Fetches the commands' cold keys, many at a time, before anything is locked.
+fn prefetch<'w>(
+    ctx: &mut Context<'_, '_>,
+    queue: impl Iterator<Item = (&'static CommandEntry, Words<'w>)>,
+) {
+    let mut keyspace = Keyspace { db: ctx.db, shards: ctx.shards };
+    for (entry, words) in queue {
+        if cold::selects(words[0]) {
+            let db = str::from_utf8(words[1]).ok().and_then(|it| it.parse().ok());
+            keyspace.db = db.filter(|db| *db < ctx.caller.server.databases()).unwrap_or(0);
+        }
+        cold::note_command(ctx.access, keyspace, (entry, &words), cold::MAX_KEYS);
+        if ctx.access.is_note_full() {
+            ctx.access.wait_for_missing(0);
+        }
+    }
+    if ctx.access.misses_anything() {
+        ctx.access.wait_for_missing(0);
+    }
+}
+
+/// The name by which a failed command can be skipped, and a message about it.
+fn describe(entry: &CommandEntry, args: Args<'_>, error: &[u8]) -> (String, String) {
+    if entry.full_name == "select" {
+        // Skipping it would send the next commands to another database.
+        let db = shown(args[1]);
+        return (String::new(), format!("the source uses database {db}; raise `databases`"));
+    }
+    let name = entry.full_name.to_ascii_uppercase().replace('|', "-");
+    let key = keys_of(entry, args).unwrap_or_default().first().map(|key| args[key.position]);
+    let key = key.map(|key| format!(" of the key '{}'", shown(key))).unwrap_or_default();
+    let message = format!("{name}{key} has failed: {}", shown(error));
+    (name, message)
+}

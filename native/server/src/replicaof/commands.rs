@@ -1,0 +1,258 @@
+//! REPLICAOF and FERRICSTORE.FOLLOW. They change the records, and the leader's thread acts on them.
+
+use ferric_commands::families::help;
+use ferric_engine::Format;
+use ferric_values::pattern::is_option;
+
+use super::records::{Consent, Data, Keys, Link, Position, Records, SYNTAX, Source};
+use super::status::Field;
+use crate::context::{Args, Context, Fault, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("ferricstore.follow|help", print_help),
+    ("ferricstore.follow|resume", resume),
+    ("ferricstore.follow|start", start),
+    ("ferricstore.follow|status", status),
+    ("ferricstore.follow|stop", stop),
+    ("replicaof", replicaof),
+    ("slaveof", replicaof),
+];
+
+const IN_TRANSACTION: Fault = Fault::error("ERR Command not allowed inside a transaction");
+const NOT_FINALIZED: Fault =
+    Fault::error("ERR a migration needs a finalized cluster; run bin/ferricstore cluster finalize");
+const NOT_EMPTY: Fault = Fault::error("ERR the store is not empty; REPLACE deletes its data");
+const NOT_FOLLOWING: Fault = Fault::error("ERR the store does not follow a source");
+const INCOMPLETE: Fault = Fault::error(
+    "ERR the full sync is incomplete; wait for it, or keep the incomplete data with \
+     FERRICSTORE.FOLLOW STOP FORCE",
+);
+
+/// `REPLICAOF host port` and `REPLICAOF NO ONE`
+fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if is_option(args[1], "no") && is_option(args[2], "one") {
+        return take_over(ctx, false);
+    }
+    let (named, _) = Source::parse(&args[1..])?;
+    let (login, mut is_known) = (ctx.caller.server.config().changed_source_login(), false);
+    change(ctx, |records| {
+        let Records { mut source, mut position } = records.unwrap_or_else(|| fresh(named.clone()));
+        let is_same = position.id != 0 && has_address_of(&source, &named);
+        is_known = is_same && position.link != Link::Stopped;
+        if !is_same {
+            position.consent = Consent::Anything;
+        }
+        (source.host, source.port) = (named.host, named.port);
+        add_login(&mut source, login);
+        Ok((!is_known).then_some(Records { source, position }))
+    })?;
+    ctx.reply.simple(if is_known { "OK Already connected to specified master" } else { "OK" });
+    Ok(())
+}
+
+/// `FERRICSTORE.FOLLOW START host port [option ...]`
+fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (mut source, replace) = Source::parse(&args[2..])?;
+    add_login(&mut source, ctx.caller.server.config().changed_source_login());
+    ctx.bound(usize::MAX, 0)?;
+    let is_empty = super::snapshot::holdings(ctx.caller.server, ctx.access)? == (0, 0);
+    change(ctx, |records| {
+        let Records { source: old, mut position } = match records {
+            None if !is_empty && !replace => return Err(NOT_EMPTY),
+            records => records.unwrap_or_else(|| fresh(source.clone())),
+        };
+        let is_same = position.id != 0 && has_address_of(&old, &source);
+        if replace || !is_same {
+            position.consent = if replace { Consent::Anything } else { Consent::Nothing };
+        }
+        let skips = std::mem::replace(&mut source.skips, old.skips.clone());
+        skips.into_iter().for_each(|name| source.skip(name));
+        // Watching a migration again must not cost a full sync.
+        let is_connected = !matches!(position.link, Link::Connecting | Link::Stopped);
+        let is_known = is_same && old == source && is_connected;
+        Ok((!is_known).then_some(Records { source, position }))
+    })?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `FERRICSTORE.FOLLOW RESUME [RESYNC] [SKIP name ...]`
+fn resume(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    change(ctx, |records| {
+        let Records { mut source, mut position } = records.ok_or(NOT_FOLLOWING)?;
+        let mut options = args[2..].iter();
+        while let Some(option) = options.next() {
+            if is_option(option, "SKIP") {
+                source.skip(options.next().ok_or(SYNTAX)?.to_vec());
+            } else if is_option(option, "RESYNC") {
+                position.consent = Consent::Anything;
+                if position.data == Data::Copy {
+                    position.data = Data::Mixed;
+                }
+            } else {
+                return Err(SYNTAX);
+            }
+        }
+        Ok(Some(Records { source, position }))
+    })?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `FERRICSTORE.FOLLOW STOP [FORCE]`
+fn stop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    match args[2..] {
+        [] => take_over(ctx, false),
+        [option] if is_option(option, "FORCE") => take_over(ctx, true),
+        _ => Err(SYNTAX),
+    }
+}
+
+/// Applies what has been received, ends the migration and accepts writes.
+fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
+    let server = ctx.caller.server;
+    if !server.engine().has_source() {
+        // Another client's takeover may not be committed yet.
+        ctx.access.depend_on_tail();
+        ctx.reply.ok();
+        return Ok(());
+    }
+    if ctx.access.is_in_transaction() {
+        return Err(IN_TRANSACTION);
+    }
+    let status = server.migration_status();
+    let position = status.map(|it| it.position).unwrap_or_default();
+    let is_complete = matches!(position.data, Data::Own | Data::Copy);
+    // Whoever ends a stopped migration has been told what is missing.
+    if !is_complete && !is_forced && position.link != Link::Stopped {
+        return Err(INCOMPLETE);
+    }
+    if position.data == Data::Copy && !is_forced {
+        ctx.caller.job(|_, done| server.migration().drain(done))?;
+    }
+    let limit = server.config().eviction().limit();
+    let is_too_large = limit != 0 && ctx.access.exceeds(limit);
+    let keys = Keys::new(server, ctx.access);
+    ctx.access.set_adds_data(false);
+    let mut locked = keys.lock(ctx.access)?;
+    keys.write(&mut locked, None)?;
+    server.engine().set_has_source(false);
+    server.migration().publish(None);
+    drop(locked);
+    log::info!("migration: taking over at the source's offset {}", position.offset);
+    if !is_complete {
+        log::warn!("migration: the full sync was incomplete, so keys are missing or outdated");
+    } else if matches!(position.link, Link::Stopped | Link::Waiting) {
+        log::warn!("migration: the source's later writes are missing: {}", position.error);
+    }
+    if is_too_large {
+        log::warn!("migration: the data exceeds maxmemory, which applies from now on");
+    }
+    await_sync(ctx);
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// Stores the records that `edit` returns, if any, and has the leader connect again.
+fn change(
+    ctx: &mut Context<'_, '_>,
+    edit: impl FnOnce(Option<Records>) -> Result<Option<Records>, Fault>,
+) -> Outcome {
+    let server = ctx.caller.server;
+    if ctx.access.is_in_transaction() {
+        return Err(IN_TRANSACTION);
+    }
+    if server.is_clustered() && ctx.access.format() < Format::V5 {
+        return Err(NOT_FINALIZED);
+    }
+    let keys = Keys::new(server, ctx.access);
+    let mut locked = keys.lock(ctx.access)?;
+    let Some(Records { source, position }) = edit(keys.read(&mut locked)?)? else { return Ok(()) };
+    let position = Position { id: fastrand::u64(1..), ..position.with_link(Link::Connecting) };
+    let (address, records) = (source.address(), Records { source, position });
+    keys.write(&mut locked, Some(records.clone()))?;
+    server.engine().set_has_source(true);
+    server.migration().publish(Some(records));
+    drop(locked);
+    // Those that wait to pop something get READONLY.
+    server.blocked().recall_all();
+    log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
+    await_sync(ctx);
+    Ok(())
+}
+
+/// A takeover that a crash undid would let the source overwrite what clients have written since.
+fn await_sync(ctx: &mut Context<'_, '_>) {
+    ctx.caller.session.running.sync = true;
+    ctx.caller.server.engine().sync_soon();
+}
+
+fn fresh(source: Source) -> Records {
+    Records { source, position: Position::default() }
+}
+
+fn has_address_of(one: &Source, other: &Source) -> bool {
+    one.host.eq_ignore_ascii_case(&other.host) && one.port == other.port
+}
+
+/// A login from CONFIG SET would be lost in a restart or a failover, so the record keeps it.
+fn add_login(source: &mut Source, [user, password]: [Option<Vec<u8>>; 2]) {
+    if source.password.is_none() {
+        (source.user, source.password) = (source.user.take().or(user), password);
+    }
+}
+
+/// Passes `masteruser` and `masterauth` of a CONFIG SET on to a running migration. They apply to
+/// its next connection.
+///
+/// # Errors
+/// The record cannot be written now.
+pub(crate) fn store_login(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
+    let server = ctx.caller.server;
+    let value = |name| pairs.iter().find(|it| is_option(it.0, name)).map(|it| it.1.to_vec());
+    let (user, password) = (value("masteruser"), value("masterauth"));
+    if user.is_none() && password.is_none() || !server.is_read_only() {
+        return Ok(());
+    }
+    let keys = Keys::new(server, ctx.access);
+    let mut locked = keys.lock(ctx.access)?;
+    let Some(mut records) = keys.read(&mut locked)? else { return Ok(()) };
+    let source = &mut records.source;
+    (source.user, source.password) =
+        (user.or(source.user.take()), password.or(source.password.take()));
+    keys.write(&mut locked, Some(records))
+}
+
+/// `FERRICSTORE.FOLLOW STATUS`
+fn status(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let Some(status) = ctx.caller.server.migration_status() else {
+        ctx.reply.null();
+        return Ok(());
+    };
+    let fields = status.fields();
+    ctx.reply.map(fields.len());
+    for (name, value) in fields {
+        ctx.reply.bulk_str(name);
+        match value {
+            Field::Text(text) => ctx.reply.bulk_str(&text),
+            Field::Number(number) => ctx.reply.integer(number as i64),
+        }
+    }
+    Ok(())
+}
+
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let lines = [
+        "START <host> <port> [USER <name>] [PASSWORD <password>] [TLS] [CACERT <pem>]",
+        "      [CERT <pem>] [KEY <pem>] [SNI <name>] [SKIP <name> ...] [REPLACE]",
+        "    Follow a Redis or Valkey server. Without REPLACE, the store must be empty.",
+        "STATUS",
+        "    Return the state, progress and lag, or nil if the store follows no server.",
+        "RESUME [RESYNC] [SKIP <name> ...]",
+        "    Continue a stopped migration. RESYNC copies the source again, whatever it contains.",
+        "    SKIP leaves out the types and commands of that name that cannot be applied.",
+        "STOP [FORCE]",
+        "    Take over, as REPLICAOF NO ONE does. FORCE does so at once, even during a full sync.",
+    ];
+    help(ctx.reply, "FERRICSTORE.FOLLOW", &lines)
+}

@@ -1,0 +1,220 @@
+//! The socket to the source, and the two threads that keep it busy while commands are applied.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use ferric_config::text;
+use parking_lot::{Condvar, Mutex};
+
+use super::apply::{Applier, Store};
+use super::records::{Source, encode};
+use super::spool::{Input, Spool, Writer};
+use super::{End, Halves};
+use crate::config::Config;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Redis's `repl-timeout`. A source sends something at least every ten seconds.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A diskless source sends no commands until it has an acknowledgement after its snapshot.
+const ACK_INTERVAL: Duration = Duration::from_millis(200);
+const READ_SIZE: usize = 256 << 10;
+const MAX_PEM_BYTES: u64 = 4 << 20;
+
+/// How to secure a connection. Certificates and the key are PEM texts.
+pub struct Tls {
+    /// The name that the source's certificate must have.
+    pub name: String,
+    /// Without them, those of the system are trusted.
+    pub authorities: Option<Vec<u8>>,
+    /// The client's certificate.
+    pub certificate: Option<Vec<u8>>,
+    /// Its key, unless that is in the same text.
+    pub key: Option<Vec<u8>>,
+}
+
+impl Tls {
+    /// What the migration was given, or else the files that Redis would use.
+    fn of(source: &Source, config: &Config) -> Result<Option<Tls>, String> {
+        if !source.is_tls && config.tunables().tls_replication.get() == 0 {
+            return Ok(None);
+        }
+        let file = |parameter| read_pem(parameter, &config.text(parameter));
+        let (certificate, key) = if source.certificate.is_some() {
+            (source.certificate.clone(), source.key.clone())
+        } else if let Some(certificate) = file("tls-client-cert-file")? {
+            (Some(certificate), file("tls-client-key-file")?)
+        } else {
+            let is_usable = |key: &Vec<u8>| memchr::memmem::find(key, b"ENCRYPTED").is_none();
+            file("tls-cert-file")?.zip(file("tls-key-file")?.filter(is_usable)).unzip()
+        };
+        let authorities = match &source.authorities {
+            None => file("tls-ca-cert-file")?,
+            given => given.clone(),
+        };
+        let name = source.server_name.as_deref().unwrap_or(source.host.as_bytes());
+        Ok(Some(Tls { name: String::from_utf8_lossy(name).into(), authorities, certificate, key }))
+    }
+}
+
+fn read_pem(parameter: &str, path: &str) -> Result<Option<Vec<u8>>, String> {
+    if path.is_empty() {
+        return Ok(None);
+    }
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path);
+    let read = file.and_then(|file| file.take(MAX_PEM_BYTES).read_to_end(&mut bytes));
+    let text = read.map_err(|error| error.to_string()).and_then(|_| text::decode(&bytes));
+    text.map(|text| Some(text.into())).map_err(|why| format!("cannot read {parameter}: {why}"))
+}
+
+pub(super) struct Connection {
+    socket: TcpStream,
+    writer: Mutex<Box<dyn Write + Send>>,
+    pub spool: Spool,
+    acks: Mutex<Acks>,
+    acks_changed: Condvar,
+    /// A takeover waits for what is in the spool.
+    is_draining: AtomicBool,
+}
+
+#[derive(Default)]
+struct Acks {
+    /// The committed offset, once the source has accepted this replica.
+    offset: Option<u64>,
+    is_cancelled: bool,
+}
+
+impl Connection {
+    /// Also returns the half that [`Connection::run`] reads from.
+    pub(super) fn open(
+        applier: &Applier<'_>,
+    ) -> Result<(Arc<Connection>, Box<dyn Read + Send>), End> {
+        let source = applier.source();
+        let tls = Tls::of(source, applier.store().get()?.config()).map_err(End::Broken)?;
+        let socket =
+            connect(source).map_err(|why| End::Broken(format!("cannot connect: {why}")))?;
+        socket.set_nodelay(true)?;
+        socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
+        socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        let (reader, writer): Halves = match &tls {
+            Some(tls) => (applier.hooks.secure)(&socket, tls).map_err(End::Broken)?,
+            None => (Box::new(socket.try_clone()?), Box::new(socket.try_clone()?)),
+        };
+        socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+        let connection = Connection {
+            socket,
+            writer: Mutex::new(writer),
+            spool: Spool::new(),
+            acks: Mutex::default(),
+            acks_changed: Condvar::new(),
+            is_draining: AtomicBool::new(false),
+        };
+        Ok((Arc::new(connection), reader))
+    }
+
+    /// Receives and acknowledges in the background while `consume` runs.
+    pub(super) fn run(
+        &self,
+        reader: Box<dyn Read + Send>,
+        store: &Store,
+        consume: impl FnOnce(&mut Input<'_>) -> Result<std::convert::Infallible, End>,
+    ) -> End {
+        /// Ends the threads, also after a panic.
+        struct Cancel<'c>(&'c Connection);
+        impl Drop for Cancel<'_> {
+            fn drop(&mut self) {
+                self.0.cancel();
+            }
+        }
+        let thread = |name: &str| std::thread::Builder::new().name(name.into());
+        let Err(end) = std::thread::scope(|scope| {
+            let _cancel = Cancel(self);
+            thread("ferric-receive").spawn_scoped(scope, || self.receive(reader, store))?;
+            thread("ferric-ack").spawn_scoped(scope, || self.send_acks(store))?;
+            consume(&mut Input::new(&self.spool))
+        });
+        end
+    }
+
+    pub(super) fn send<W: AsRef<[u8]>>(&self, words: &[W]) -> io::Result<()> {
+        self.writer.lock().write_all(&encode(words))
+    }
+
+    /// Tells the source, from now on, that this much is committed.
+    pub(super) fn acknowledge(&self, offset: u64) {
+        let mut acks = self.acks.lock();
+        acks.offset = acks.offset.max(Some(offset));
+        self.acks_changed.notify_all();
+    }
+
+    /// Lets the spool run empty.
+    pub(super) fn stop_receiving(&self) {
+        self.is_draining.store(true, Relaxed);
+        // It fails only if the connection has ended already.
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Relaxed)
+    }
+
+    pub(super) fn cancel(&self) {
+        self.spool.end("the connection was cancelled".into());
+        self.stop_receiving();
+        self.acks.lock().is_cancelled = true;
+        self.acks_changed.notify_all();
+    }
+
+    fn receive(&self, mut reader: Box<dyn Read + Send>, store: &Store) {
+        let mut writer = Writer::new(&self.spool, store.directory.clone());
+        let mut buffer = vec![0; READ_SIZE];
+        let reason = loop {
+            match reader.read(&mut buffer) {
+                Ok(0) => break "the source has closed the connection".to_owned(),
+                Ok(count) if writer.push(&buffer[..count], || store.usable_bytes()) => {}
+                Ok(_) => return,
+                Err(error) => match error.kind() {
+                    ErrorKind::Interrupted => {}
+                    ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                        break format!("the source has been silent for {SILENCE_TIMEOUT:?}");
+                    }
+                    _ => break format!("the connection has failed: {error}"),
+                },
+            }
+        };
+        self.spool.end(reason);
+    }
+
+    /// Acknowledges every commit at once: a source whose clients are paused does not ask. This
+    /// thread also notices when the store is gone while the source is quiet.
+    fn send_acks(&self, store: &Store) {
+        let mut sent = None;
+        loop {
+            let mut acks = self.acks.lock();
+            let is_idle = |acks: &mut Acks| acks.offset == sent && !acks.is_cancelled;
+            self.acks_changed.wait_while_for(&mut acks, is_idle, ACK_INTERVAL);
+            sent = acks.offset;
+            let is_cancelled = acks.is_cancelled;
+            drop(acks);
+            if is_cancelled || store.get().is_err() {
+                return self.cancel();
+            }
+            if let Some(offset) = sent.map(|offset| offset.to_string()) {
+                // The receiving thread reports a broken connection. FACK is for WAITAOF.
+                let _ = self.send(&["REPLCONF", "ACK", &offset, "FACK", &offset]);
+            }
+        }
+    }
+}
+
+fn connect(source: &Source) -> io::Result<TcpStream> {
+    let mut outcome = Err(ErrorKind::NotFound.into());
+    for address in (source.host.as_str(), source.port).to_socket_addrs()? {
+        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+    }
+    outcome
+}

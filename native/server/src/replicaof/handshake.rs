@@ -1,0 +1,141 @@
+//! From a new connection to the source's answer to PSYNC.
+
+use std::io::{BufRead, Read};
+
+use super::apply::Applier;
+use super::connection::Connection;
+use super::records::{Consent, Data, Link, Position};
+use super::spool::Input;
+use super::{End, shown};
+
+/// The longest reply that is expected.
+const MAX_REPLY: u64 = 1 << 20;
+
+/// The source is about to send a snapshot.
+pub(super) struct FullSync {
+    pub replication_id: String,
+    pub offset: u64,
+    /// How many keys it has, if it tells.
+    pub keys: Option<u64>,
+}
+
+/// Returns `None` if the source continues its command stream at the store's offset.
+pub(super) fn run(
+    applier: &mut Applier<'_>,
+    connection: &Connection,
+    input: &mut Input<'_>,
+) -> Result<Option<FullSync>, End> {
+    let server = applier.store().get()?;
+    let (source, port) = (applier.source(), server.config().options().port.to_string());
+    let [user, password] = server.config().source_login();
+    drop(server);
+    let user = source.user.clone().unwrap_or(user);
+    let password = source.password.clone().unwrap_or(password);
+    let mut ask = |words: &[&[u8]]| {
+        connection.send(words)?;
+        reply(input)
+    };
+    if !password.is_empty() || !user.is_empty() {
+        let words = [&b"AUTH"[..], &user, &password];
+        let words = if user.is_empty() { &[words[0], words[2]][..] } else { &words };
+        // An error about an unknown command would quote the password.
+        ask(words)?.map_err(|why| refusal("the login", why.split(", with args").next()))?;
+    }
+    // A user for replication may be allowed nothing but REPLCONF and PSYNC.
+    let info = ask(&[b"INFO"])?.ok();
+    let info = info.as_deref();
+    if field(info, "ferricstore_version").is_some() {
+        return Err(End::stopped("the source is a FerricStore server, not Redis or Valkey"));
+    }
+    if field(info, "redis_mode").or(field(info, "server_mode")) == Some("sentinel") {
+        return Err(End::stopped("the source is a Sentinel; follow the master that it names"));
+    }
+    let cluster = ask(&[b"CLUSTER", b"INFO"])?.ok();
+    let shards = field(cluster.as_deref(), "cluster_size");
+    let is_shard = shards.map_or(field(info, "cluster_enabled") == Some("1"), |it| it != "1");
+    if is_shard && !source.is_skipped("other-shards") {
+        let message = "the source is a node of a Redis Cluster, and has only its own shard's keys";
+        return Err(End::Stopped { name: "other-shards".into(), message: message.into() });
+    }
+    // As in Redis, a source need not understand these.
+    let _ = ask(&[b"REPLCONF", b"listening-port", port.as_bytes()])?;
+    let _ = ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
+    let position = applier.position().clone();
+    let (id, next) = match position.data {
+        Data::Copy => (position.replication_id.as_str(), (position.offset + 1).to_string()),
+        _ => ("?", "-1".to_owned()),
+    };
+    let answer = ask(&[b"PSYNC", id.as_bytes(), next.as_bytes()])?;
+    let answer = answer.map_err(|why| refusal("PSYNC", Some(&why)))?;
+    let is_id = |id: &str| id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let replication_id = match answer.split(' ').collect::<Vec<_>>()[..] {
+        ["FULLRESYNC", id, offset] if is_id(id) => {
+            let offset = offset.parse::<i64>().ok().and_then(|it| it.try_into().ok());
+            let offset = offset.ok_or_else(|| unexpected(answer.as_bytes()))?;
+            return Ok(Some(FullSync { replication_id: id.into(), offset, keys: info.map(keys) }));
+        }
+        ["CONTINUE"] if position.data == Data::Copy => id.to_owned(),
+        // After its own failover or restart, the source has another ID for the same history.
+        ["CONTINUE", id] if position.data == Data::Copy && is_id(id) => id.to_owned(),
+        _ => return Err(unexpected(answer.as_bytes())),
+    };
+    log::info!("migration: continuing at the source's offset {}", position.offset);
+    let (partial_syncs, position) =
+        (position.partial_syncs + 1, position.with_link(Link::Streaming));
+    applier.record(Position {
+        replication_id,
+        partial_syncs,
+        consent: Consent::Similar,
+        ..position
+    })?;
+    Ok(None)
+}
+
+fn refusal(what: &str, why: Option<&str>) -> End {
+    End::Broken(format!("the source refused {what}: {}", shown(why.unwrap_or("").as_bytes())))
+}
+
+pub(super) fn unexpected(reply: &[u8]) -> End {
+    End::Broken(format!("unexpected reply from the source: {}", shown(reply)))
+}
+
+/// The next line, without the empty ones with which a source keeps the connection alive.
+pub(super) fn line(input: &mut Input<'_>) -> Result<Vec<u8>, End> {
+    loop {
+        let mut line = Vec::new();
+        input.take(MAX_REPLY).read_until(b'\n', &mut line)?;
+        match line.trim_ascii_end() {
+            _ if !line.ends_with(b"\n") => return Err(unexpected(&line)),
+            [] => {}
+            text => return Ok(text.to_vec()),
+        }
+    }
+}
+
+/// A string, or the text of an error.
+fn reply(input: &mut Input<'_>) -> Result<Result<String, String>, End> {
+    let line = line(input)?;
+    let text = String::from_utf8_lossy(&line[1..]).into_owned();
+    match (line[0], text.parse::<u64>()) {
+        (b'+', _) => Ok(Ok(text)),
+        (b'-', _) => Ok(Err(text)),
+        (b'$', Ok(len @ ..MAX_REPLY)) => {
+            let mut bytes = Vec::new();
+            input.take(len + 2).read_to_end(&mut bytes)?;
+            Ok(Ok(String::from_utf8_lossy(&bytes).into_owned()))
+        }
+        _ => Err(unexpected(&line)),
+    }
+}
+
+fn field<'i>(info: Option<&'i str>, name: &str) -> Option<&'i str> {
+    info?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+fn keys(info: &str) -> u64 {
+    let count = |line: &str| {
+        let (_, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+        rest.split(',').next()?.parse::<u64>().ok()
+    };
+    info.lines().filter_map(count).fold(0, u64::saturating_add)
+}

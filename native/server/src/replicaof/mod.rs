@@ -1,0 +1,226 @@
+//! Live migration: the store follows a Redis or Valkey server, its *source*, as a replica would.
+//!
+//! ```text
+//!  source ─► reader thread ─► spool ─► snapshot, stream ─► apply ─► executor ─► log
+//!     ▲                                                                          │
+//!     └──────────────── acknowledging thread ◄──────────── committed offset ◄────┘
+//! ```
+//!
+//! Everything that a migration needs is in two [records] of the store. Commands only change them,
+//! and the thread of whichever node leads does what they say. Each batch of the source's commands
+//! is one transaction with the new position, so a restart or a failover applies nothing twice.
+
+mod apply;
+mod commands;
+mod connection;
+mod handshake;
+mod records;
+mod snapshot;
+mod spool;
+mod status;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+pub(crate) use apply::{Work, run_work};
+pub(crate) use commands::{FUNCTIONS, store_login};
+pub use connection::Tls;
+pub(crate) use status::as_replica;
+pub use status::{Field, Status};
+
+use crate::job::Done;
+use crate::opening::Current;
+use crate::server::Server;
+use apply::Applier;
+use connection::Connection;
+use records::{Link, Records};
+
+/// The reply to a client's write.
+pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+
+/// How often a node without a link looks at the records, and the first delay between two attempts.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The two directions of a connection.
+pub type Halves = (Box<dyn Read + Send>, Box<dyn Write + Send>);
+
+/// What the program around the server provides.
+pub struct Hooks {
+    /// Completes a TLS handshake as the client.
+    pub secure: fn(&TcpStream, &Tls) -> Result<Halves, String>,
+    /// Called on the migration's thread after it may have woken clients.
+    pub woken: Box<dyn Fn() + Send + Sync>,
+}
+
+/// Why an attempt to follow the source has ended.
+#[derive(Debug, PartialEq, Eq)]
+enum End {
+    /// The records have changed, or this opening of the store is over.
+    Cancelled,
+    /// Another attempt may succeed.
+    Broken(String),
+    /// An operator has to decide. `name` is what `SKIP` takes, or empty if nothing can be skipped.
+    Stopped { name: String, message: String },
+}
+
+impl End {
+    fn stopped(message: impl Into<String>) -> End {
+        End::Stopped { name: String::new(), message: message.into() }
+    }
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> End {
+        End::Broken(error.to_string())
+    }
+}
+
+impl From<ferric_rdb::Error> for End {
+    fn from(error: ferric_rdb::Error) -> End {
+        match error {
+            ferric_rdb::Error::Io(error) => error.into(),
+            error => End::stopped(format!("cannot read the source's snapshot: {error}")),
+        }
+    }
+}
+
+/// What a node knows about its migration without reading the store.
+#[derive(Default)]
+pub(crate) struct State {
+    view: Mutex<View>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct View {
+    records: Option<Records>,
+    connection: Option<Arc<Connection>>,
+    /// Takeovers that wait for the end of that connection.
+    waiting: Vec<Done>,
+}
+
+impl State {
+    /// To be called while the records are locked, so that an older state never replaces a newer.
+    fn publish(&self, records: Option<Records>) {
+        let mut view = self.view.lock();
+        let id = |records: &Option<Records>| records.as_ref().map(|it| it.position.id);
+        if id(&view.records) != id(&records) {
+            view.connection.iter().for_each(|connection| connection.cancel());
+            self.changed.notify_all();
+        }
+        view.records = records;
+    }
+
+    /// Stops receiving, and calls `done` once everything received so far is applied.
+    fn drain(&self, done: Done) {
+        let mut view = self.view.lock();
+        match &view.connection {
+            Some(connection) => {
+                connection.stop_receiving();
+                view.waiting.push(done);
+            }
+            None => {
+                drop(view);
+                done(Ok(()));
+            }
+        }
+    }
+
+    fn forget_connection(&self) {
+        let mut view = self.view.lock();
+        view.connection = None;
+        let waiting = std::mem::take(&mut view.waiting);
+        drop(view);
+        waiting.into_iter().for_each(|done| done(Ok(())));
+    }
+
+    /// Waits for `delay`, or until a command has changed the records that had this ID.
+    fn wait(&self, id: Option<u64>, delay: Duration) {
+        let is_same = |view: &mut View| view.records.as_ref().map(|it| it.position.id) == id;
+        self.changed.wait_while_for(&mut self.view.lock(), is_same, delay);
+    }
+}
+
+impl Server {
+    /// Starts the thread that carries out migrations, also one that the store was in the middle of.
+    /// It ends with the server. In a cluster, call it after [`Server::set_gate`].
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn run_migrations(self: &Arc<Server>, hooks: Hooks) -> io::Result<()> {
+        records::load(self);
+        let current = self.current();
+        let thread = std::thread::Builder::new().name("ferric-source".into());
+        thread.spawn(move || supervise(&current, &hooks)).map(drop)
+    }
+
+    /// Whether clients' writes are refused. A cluster's follower leaves that to its leader, which
+    /// may know of a takeover sooner.
+    #[inline]
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.engine().has_source() && self.serves()
+    }
+}
+
+fn supervise(current: &Current, hooks: &Hooks) {
+    let mut delay = POLL_INTERVAL;
+    while let Some(server) = current.get() {
+        if server.engine().is_closed() && !server.is_clustered() {
+            return;
+        }
+        let (state, records) = (Arc::clone(server.migration()), records::load(&server));
+        let id = records.as_ref().map(|it| it.position.id);
+        let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());
+        let applier = records.map(|records| Applier::new(&server, records, hooks));
+        // A closed store's memory is freed by whoever lets go of it last.
+        drop(server);
+        let may_hurry = applier.is_none_or(|applier| attempt(applier, &state));
+        (hooks.woken)();
+        delay = if may_hurry { POLL_INTERVAL } else { MAX_RETRY_DELAY.min(2 * delay) };
+        state.wait(id, delay);
+    }
+}
+
+/// Follows the source until something ends that. Returns false if the next attempt is to wait.
+fn attempt(mut applier: Applier<'_>, state: &State) -> bool {
+    let end = catch_unwind(AssertUnwindSafe(|| follow(&mut applier, state)));
+    let end = end.unwrap_or_else(|_| End::stopped("internal error"));
+    let may_hurry = end == End::Cancelled || applier.position().link == Link::Streaming;
+    if state.view.lock().waiting.is_empty() || matches!(end, End::Stopped { .. }) {
+        applier.record_end(end);
+    }
+    state.forget_connection();
+    may_hurry
+}
+
+fn follow(applier: &mut Applier<'_>, state: &State) -> End {
+    let (connection, reader) = match Connection::open(applier) {
+        Ok(opened) => opened,
+        Err(end) => return end,
+    };
+    state.view.lock().connection = Some(Arc::clone(&connection));
+    let store = applier.store().clone();
+    connection.run(reader, &store, |input| {
+        applier.store().get()?;
+        if let Some(sync) = handshake::run(applier, &connection, input)? {
+            snapshot::load(applier, &connection, input, sync)?;
+        }
+        Err(stream::apply(applier, &connection, input))
+    })
+}
+
+/// Bytes from the source as a short line of text.
+fn shown(bytes: &[u8]) -> String {
+    const MAX_SHOWN: usize = 200;
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_SHOWN)]);
+    text.trim_end().replace(char::is_control, "?")
+}

@@ -1,0 +1,351 @@
+//! The two records of a migration, in the reserved key space.
+//!
+//! `source` says whom to follow, in the arguments of `FERRICSTORE.FOLLOW START`. While it exists,
+//! the engine holds expiry. `source/position` says how far the store is, and is written with every
+//! batch. Both are RESP arrays of strings.
+
+use ferric_commands::slot;
+use ferric_engine::{Access, Key, Locked, Op, SOURCE_KEY};
+use ferric_resp::{Encoder, Protocol, Value};
+use ferric_values::pattern::{is_option, matches_ignoring_case};
+use ferric_values::string;
+
+use crate::context::{Args, Fault, Outcome};
+use crate::server::Server;
+
+const POSITION_KEY: &[u8] = b"source/position";
+
+/// Bounds the record, and so the number of names to skip.
+const MAX_SOURCE_BYTES: usize = 1 << 20;
+
+pub(super) const SYNTAX: Fault = Fault::error("ERR syntax error");
+const UNREADABLE: Fault =
+    Fault::error("ERR the migration's state is unreadable; end it with REPLICAOF NO ONE");
+
+/// Whom to follow. What is not given here comes from the node's settings.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Source {
+    pub host: String,
+    pub port: u16,
+    pub user: Option<Vec<u8>>,
+    pub password: Option<Vec<u8>>,
+    pub is_tls: bool,
+    /// PEM texts.
+    pub authorities: Option<Vec<u8>>,
+    pub certificate: Option<Vec<u8>>,
+    pub key: Option<Vec<u8>>,
+    pub server_name: Option<Vec<u8>>,
+    /// Patterns for the names of what may be left out.
+    pub skips: Vec<Vec<u8>>,
+}
+
+impl Source {
+    /// Parses `host port [option ...]`. Also returns whether `REPLACE` is among the options.
+    pub(super) fn parse(args: Args<'_>) -> Result<(Source, bool), Fault> {
+        let [host, port, options @ ..] = args else { return Err(SYNTAX) };
+        let port = str::from_utf8(port).ok().and_then(|it| it.parse().ok()).filter(|it| *it != 0);
+        let port = port.ok_or(Fault::error("ERR Invalid master port"))?;
+        if !(1..256).contains(&host.len()) || !host.iter().all(u8::is_ascii_graphic) {
+            return Err(Fault::error("ERR Invalid master host"));
+        }
+        let host = String::from_utf8_lossy(host).trim_matches(['[', ']']).to_owned();
+        let (mut source, mut replace) = (Source { host, port, ..Source::default() }, false);
+        let mut options = options.iter();
+        while let Some(option) = options.next() {
+            let mut value = || options.next().map(|value| value.to_vec()).ok_or(SYNTAX);
+            if is_option(option, "REPLACE") {
+                replace = true;
+            } else if is_option(option, "TLS") {
+                source.is_tls = true;
+            } else if is_option(option, "SKIP") {
+                source.skip(value()?);
+            } else {
+                let field = source.fields().into_iter().find(|it| is_option(option, it.0));
+                *field.ok_or(SYNTAX)?.1 = Some(value()?);
+            }
+        }
+        source.is_tls |= source.fields()[2..].iter().any(|(_, value)| value.is_some());
+        if source.key.is_some() && source.certificate.is_none() {
+            return Err(Fault::error("ERR KEY needs CERT"));
+        }
+        Ok((source, replace))
+    }
+
+    fn fields(&mut self) -> [(&'static str, &mut Option<Vec<u8>>); 6] {
+        [
+            ("USER", &mut self.user),
+            ("PASSWORD", &mut self.password),
+            ("CACERT", &mut self.authorities),
+            ("CERT", &mut self.certificate),
+            ("KEY", &mut self.key),
+            ("SNI", &mut self.server_name),
+        ]
+    }
+
+    fn encode(mut self) -> Vec<u8> {
+        let mut words = vec![self.host.clone().into_bytes(), self.port.to_string().into_bytes()];
+        words.extend(self.is_tls.then(|| b"TLS".to_vec()));
+        for (name, value) in self.fields() {
+            words.extend(value.take().into_iter().flat_map(|value| [name.into(), value]));
+        }
+        words.extend(self.skips.into_iter().flat_map(|name| [b"SKIP".to_vec(), name]));
+        encode(&words)
+    }
+
+    pub(super) fn skip(&mut self, pattern: Vec<u8>) {
+        if !self.skips.contains(&pattern) {
+            self.skips.push(pattern);
+        }
+    }
+
+    /// Whether what has this name may be left out. Nothing without a name may.
+    pub(super) fn is_skipped(&self, name: &str) -> bool {
+        let matches = |pattern: &Vec<u8>| matches_ignoring_case(pattern, name.as_bytes());
+        !name.is_empty() && self.skips.iter().any(matches)
+    }
+
+    pub(super) fn address(&self) -> String {
+        match self.host.contains(':') {
+            true => format!("[{}]:{}", self.host, self.port),
+            false => format!("{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// Defines an enum whose variants are stored by name.
+macro_rules! named {
+    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $text:literal,)+ }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+        pub(super) enum $name { $($(#[$about])* $variant,)+ }
+
+        impl $name {
+            pub(super) fn name(self) -> &'static str {
+                match self { $($name::$variant => $text,)+ }
+            }
+
+            fn parse(text: &str) -> Option<$name> {
+                match text { $($text => Some($name::$variant),)+ _ => None }
+            }
+        }
+    };
+}
+
+named! {
+    /// What the databases contain.
+    Data {
+        /// What they had before the migration.
+        #[default]
+        Own = "own",
+        /// A part of the source's snapshot.
+        Partial = "partial",
+        /// An earlier copy, partly overwritten by a newer snapshot.
+        Mixed = "mixed",
+        /// The source's data at the offset.
+        Copy = "copy",
+    }
+}
+
+named! {
+    /// What a snapshot of another replication history may replace.
+    Consent {
+        #[default]
+        Nothing = "nothing",
+        /// An earlier copy, unless most of its keys would be lost.
+        Similar = "similar",
+        Anything = "anything",
+    }
+}
+
+named! {
+    /// What the leader is doing.
+    Link {
+        #[default]
+        Connecting = "connecting",
+        Syncing = "syncing",
+        Streaming = "streaming",
+        /// For disk space.
+        Waiting = "waiting",
+        /// Until an operator resumes it.
+        Stopped = "stopped",
+    }
+}
+
+/// How far the store is. It includes the progress, so that every node of a cluster can show it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    /// Changes with every command about the migration, which ends the link of the earlier one.
+    pub id: u64,
+    pub data: Data,
+    pub consent: Consent,
+    pub link: Link,
+    pub replication_id: String,
+    /// Bytes of the source's command stream that are applied.
+    pub offset: u64,
+    /// The database that the stream has selected there.
+    pub db: u16,
+    pub lag_bytes: u64,
+    pub lag_ms: u64,
+    /// Progress of the last full sync. The total is 0 if the source does not announce it.
+    pub sync_bytes: u64,
+    pub sync_total_bytes: u64,
+    pub sync_keys: u64,
+    pub sync_total_keys: u64,
+    pub full_syncs: u64,
+    pub partial_syncs: u64,
+    /// Values and commands that were left out since the last full sync began.
+    pub skipped: u64,
+    /// See [`super::End::Stopped`].
+    pub blocked_by: String,
+    pub error: String,
+}
+
+impl Position {
+    fn numbers(&mut self) -> [&mut u64; 11] {
+        [
+            &mut self.id,
+            &mut self.offset,
+            &mut self.lag_bytes,
+            &mut self.lag_ms,
+            &mut self.sync_bytes,
+            &mut self.sync_total_bytes,
+            &mut self.sync_keys,
+            &mut self.sync_total_keys,
+            &mut self.full_syncs,
+            &mut self.partial_syncs,
+            &mut self.skipped,
+        ]
+    }
+
+    fn encode(mut self) -> Vec<u8> {
+        let mut words: Vec<_> = self.numbers().iter().map(ToString::to_string).collect();
+        words.extend([self.data.name(), self.consent.name(), self.link.name()].map(String::from));
+        words.extend([self.db.to_string(), self.replication_id, self.blocked_by, self.error]);
+        encode(&words)
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Position> {
+        let mut position = Position::default();
+        let mut words = decode(bytes)?.into_iter();
+        let mut next = || str::from_utf8(words.next()?).ok();
+        for number in position.numbers() {
+            *number = next()?.parse().ok()?;
+        }
+        Some(Position {
+            data: Data::parse(next()?)?,
+            consent: Consent::parse(next()?)?,
+            link: Link::parse(next()?)?,
+            db: next()?.parse().ok()?,
+            replication_id: next()?.into(),
+            blocked_by: next()?.into(),
+            error: next()?.into(),
+            ..position
+        })
+    }
+
+    /// Changes the state of the link, and forgets why it was in the last one.
+    pub(super) fn with_link(self, link: Link) -> Position {
+        Position { link, blocked_by: String::new(), error: String::new(), ..self }
+    }
+}
+
+/// A command, or a record.
+pub(super) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+    let mut out = Encoder::new(Protocol::Resp2);
+    out.array(words.len());
+    words.iter().for_each(|word| out.bulk(word.as_ref()));
+    out.into_inner()
+}
+
+fn decode(bytes: &[u8]) -> Option<Vec<&[u8]>> {
+    let Ok(Some((Value::Array(words), _))) = Value::borrow(bytes) else { return None };
+    words.iter().map(|word| if let Value::Bulk(word) = word { Some(*word) } else { None }).collect()
+}
+
+/// Both records.
+#[derive(Clone)]
+pub(super) struct Records {
+    pub source: Source,
+    pub position: Position,
+}
+
+/// Their keys.
+pub(super) struct Keys([Key<'static>; 2]);
+
+impl Keys {
+    pub(super) fn new(server: &Server, access: &Access<'_>) -> Keys {
+        let (space, shards) = (server.engine().reserved_space(), server.shards());
+        let key = |name| access.key(space, slot::shard_of(name, shards), name);
+        Keys([key(SOURCE_KEY), key(POSITION_KEY)])
+    }
+
+    pub(super) fn lock<'a, 'e>(&self, access: &'a mut Access<'e>) -> Result<Locked<'a, 'e>, Fault> {
+        Ok(access.acquire_all(&self.0)?)
+    }
+
+    pub(super) fn read(&self, locked: &mut Locked<'_, '_>) -> Result<Option<Records>, Fault> {
+        let Some(entry) = locked.get(&self.0[0])? else { return Ok(None) };
+        let source = decode(&entry.image()).and_then(|words| Source::parse(&words).ok());
+        let (source, _) = source.ok_or(UNREADABLE)?;
+        Ok(Some(Records { source, position: self.read_position(locked)?.ok_or(UNREADABLE)? }))
+    }
+
+    pub(super) fn read_position(
+        &self,
+        locked: &mut Locked<'_, '_>,
+    ) -> Result<Option<Position>, Fault> {
+        Ok(locked.get(&self.0[1])?.and_then(|entry| Position::decode(&entry.image())))
+    }
+
+    pub(super) fn write_position(
+        &self,
+        locked: &mut Locked<'_, '_>,
+        position: Position,
+    ) -> Outcome {
+        let (meta, value) = (string::meta(0), &position.encode());
+        Ok(locked.write(&[Op::Put { key: self.0[1], meta, value }])?)
+    }
+
+    /// Writes both records, or deletes them.
+    pub(super) fn write(&self, locked: &mut Locked<'_, '_>, records: Option<Records>) -> Outcome {
+        let Some(Records { source, position }) = records else {
+            return Ok(locked.write(&self.0.map(|key| Op::Delete { key }))?);
+        };
+        let values = [source.encode(), position.encode()];
+        if values[0].len() > MAX_SOURCE_BYTES {
+            return Err(Fault::error("ERR the options are longer than 1 MiB"));
+        }
+        let put =
+            |at: usize| Op::Put { key: self.0[at], meta: string::meta(0), value: &values[at] };
+        Ok(locked.write(&[put(0), put(1)])?)
+    }
+}
+
+/// Reads the records and makes them the node's view. For a thread that may wait.
+pub(super) fn load(server: &Server) -> Option<Records> {
+    if !server.is_open() || !server.engine().has_source() {
+        return None;
+    }
+    let loaded = server.with_access(|access| {
+        let keys = Keys::new(server, access);
+        let mut locked = keys.lock(access)?;
+        let mut records = match keys.read(&mut locked) {
+            Err(Fault::Error(why)) => {
+                let error = why.trim_start_matches("ERR ").to_owned();
+                let position = Position { link: Link::Stopped, error, ..Position::default() };
+                Some(Records { source: Source::default(), position })
+            }
+            records => records?,
+        };
+        // What the record says of the link was true of an earlier process or leader.
+        if let Some(Records { position, .. }) = &mut records
+            && position.link != Link::Stopped
+            && !server.engine().follows()
+        {
+            position.link = Link::Connecting;
+        }
+        server.migration().publish(records.clone());
+        Ok(records)
+    });
+    loaded.ok().flatten()
+}

@@ -1,0 +1,348 @@
+//! A full sync: the source's snapshot, turned into commands as it arrives.
+//!
+//! The first copy goes into emptied databases. A later one overwrites the earlier key by key, and
+//! deletes what is left of it at the end. Readers then never miss a key that the source still has,
+//! and a source that fails halfway has not taken the only copy with it.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::Read;
+
+use ferric_commands::families::dump::knows_module;
+use ferric_commands::table::named_by;
+use ferric_engine::Access;
+use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
+use ferric_rdb::pieces::{Output, Pieces, Text};
+use ferric_rdb::{Shape, decode, payload};
+
+use super::apply::{Applier, Batch};
+use super::connection::Connection;
+use super::handshake::{FullSync, line, unexpected};
+use super::records::{Consent, Data, Link, Position};
+use super::spool::Input;
+use super::{End, shown};
+use crate::context::{Args, Fault};
+use crate::server::Server;
+
+/// Larger values are written in pieces, which bounds their memory and the time they hold locks.
+const MAX_WHOLE: usize = 8 << 20;
+/// Commands cannot recreate all of a stream's consumer groups, so more streams are kept whole.
+const MAX_WHOLE_STREAM: usize = 64 << 20;
+/// Bytes of function libraries, as for FUNCTION LOAD.
+const MAX_LIBRARY_BYTES: usize = 256 << 20;
+const MARK_BYTES: usize = 40;
+/// Names that are compared with the snapshot's at a time.
+const SCAN_COUNT: usize = 1000;
+
+/// The numbers of keys and of function libraries in the store.
+pub(super) fn holdings(server: &Server, access: &mut Access<'_>) -> Result<(u64, usize), Fault> {
+    let keys = (0..server.databases()).map(|db| access.try_len(db)).sum::<Result<_, _>>()?;
+    Ok((keys, server.scripts().library_count()))
+}
+
+/// Replaces the store's data by the snapshot that comes next.
+pub(super) fn load(
+    applier: &mut Applier<'_>,
+    connection: &Connection,
+    input: &mut Input<'_>,
+    sync: FullSync,
+) -> Result<(), End> {
+    let server = applier.store().get()?;
+    let held = server.with_access(|access| holdings(&server, access));
+    let (own_keys, own_libraries) = held.map_err(|_| End::Cancelled)?;
+    let (old, databases) = (applier.position().clone(), server.databases());
+    drop(server);
+    let is_related =
+        old.replication_id == sync.replication_id || (own_keys, own_libraries) == (0, 0);
+    let consent = if is_related { Consent::Anything } else { old.consent };
+    check_replacement(consent, own_keys, sync.keys)?;
+    log::info!("migration: full sync from {}", applier.source().address());
+    applier.record(Position {
+        sync_bytes: 0,
+        sync_total_bytes: 0,
+        sync_keys: 0,
+        sync_total_keys: sync.keys.unwrap_or(0),
+        full_syncs: old.full_syncs + 1,
+        ..old.clone().with_link(Link::Syncing)
+    })?;
+    // Keeps the source from timing out, and has it send its commands to the spool meanwhile.
+    connection.acknowledge(0);
+    let (len, mark) = header(input)?;
+
+    let mut position = Position { sync_total_bytes: len, skipped: 0, ..applier.position().clone() };
+    let overwrites = matches!(old.data, Data::Copy | Data::Mixed);
+    position.data = if overwrites { Data::Mixed } else { Data::Partial };
+    if !overwrites {
+        (position.replication_id, position.consent) =
+            (sync.replication_id.clone(), Consent::Similar);
+    }
+    let names = overwrites.then(Names::default);
+    let (batch, libraries) = Default::default();
+    let mut loader = Loader { applier, batch, position, names, libraries, db: 0, stream_db: 0 };
+    if !overwrites {
+        loader.run(&[b"FLUSHALL"])?;
+    }
+    loader.select(0)?;
+    let mut reader = Reader::new(&mut *input)?;
+    loader.read(&mut reader)?;
+    loader.position.sync_bytes = reader.position();
+    reader.into_inner();
+    let mut end = vec![0; mark.len()];
+    input.read_exact(&mut end)?;
+    if end != mark || len != 0 && len != loader.position.sync_bytes {
+        return Err(End::Broken("the source's snapshot does not end where it should".into()));
+    }
+    // The source may not have told the number of its keys. Nothing of a tiny one is applied yet.
+    check_replacement(consent, own_keys, Some(loader.position.sync_keys))?;
+    loader.delete_leftovers(databases)?;
+    loader.replace_libraries(own_libraries)?;
+    loader.select(loader.stream_db)?;
+    loader.flush()?;
+
+    let FullSync { replication_id, offset, .. } = sync;
+    let (data, consent, link) = (Data::Copy, Consent::Similar, Link::Streaming);
+    let position = Position { replication_id, offset, data, consent, link, ..loader.position };
+    log::info!("migration: the full sync of {} keys is complete", position.sync_keys);
+    applier.record(position)
+}
+
+/// Stops before a snapshot of another history replaces data that may exist nowhere else.
+fn check_replacement(consent: Consent, own_keys: u64, keys: Option<u64>) -> Result<(), End> {
+    const REMEDY: &str = "to replace them, run FERRICSTORE.FOLLOW RESUME RESYNC";
+    match (consent, keys) {
+        (Consent::Nothing, _) => Err(End::stopped(format!(
+            "the store has {own_keys} keys that are not from this source; {REMEDY}"
+        ))),
+        (Consent::Similar, Some(keys)) if keys < own_keys.div_ceil(2) => {
+            Err(End::stopped(format!(
+                "the source seems to have lost its data: it has a new replication ID and {keys} keys, \
+             and this store has {own_keys}; {REMEDY}"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The snapshot's length, or 0 and the mark that follows it when the source sends it diskless.
+fn header(input: &mut Input<'_>) -> Result<(u64, Vec<u8>), End> {
+    let line = line(input)?;
+    if let Some(mark) = line.strip_prefix(b"$EOF:").filter(|mark| mark.len() == MARK_BYTES) {
+        return Ok((0, mark.to_vec()));
+    }
+    let len = line.strip_prefix(b"$").and_then(|len| str::from_utf8(len).ok()?.parse().ok());
+    Ok((len.ok_or_else(|| unexpected(&line))?, Vec::new()))
+}
+
+/// The keys of a snapshot, in eight bytes each, which is half of what the index takes for them.
+#[derive(Default)]
+struct Names {
+    hasher: RandomState,
+    hashes: Vec<u64>,
+}
+
+struct Loader<'l, 'h> {
+    applier: &'l mut Applier<'h>,
+    batch: Batch,
+    position: Position,
+    /// Present if an earlier copy is being overwritten.
+    names: Option<Names>,
+    libraries: Vec<Vec<u8>>,
+    db: u64,
+    /// The database that the commands after the snapshot begin in.
+    stream_db: u64,
+}
+
+impl Loader<'_, '_> {
+    fn read(&mut self, reader: &mut Reader<&mut Input<'_>>) -> Result<(), End> {
+        loop {
+            self.position.sync_bytes = reader.position();
+            let is_string = reader.next_string(|name, value| {
+                self.note_key(name);
+                self.run(&[b"SET", name, value])
+            })?;
+            if is_string {
+                continue;
+            }
+            match reader.next_item()? {
+                None => return Ok(()),
+                Some(Item::Database(db)) => self.select(db)?,
+                Some(Item::Key(key)) => self.key(reader, &key)?,
+                Some(Item::Foreign(foreign)) => self.foreign(foreign)?,
+                Some(Item::Function(code)) => self.library(code)?,
+                Some(Item::Auxiliary { name, value }) => self.auxiliary(&name, &value)?,
+                Some(Item::ModuleData(module)) => {
+                    let why = format!("the source has data of the module type {}", module.name);
+                    self.skip(&module.name, why)?;
+                }
+                Some(Item::Size(..)) => {}
+            }
+        }
+    }
+
+    fn key(&mut self, reader: &mut Reader<&mut Input<'_>>, key: &Key) -> Result<(), End> {
+        if let Some(lost) = key.lost {
+            self.skip(lost, format!("cannot store {lost}, for the key '{}'", shown(&key.name)))?;
+        }
+        self.note_key(&key.name);
+        let shape = key.value_type.shape();
+        if shape == Shape::String {
+            let mut text = Text::default();
+            reader.value(&mut text)?;
+            let time = time(key.expiry_ms);
+            let words = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes()];
+            return self.run(&words[..if key.expiry_ms.is_some() { 5 } else { 3 }]);
+        }
+        let limit = if shape == Shape::Stream { MAX_WHOLE_STREAM } else { MAX_WHOLE };
+        match reader.whole_value(limit)? {
+            Some(value) if value.len() <= limit => {
+                let sealed = payload::seal_as(value, key.value_type.version());
+                self.restore(&key.name, key.expiry_ms, &sealed)
+            }
+            value => {
+                let mut pieces = Pieces::new(self, key);
+                match value {
+                    Some(value) => decode::value(key.value_type, &mut &value[1..], &mut pieces)?,
+                    None => reader.value(&mut pieces)?,
+                }
+                pieces.finish().map(drop)
+            }
+        }
+    }
+
+    fn restore(&mut self, name: &[u8], expiry_ms: Option<i64>, sealed: &[u8]) -> Result<(), End> {
+        self.run(&[b"RESTORE", name, time(expiry_ms).as_bytes(), sealed, b"ABSTTL", b"REPLACE"])
+    }
+
+    fn foreign(&mut self, Foreign { name, expiry_ms, kind }: Foreign) -> Result<(), End> {
+        let kind = match kind {
+            ForeignKind::Module(module, value) if knows_module(&module) && !value.is_empty() => {
+                self.note_key(&name);
+                return self.restore(&name, expiry_ms, &payload::seal_bytes(value));
+            }
+            ForeignKind::Module(module, _) => module.name,
+            ForeignKind::Other(what) => what.to_owned(),
+        };
+        let why = format!("the key '{}' is of a type that is not supported: {kind}", shown(&name));
+        self.skip(&kind, why)
+    }
+
+    fn auxiliary(&mut self, name: &[u8], value: &[u8]) -> Result<(), End> {
+        match name {
+            // A source that is a replica passes its master's commands on, with no SELECT first.
+            b"repl-stream-db" => {
+                let db = str::from_utf8(value).ok().and_then(|db| db.parse().ok());
+                self.stream_db = db.unwrap_or(0);
+                Ok(())
+            }
+            // Redis 6 may go on to send EVALSHA.
+            b"lua" => self.run(&[b"SCRIPT", b"LOAD", value]),
+            b"keydb-subexpire-when" => {
+                self.skip("subexpire", "the source has elements with KeyDB's expiry times".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn library(&mut self, code: Vec<u8>) -> Result<(), End> {
+        self.libraries.push(code);
+        if self.libraries.iter().map(Vec::len).sum::<usize>() > MAX_LIBRARY_BYTES {
+            return Err(End::stopped("the source's function libraries exceed 256 MiB"));
+        }
+        Ok(())
+    }
+
+    /// In one unit, so that callers never miss a function.
+    fn replace_libraries(&mut self, own_libraries: usize) -> Result<(), End> {
+        if own_libraries > 0 {
+            self.add(&[b"FUNCTION", b"FLUSH"])?;
+        }
+        for code in std::mem::take(&mut self.libraries) {
+            self.add(&[b"FUNCTION", b"LOAD", &code])?;
+        }
+        self.end_unit()
+    }
+
+    fn note_key(&mut self, name: &[u8]) {
+        self.position.sync_keys += 1;
+        if let Some(Names { hasher, hashes }) = &mut self.names {
+            hashes.push(hasher.hash_one((self.db, name)));
+        }
+    }
+
+    /// Deletes the keys of the earlier copy that the snapshot does not have.
+    fn delete_leftovers(&mut self, databases: u16) -> Result<(), End> {
+        let Some(Names { hasher, mut hashes }) = self.names.take() else { return Ok(()) };
+        hashes.sort_unstable();
+        for db in 0..databases {
+            let mut cursor = Some(0);
+            while let Some(from) = cursor {
+                let server = self.applier.store().get()?;
+                let scanned = server.with_access(|access| {
+                    access.set_replaying(true);
+                    let mut names = Vec::new();
+                    let next = access.scan_names(db, from, SCAN_COUNT, &mut |name, _| {
+                        if hashes.binary_search(&hasher.hash_one((u64::from(db), name))).is_err() {
+                            names.push(name.to_vec());
+                        }
+                    })?;
+                    Ok((next, names))
+                });
+                drop(server);
+                let failed = |_| End::Broken("cannot read the names of the store's keys".into());
+                let (next, names) = scanned.map_err(failed)?;
+                if !names.is_empty() {
+                    self.select(db.into())?;
+                }
+                names.iter().try_for_each(|name| self.run(&[b"DEL", name]))?;
+                cursor = Some(next).filter(|next| *next != 0);
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, name: &str, why: String) -> Result<(), End> {
+        self.applier.skip(&mut self.batch, name.replace(' ', "-"), why)?;
+        self.end_unit()
+    }
+
+    fn select(&mut self, db: u64) -> Result<(), End> {
+        self.db = db;
+        self.run(&[b"SELECT", db.to_string().as_bytes()])
+    }
+
+    fn add(&mut self, words: Args<'_>) -> Result<(), End> {
+        self.batch.add(named_by(words).expect("one of our commands"), words)
+    }
+
+    fn run(&mut self, words: Args<'_>) -> Result<(), End> {
+        self.add(words)?;
+        self.end_unit()
+    }
+
+    fn end_unit(&mut self) -> Result<(), End> {
+        self.batch.end_unit(self.position.offset);
+        if self.batch.is_full() { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> Result<(), End> {
+        self.applier.apply(&mut self.batch, &self.position)?;
+        self.position.clone_from(self.applier.position());
+        Ok(())
+    }
+}
+
+impl Output for Loader<'_, '_> {
+    type Error = End;
+
+    fn make_way(&mut self, key: &[u8]) -> Result<bool, End> {
+        self.run(&[b"DEL", key]).map(|()| true)
+    }
+
+    fn send(&mut self, _: &'static str, words: Args<'_>) -> Result<(), End> {
+        self.run(words)
+    }
+}
+
+/// An expiry time as RESTORE takes it, where 0 means never.
+fn time(expiry_ms: Option<i64>) -> String {
+    expiry_ms.map_or(0, |at| at.max(1)).to_string()
+}

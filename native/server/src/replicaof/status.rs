@@ -1,0 +1,143 @@
+//! What INFO, ROLE, FERRICSTORE.FOLLOW STATUS and the metrics say about a migration.
+
+use std::fmt;
+
+use super::records::{Data, Link, Position, Records};
+use crate::context::Context;
+use crate::discovery::Service;
+use crate::server::Server;
+
+/// A migration at one moment.
+pub struct Status {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    address: String,
+    pub(super) position: Position,
+    /// Seconds since the source last sent anything, if this node is connected to it.
+    idle_s: Option<u64>,
+    exceeds_max_data: bool,
+}
+
+/// A value of [`Status::fields`].
+pub enum Field {
+    /// One line of text.
+    Text(String),
+    /// A count, or 0 and 1 for no and yes.
+    Number(u64),
+}
+
+impl fmt::Display for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Field::Text(text) => text.fmt(f),
+            Field::Number(number) => number.fmt(f),
+        }
+    }
+}
+
+impl Server {
+    /// `None` if the store follows no source.
+    pub fn migration_status(&self) -> Option<Status> {
+        if !self.engine().has_source() {
+            return None;
+        }
+        let limit = self.config().eviction().limit();
+        let exceeds_max_data = limit != 0 && self.engine().enter(0).exceeds(limit);
+        let view = self.migration().view.lock();
+        let Records { source, position } = view.records.as_ref()?;
+        let mut position = position.clone();
+        if let Some(connection) = &view.connection {
+            (position.lag_bytes, position.lag_ms) = connection.spool.lag();
+        }
+        Some(Status {
+            host: source.host.clone(),
+            port: source.port,
+            address: source.address(),
+            position,
+            idle_s: view.connection.as_ref().map(|it| it.spool.idle().as_secs()),
+            exceeds_max_data,
+        })
+    }
+}
+
+/// The migration, if the calling client is to see this server as its source's replica. Cluster and
+/// Sentinel clients would look for the master among our nodes.
+pub(crate) fn as_replica(ctx: &Context<'_, '_>) -> Option<Status> {
+    let is_discovered = matches!(ctx.caller.session.service, Service::Cluster | Service::Monitored);
+    ctx.caller.server.migration_status().filter(|_| !is_discovered)
+}
+
+impl Status {
+    /// All values by name.
+    pub fn fields(&self) -> Vec<(&'static str, Field)> {
+        use Field::{Number, Text};
+        let it = &self.position;
+        vec![
+            ("state", Text(it.link.name().into())),
+            ("source", Text(self.address.clone())),
+            ("complete", Number((it.data == Data::Copy).into())),
+            ("offset", Number(it.offset)),
+            ("lag_bytes", Number(it.lag_bytes)),
+            ("lag_ms", Number(it.lag_ms)),
+            ("sync_bytes", Number(it.sync_bytes)),
+            ("sync_total_bytes", Number(it.sync_total_bytes)),
+            ("sync_keys", Number(it.sync_keys)),
+            ("sync_total_keys", Number(it.sync_total_keys)),
+            ("full_syncs", Number(it.full_syncs)),
+            ("partial_syncs", Number(it.partial_syncs)),
+            ("skipped", Number(it.skipped)),
+            ("exceeds_maxmemory", Number(self.exceeds_max_data.into())),
+            ("blocked_by", Text(it.blocked_by.clone())),
+            ("error", Text(it.error.clone())),
+        ]
+    }
+
+    fn is_up(&self) -> bool {
+        self.position.link == Link::Streaming
+    }
+
+    /// The source's replication ID and the offset that the data corresponds to.
+    pub(crate) fn history(&self) -> Option<(&str, u64)> {
+        let Position { data, replication_id, offset, .. } = &self.position;
+        (*data == Data::Copy).then_some((replication_id, *offset))
+    }
+
+    /// The last two elements of ROLE's reply.
+    pub(crate) fn role(&self) -> (&'static str, i64) {
+        match self.position.link {
+            Link::Streaming => ("connected", self.position.offset as i64),
+            Link::Syncing => ("sync", -1),
+            _ => ("connect", -1),
+        }
+    }
+
+    /// The lines of INFO between `role` and `connected_slaves`: Redis's, then ours.
+    pub(crate) fn write_info(&self, mut field: impl FnMut(&str, &dyn fmt::Display)) {
+        let (it, is_syncing) = (&self.position, self.position.link == Link::Syncing);
+        let offset = self.history().map_or(0, |(_, offset)| offset);
+        let idle_s = self.idle_s.unwrap_or(0) as i64;
+        field("master_host", &self.host);
+        field("master_port", &self.port);
+        field("master_link_status", &if self.is_up() { "up" } else { "down" });
+        field("master_last_io_seconds_ago", &if self.is_up() { idle_s } else { -1 });
+        field("master_sync_in_progress", &u8::from(is_syncing));
+        field("slave_read_repl_offset", &(offset + if self.is_up() { it.lag_bytes } else { 0 }));
+        field("slave_repl_offset", &offset);
+        if is_syncing {
+            let (total, read) = (it.sync_total_bytes as i64, it.sync_bytes as i64);
+            let percent = if total > 0 { 100.0 * read as f64 / total as f64 } else { 0.0 };
+            field("master_sync_total_bytes", &total);
+            field("master_sync_read_bytes", &read);
+            field("master_sync_left_bytes", &(total - read));
+            field("master_sync_perc", &format_args!("{percent:.2}"));
+            field("master_sync_last_io_seconds_ago", &idle_s);
+        }
+        // A Sentinel of the source must not promote this server.
+        field("slave_priority", &0);
+        field("slave_read_only", &1);
+        field("replica_announced", &1);
+        for (name, value) in self.fields() {
+            field(&format!("migration_{name}"), &value);
+        }
+    }
+}

@@ -1,0 +1,468 @@
+//! A scripted source, for the states that a real one cannot be held in. `scripts/check migration`
+//! runs against real ones.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use ferric_engine::Options;
+use ferric_engine::io::sim::SimIo;
+use ferric_rdb::encode::Writer;
+use ferric_rdb::module::ModuleType;
+use ferric_resp::{Decoder, Limits, Step};
+
+use super::Hooks;
+use super::records::{Link, Position, encode};
+use crate::executor::Next;
+use crate::testing::local_peer;
+use crate::{Server, ServerOptions};
+
+/// Only a test that would hang waits this long.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const ID: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
+const OTHER_ID: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
+const START: u64 = 1000;
+const OK: &str = "+OK\r\n";
+const READ_ONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
+
+/// A server, and the port of its source.
+struct Rig {
+    server: Arc<Server>,
+    disk: SimIo,
+    listener: TcpListener,
+}
+
+impl Rig {
+    fn new() -> Rig {
+        Rig::open(SimIo::new(), TcpListener::bind("127.0.0.1:0").expect("a port"))
+    }
+
+    fn open(disk: SimIo, listener: TcpListener) -> Rig {
+        let mut options = Options::new("store", Arc::new(disk.clone()));
+        (options.shards, options.segment_size) = (3, 1 << 20);
+        let server = Arc::new(Server::open(options, ServerOptions::default()).expect("it opens"));
+        let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
+        server.run_migrations(hooks).expect("a thread");
+        Rig { server, disk, listener }
+    }
+
+    /// A server that has loaded these strings.
+    fn following(pairs: &[(&str, &str)]) -> (Rig, Source) {
+        let rig = Rig::new();
+        assert_eq!(rig.follow("REPLICAOF", ""), OK);
+        let source = rig.full_sync(ID, &strings(pairs));
+        rig.until(|it| it.link == Link::Streaming);
+        (rig, source)
+    }
+
+    /// What kill -9 leaves.
+    fn restarted(self) -> Rig {
+        let disk = self.disk.snapshot();
+        self.server.engine().close().expect("it closes");
+        Rig::open(disk, self.listener)
+    }
+
+    fn follow(&self, command: &str, options: &str) -> String {
+        let port = self.listener.local_addr().expect("an address").port();
+        self.run(&format!("{command} 127.0.0.1 {port} {options}"))
+    }
+
+    /// Runs commands, separated by commas, in a new session, and returns the last reply.
+    fn run(&self, commands: &str) -> String {
+        let mut session = self.server.connect(local_peer(7)).expect("accepted");
+        let mut out = Vec::new();
+        for command in commands.split(", ") {
+            let words: Vec<_> = command.split_whitespace().map(str::as_bytes).collect();
+            until(|| {
+                out.clear();
+                let progress = self.server.call(&mut session, &words, &mut out, true);
+                self.server.engine().fetch(progress.missing, Box::new(|| ()));
+                (progress.next == Next::Read).then_some(())
+            });
+        }
+        String::from_utf8_lossy(&out).into_owned()
+    }
+
+    fn until(&self, is_reached: impl Fn(&Position) -> bool) -> Position {
+        until(|| self.server.migration_status().map(|it| it.position).filter(&is_reached))
+    }
+
+    fn until_stopped(&self) -> Position {
+        self.until(|it| it.link == Link::Stopped)
+    }
+
+    /// Answers the handshake, and returns the commands in it, of which the last is PSYNC.
+    fn accept(&self, info: &str) -> (Source, Vec<String>) {
+        let socket = self.listener.accept().expect("a connection").0;
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        let (mut source, mut seen) =
+            (Source { socket, decoder: Decoder::new(), offset: 0 }, vec![]);
+        while let Some(command) = source.command() {
+            seen.push(command.clone());
+            match command.split(' ').next() {
+                Some("PSYNC") => break,
+                Some("INFO") if !info.is_empty() => {
+                    source.raw(format!("${}\r\n{info}\r\n", info.len()))
+                }
+                Some("INFO" | "CLUSTER") => source.raw("-NOPERM no\r\n"),
+                _ => source.raw(OK),
+            }
+        }
+        (source, seen)
+    }
+
+    fn full_sync(&self, id: &str, snapshot: &[u8]) -> Source {
+        let (mut source, _) = self.accept("");
+        source.raw(format!("\n+FULLRESYNC {id} {START}\r\n\n\n${}\r\n", snapshot.len()));
+        source.raw(snapshot);
+        source.offset = START;
+        source
+    }
+
+    /// Expects the server to ask for what follows `offset`.
+    fn continued(&self, offset: u64) -> Source {
+        let (mut source, seen) = self.accept("");
+        assert_eq!(seen.last(), Some(&format!("PSYNC {ID} {}", offset + 1)));
+        source.raw("+CONTINUE\r\n");
+        source.offset = offset;
+        source
+    }
+}
+
+impl Drop for Source {
+    /// Closing with unread acknowledgements would reset the connection, and lose what was sent.
+    fn drop(&mut self) {
+        let _ = self.socket.shutdown(std::net::Shutdown::Write);
+        let _ = std::io::copy(&mut self.socket, &mut std::io::sink());
+    }
+}
+
+fn until<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        match look() {
+            Some(found) => return found,
+            None => assert!(began.elapsed() < TIMEOUT, "the state was not reached"),
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+struct Source {
+    socket: TcpStream,
+    decoder: Decoder,
+    offset: u64,
+}
+
+impl Source {
+    fn raw(&mut self, bytes: impl AsRef<[u8]>) {
+        // The server may have hung up, which the test then sees in its state.
+        let _ = self.socket.write_all(bytes.as_ref());
+    }
+
+    /// Sends commands, separated by commas, and returns the offset after them.
+    fn send(&mut self, commands: &str) -> u64 {
+        let words = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
+        let bytes: Vec<u8> = commands.split(", ").flat_map(words).collect();
+        self.raw(&bytes);
+        self.offset += bytes.len() as u64;
+        self.offset
+    }
+
+    /// The same, and waits until they are acknowledged.
+    fn commit(&mut self, commands: &str) -> u64 {
+        let offset = self.send(commands);
+        while self.acknowledged() != offset {}
+        offset
+    }
+
+    fn acknowledged(&mut self) -> u64 {
+        let command = self.command().expect("an acknowledgement");
+        command.split(' ').nth(2).and_then(|offset| offset.parse().ok()).expect("an offset")
+    }
+
+    fn command(&mut self) -> Option<String> {
+        let mut byte = [0];
+        while self.socket.read(&mut byte).ok()? == 1 {
+            let mut feed = self.decoder.feed(&byte, &Limits::authenticated());
+            if feed.next() == Step::Command {
+                let words: Vec<_> = feed.args().iter().map(String::from_utf8_lossy).collect();
+                return Some(words.join(" "));
+            }
+        }
+        None
+    }
+}
+
+/// A snapshot without a checksum, of keys with values as `Writer` has them.
+fn snapshot(keys: impl IntoIterator<Item = (String, Vec<u8>)>) -> Vec<u8> {
+    let mut bytes = b"REDIS0010".to_vec();
+    for (name, value) in keys {
+        bytes.extend([&[value[0], name.len() as u8], name.as_bytes(), &value[1..]].concat());
+    }
+    [&bytes[..], &[255], &[0; 8]].concat()
+}
+
+fn string(name: &str, text: &str) -> (String, Vec<u8>) {
+    let mut writer = Writer::default();
+    writer.string(text.as_bytes());
+    (name.into(), writer.finish())
+}
+
+fn strings(pairs: &[(&str, &str)]) -> Vec<u8> {
+    snapshot(pairs.iter().map(|(name, text)| string(name, text)))
+}
+
+/// Enough for several batches.
+fn many(text: &str) -> Vec<u8> {
+    snapshot((0..3000).map(|number| string(&format!("k{number}"), text)))
+}
+
+#[test]
+fn clients_read_but_write_only_after_the_takeover() {
+    let (rig, mut source) = Rig::following(&[("a", "1")]);
+    source.commit("SELECT 2, MULTI, INCR n, INCR n, EXEC, PING, REPLCONF GETACK *");
+    assert_eq!(rig.run("GET a") + &rig.run("SELECT 2, GET n"), "$1\r\n1\r\n$1\r\n2\r\n");
+    for write in ["DEL a", "MULTI, DEL a", "ONCE id 9 DEL a", "BLPOP l 0", "FUNCTION FLUSH"] {
+        assert_eq!(rig.run(write), READ_ONLY, "{write}");
+    }
+    assert!(rig.run("EVAL redis.call('DEL','a') 0").starts_with("-READONLY"));
+    assert!(rig.run("ROLE").ends_with(&format!("connected\r\n:{}\r\n", source.offset)));
+    assert!(rig.run("INFO replication").contains("role:slave\r\nmaster_host:127.0.0.1\r\n"));
+    assert!(rig.follow("SLAVEOF", "").starts_with("+OK Already connected"));
+    assert_eq!(rig.run("REPLICAOF NO ONE, INCR a"), ":2\r\n");
+    let rig = rig.restarted();
+    assert!(!rig.server.engine().has_source() && rig.run("ROLE").contains("master"));
+}
+
+#[test]
+fn a_diskless_snapshot_may_be_followed_by_commands_at_once() {
+    let rig = Rig::new();
+    rig.follow("SET own 1, REPLICAOF", "");
+    let (mut source, _) = rig.accept("");
+    let head = format!("+FULLRESYNC {ID} 0\r\n$EOF:{OTHER_ID}\r\n");
+    source.raw([head.as_bytes(), &strings(&[("a", "1")]), OTHER_ID.as_bytes()].concat());
+    source.commit("INCR a");
+    assert_eq!(rig.run("MGET a own"), "*2\r\n$1\r\n2\r\n$-1\r\n");
+}
+
+#[test]
+fn a_broken_link_continues_after_the_last_whole_transaction_in_its_database() {
+    let (rig, mut source) = Rig::following(&[]);
+    let offset = source.send("SELECT 3, INCR n");
+    source.send("MULTI, INCR n, SELECT 4");
+    drop(source);
+    let (mut source, seen) = rig.accept("");
+    assert_eq!(seen.last(), Some(&format!("PSYNC {ID} {}", offset + 1)));
+    source.raw(format!("+CONTINUE {OTHER_ID}\r\n"));
+    source.offset = offset;
+    let offset = source.commit("MULTI, INCR n, EXEC");
+    assert_eq!(rig.run("SELECT 3, GET n"), "$1\r\n2\r\n");
+    drop(source);
+    assert_eq!(rig.accept("").1.last(), Some(&format!("PSYNC {OTHER_ID} {}", offset + 1)));
+}
+
+#[test]
+fn after_a_power_cut_the_offset_matches_the_data_and_covers_what_was_acknowledged() {
+    let (rig, mut source) = Rig::following(&[]);
+    let (disk, (sender, images)) = (rig.disk.clone(), mpsc::channel());
+    let step = source.commit("INCR n") - START;
+    rig.disk.on_call(Box::new(move |number, _| _ = sender.send(disk.crash_images(number, 2))));
+    (0..4).for_each(|_| _ = source.commit("INCR n, INCR n"));
+    let images: Vec<_> = images.try_iter().flatten().take(16).collect();
+    rig.disk.on_call(Box::new(|_, _| ()));
+    assert!(images.len() > 4);
+    for image in images {
+        let rig = Rig::open(image, TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let count = (rig.until(|_| true).offset - START) / step;
+        assert_eq!(rig.run("GET n"), format!("$1\r\n{count}\r\n"));
+        rig.server.engine().close().expect("it closes");
+    }
+}
+
+#[test]
+fn only_what_is_on_disk_is_acknowledged() {
+    let (rig, mut source) = Rig::following(&[]);
+    let durable = source.commit("INCR n");
+    let (stopper, stopped) = mpsc::channel::<()>();
+    rig.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
+    let offset = source.send("INCR n, REPLCONF GETACK *");
+    rig.until(|it| it.offset == offset);
+    // The second of these was sent after the command had been applied.
+    (0..2).for_each(|_| assert_eq!(source.acknowledged(), durable));
+    drop(stopper);
+    while source.acknowledged() != offset {}
+}
+
+#[test]
+fn only_the_source_expires_keys_also_after_a_restart() {
+    let (rig, mut source) = Rig::following(&[]);
+    let offset = source.commit("SET k 1 PXAT 5");
+    let rig = rig.restarted();
+    rig.server.engine().sweep_now();
+    assert_eq!(rig.run("GET k"), "$-1\r\n");
+    let mut source = rig.continued(offset);
+    source.commit("INCR k, PERSIST k, SET gone 1 PXAT 5");
+    assert_eq!(rig.run("GET k"), "$1\r\n2\r\n");
+    rig.run("REPLICAOF NO ONE");
+    until(|| (rig.run("GET gone, DBSIZE") == ":1\r\n").then_some(()));
+}
+
+#[test]
+fn nothing_is_evicted_before_the_takeover() {
+    let (rig, mut source) = Rig::following(&[("a", "1")]);
+    rig.run("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
+    source.commit("SET b 1, SET c 1");
+    assert_eq!(rig.run("DBSIZE"), ":3\r\n");
+    assert!(rig.run("INFO replication").contains("migration_exceeds_maxmemory:1"));
+}
+
+#[test]
+fn a_command_that_cannot_be_applied_stops_before_its_transaction_until_it_is_skipped() {
+    for (command, name) in [("TS.ADD t * 1", "TS.ADD"), ("LPUSH a 1", "LPUSH"), ("SAVE", "SAVE")] {
+        let (rig, mut source) = Rig::following(&[("a", "1")]);
+        let rest = format!("MULTI, INCR a, {command}, EXEC, INCR a");
+        let offset = START + encode(&["INCR", "a"]).len() as u64;
+        source.send(&format!("INCR a, {rest}"));
+        let stopped = rig.until_stopped();
+        assert_eq!((stopped.blocked_by.as_str(), stopped.offset), (name, offset));
+        assert!(stopped.error.contains(name), "{}", stopped.error);
+        assert_eq!(rig.run("GET a"), "$1\r\n2\r\n");
+
+        assert_eq!(rig.run(&format!("FERRICSTORE.FOLLOW RESUME SKIP {}*", &name[..2])), OK);
+        rig.continued(offset).commit(&rest);
+        assert_eq!((rig.run("GET a").as_str(), rig.until(|_| true).skipped), ("$1\r\n4\r\n", 1));
+    }
+}
+
+#[test]
+fn a_database_that_the_store_lacks_cannot_be_skipped() {
+    let rig = Rig::new();
+    rig.follow("FERRICSTORE.FOLLOW START", "SKIP *");
+    let mut source = rig.full_sync(ID, &strings(&[]));
+    source.send("SELECT 99, SET a 1");
+    assert!(rig.until_stopped().error.contains("database 99"));
+    assert_eq!(rig.run("DBSIZE"), ":0\r\n");
+}
+
+#[test]
+fn a_value_of_an_unknown_type_stops_the_full_sync_until_it_is_skipped() {
+    let module = ModuleType { name: "TSDB-TYPE".into(), version: 1 };
+    let series = ("series".to_owned(), Writer::default().module_string(&module, b"x"));
+    let (rig, snapshot) = (Rig::new(), snapshot([series, string("a", "1")]));
+    rig.follow("REPLICAOF", "");
+    let _source = rig.full_sync(ID, &snapshot);
+    let stopped = rig.until_stopped();
+    assert!(stopped.blocked_by == "TSDB-TYPE" && stopped.error.contains("'series'"), "{stopped:?}");
+    rig.run("FERRICSTORE.FOLLOW RESUME SKIP tsdb-type");
+    let _source = rig.full_sync(ID, &snapshot);
+    assert_eq!(rig.until(|it| it.link == Link::Streaming).skipped, 1);
+    assert_eq!(rig.run("KEYS *"), "*1\r\n$1\r\na\r\n");
+}
+
+#[test]
+fn an_interrupted_full_sync_starts_over_and_is_not_taken_for_the_data() {
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let (mut source, _) = rig.accept("");
+    source.raw(format!("+FULLRESYNC {ID} {START}\r\n$EOF:{ID}\r\n"));
+    source.raw(&many("1")[..20_000]);
+    rig.until(|it| it.sync_keys > 0);
+    assert!(rig.run("REPLICAOF NO ONE").starts_with("-ERR the full sync is incomplete"));
+    let rig = rig.restarted();
+    let (mut source, seen) = rig.accept("");
+    assert_eq!(seen.last().map(String::as_str), Some("PSYNC ? -1"));
+    assert_eq!(rig.run("FERRICSTORE.FOLLOW STOP FORCE, SET a 1"), OK);
+    source.raw(format!("+FULLRESYNC {ID} {START}\r\n$EOF:{ID}\r\n"));
+    source.raw([&strings(&[])[..], ID.as_bytes()].concat());
+    drop(source);
+    assert_eq!(rig.run("GET a"), "$1\r\n1\r\n");
+}
+
+#[test]
+fn readers_miss_no_key_during_a_second_full_sync() {
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    rig.full_sync(ID, &many("old")).commit("SET left 1 PXAT 5, SELECT 1, SET k0 1");
+    let (mut source, _) = rig.accept("");
+    let snapshot = many("new");
+    source.raw(format!("+FULLRESYNC {ID} 5000\r\n${}\r\n", snapshot.len()));
+    source.raw(&snapshot[..20_000]);
+    until(|| rig.run("GET k0").contains("new").then_some(()));
+    assert_eq!(rig.run("GET k2999"), "$3\r\nold\r\n");
+    source.raw(&snapshot[20_000..]);
+    rig.until(|it| it.offset == 5000);
+    assert_eq!(rig.run("DBSIZE") + &rig.run("SELECT 1, DBSIZE"), ":3000\r\n:0\r\n");
+}
+
+#[test]
+fn a_source_that_restarts_empty_does_not_wipe_the_copy() {
+    for tells in [true, false] {
+        let (rig, source) = Rig::following(&[("a", "1"), ("b", "1"), ("c", "1")]);
+        drop(source);
+        let snapshot = strings(&[("a", "new")]);
+        let (mut source, _) = rig.accept(if tells { "db0:keys=1,expires=0" } else { "" });
+        source.raw(format!("+FULLRESYNC {OTHER_ID} 0\r\n${}\r\n", snapshot.len()));
+        source.raw(if tells { &[] } else { &snapshot[..] });
+        assert!(rig.until_stopped().error.contains("lost its data"));
+        assert_eq!(rig.run("GET a") + &rig.run("DBSIZE"), "$1\r\n1\r\n:3\r\n");
+
+        rig.run("FERRICSTORE.FOLLOW RESUME RESYNC");
+        rig.full_sync(OTHER_ID, &snapshot).commit("PING");
+        assert_eq!(rig.run("GET a") + &rig.run("DBSIZE"), "$3\r\nnew\r\n:1\r\n");
+    }
+}
+
+#[test]
+fn start_replaces_data_only_when_told_to() {
+    let rig = Rig::new();
+    let refused = rig.follow("SELECT 5, SET own 1, FERRICSTORE.FOLLOW START", "");
+    assert!(refused.starts_with("-ERR the store is not empty"), "{refused}");
+    assert_eq!(rig.follow("FERRICSTORE.FOLLOW START", "REPLACE"), OK);
+    rig.full_sync(ID, &strings(&[("a", "1")])).commit("PING");
+    assert_eq!(rig.run("SELECT 5, DBSIZE"), ":0\r\n");
+
+    let rig = Rig { listener: TcpListener::bind("127.0.0.1:0").expect("a port"), ..rig };
+    assert_eq!(rig.follow("FERRICSTORE.FOLLOW START", ""), OK);
+    let _source = rig.full_sync(OTHER_ID, &many("1"));
+    assert!(rig.until_stopped().error.contains("not from this source"));
+    assert_eq!(rig.run("DBSIZE"), ":1\r\n");
+}
+
+#[test]
+fn unsuitable_sources_are_named_before_anything_is_deleted() {
+    for (info, why) in [("ferricstore_version:1", "FerricStore"), ("cluster_enabled:1", "Cluster")]
+    {
+        let rig = Rig::new();
+        rig.follow("SET own 1, REPLICAOF", "");
+        assert!(!rig.accept(info).1.concat().contains("PSYNC"));
+        assert!(rig.until_stopped().error.contains(why));
+        assert_eq!(rig.run("REPLICAOF NO ONE, INCR own"), ":2\r\n");
+    }
+}
+
+#[test]
+fn the_login_is_never_shown_and_survives_a_restart() {
+    let rig = Rig::new();
+    rig.follow("CONFIG SET masteruser mover masterauth first, REPLICAOF", "");
+    let (_source, seen) = rig.accept("");
+    assert_eq!(seen[0], "AUTH mover first");
+    assert!(!(rig.run("CONFIG GET master*") + &rig.run("INFO")).contains("first"));
+    rig.run("CONFIG SET masterauth second");
+    until(|| (rig.server.engine().undurable() == 0).then_some(()));
+    assert_eq!(rig.restarted().accept("").1[0], "AUTH mover second");
+}
+
+#[test]
+fn a_full_disk_delays_commands_and_loses_none() {
+    let (rig, mut source) = Rig::following(&[]);
+    rig.disk.set_quota(rig.disk.used());
+    let command = format!("APPEND k {}", "x".repeat(1 << 20));
+    (0..6).for_each(|_| _ = source.send(&command));
+    rig.until(|it| it.link == Link::Waiting);
+    rig.disk.set_quota(1 << 40);
+    source.commit("PING");
+    assert_eq!(rig.run("STRLEN k"), format!(":{}\r\n", 6 << 20));
+    assert_eq!(rig.until(|_| true).link, Link::Streaming);
+}

@@ -1,0 +1,43 @@
+//! The migration that the running server is in the middle of, if any.
+
+use std::time::Duration;
+
+use ferric_config::{Environment, table};
+
+use super::finding::Finding;
+use crate::client::{Connection, Endpoint};
+use crate::import::follow::Status;
+use crate::{Outcome, variables};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// `env` has the server's own settings. One that they do not let in yields no finding.
+pub(super) fn examine(env: &Environment) -> Option<Finding> {
+    let status = ask(env).ok()??;
+    let found = format!("from {}, {}", status.text("source"), status.line());
+    let finding = Finding::new("migration", found);
+    Some(if status.text("state") == "stopped" {
+        finding.problem("The data is falling behind. See docs/guides/live-migration.md.")
+    } else if status.number("exceeds_maxmemory") != 0 {
+        finding.problem("The data exceeds maxmemory. Raise that before the takeover.")
+    } else {
+        finding.advise("Clients cannot write until REPLICAOF NO ONE.")
+    })
+}
+
+fn ask(env: &Environment) -> Outcome<Option<Status>> {
+    let value = |name| env.value(table::get(name));
+    let mut endpoint = Endpoint::default();
+    match (value("unix-socket")?.text(), value("port")?.integer::<u16>()) {
+        (_, Some(port @ 1..)) => {
+            endpoint.take_address(&format!("[{}]:{port}", variables::own_host(env, &["bind"])?))?;
+        }
+        (Some(path), _) => endpoint.socket = Some(path.into()),
+        _ => return Ok(None),
+    }
+    endpoint.password = value("password")?.text().map(Vec::from);
+    endpoint.timeout = Some(TIMEOUT);
+    let mut connection = Connection::open(&endpoint)?;
+    connection.set_timeout(Some(TIMEOUT))?;
+    Status::ask(&mut connection)
+}

@@ -1,0 +1,255 @@
+//! `import --follow`: has the server follow a source, and shows how far it is. The server does all
+//! the work, so the migration goes on when this command ends.
+
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use ferric_resp::Value;
+use lexopt::{Parser, ValueExt};
+
+use super::options::{Options, password};
+use crate::client::command::encode;
+use crate::client::{Connection, Endpoint, pairs, text};
+use crate::{DAMAGED, FAILED, Outcome, WELL, print};
+
+const COMMAND: &str = "FERRICSTORE.FOLLOW";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two lines of progress where they do not replace each other.
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// For how long the server may be unreachable, as it is during a restart.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
+/// A source that never pauses is caught up with when its writes are applied within this time.
+const SYNCED_LAG_MS: u64 = 100;
+
+/// The options that are about the source.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Follow {
+    /// `--follow` was given.
+    pub is_wanted: bool,
+    source: Endpoint,
+    skips: Vec<String>,
+    until_synced: bool,
+}
+
+impl Follow {
+    /// Takes an option and its value. Returns false if it is not one of these.
+    pub(super) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<bool> {
+        match option {
+            "--follow" => {
+                self.source.take_address(&parser.value()?.string()?)?;
+                self.is_wanted = true;
+            }
+            "--skip" => self.skips.push(parser.value()?.string()?),
+            "--until-synced" => self.until_synced = true,
+            "--source-password" => {
+                self.source.password = Some(password(parser.value()?.string()?)?)
+            }
+            "--source-user" | "--source-cacert" | "--source-cert" | "--source-key"
+            | "--source-sni" => self.source.take(&option.replace("--source-", "--"), parser)?,
+            _ => return Ok(false),
+        }
+        if self.source.socket.is_some() || self.source.db != 0 {
+            return Err("--follow takes a host and a port, and copies all databases".into());
+        }
+        Ok(true)
+    }
+
+    fn start_command(&self, replace: bool) -> Result<Vec<Vec<u8>>, String> {
+        let (host, port) = self.source.place();
+        let mut words = [COMMAND, "START", host, &port.to_string()].map(Vec::from).to_vec();
+        let mut options =
+            vec![("USER", self.source.user.clone()), ("PASSWORD", self.source.password.clone())];
+        if let Some(tls) = self.source.tls.as_ref().map(|tls| tls.load(host)).transpose()? {
+            words.push("TLS".into());
+            options.extend([("CACERT", tls.authorities), ("CERT", tls.certificate)]);
+            options.extend([
+                ("KEY", tls.key),
+                ("SNI", Some(tls.name).filter(|it| it != host).map(Vec::from)),
+            ]);
+        }
+        options.extend(self.skips.iter().map(|name| ("SKIP", Some(name.clone().into()))));
+        for (name, value) in options {
+            words.extend(value.into_iter().flat_map(|value| [name.into(), value]));
+        }
+        words.extend(replace.then(|| "REPLACE".into()));
+        Ok(words)
+    }
+}
+
+/// The reply to `FERRICSTORE.FOLLOW STATUS`.
+pub(crate) struct Status(serde_json::Map<String, serde_json::Value>);
+
+impl Status {
+    /// `None` if the server follows no source.
+    pub(crate) fn ask(connection: &mut Connection) -> Outcome<Option<Status>> {
+        let reply = connection.ask(&[COMMAND, "STATUS"])?;
+        let fields = pairs(&reply).into_iter().map(|(name, value)| match value {
+            Value::Integer(number) => (text(name).into(), (*number).into()),
+            _ => (text(name).into(), text(value).into()),
+        });
+        Ok((reply != Value::Null).then(|| Status(fields.collect())))
+    }
+
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.0.get(name).and_then(|value| value.as_str()).unwrap_or_default()
+    }
+
+    pub(crate) fn number(&self, name: &str) -> u64 {
+        self.0.get(name).and_then(serde_json::Value::as_u64).unwrap_or(0)
+    }
+
+    /// The state in one line.
+    pub(crate) fn line(&self) -> String {
+        let (keys, megabytes) = (self.number("sync_keys"), self.number("sync_bytes") / 1_000_000);
+        match (self.text("state"), self.text("error")) {
+            ("syncing", _) => match self.number("sync_total_keys") {
+                0 => format!("full sync: {keys} keys, {megabytes} MB"),
+                total => format!("full sync: {keys} of about {total} keys, {megabytes} MB"),
+            },
+            ("streaming", _) => {
+                let [offset, bytes, ms] =
+                    ["offset", "lag_bytes", "lag_ms"].map(|it| self.number(it));
+                format!("following: offset {offset}, behind by {bytes} bytes and {ms} ms")
+            }
+            (state, "") => state.to_owned(),
+            (state, error) => format!("{state}: {error}"),
+        }
+    }
+
+    fn is_synced(&self) -> bool {
+        self.text("state") == "streaming" && self.number("lag_ms") <= SYNCED_LAG_MS
+    }
+
+    /// What the user has to know at the end.
+    fn warnings(&self) -> String {
+        let mut text = String::new();
+        if let skipped @ 1.. = self.number("skipped") {
+            text += &format!("{skipped} values or commands were skipped; see the server's log\n");
+        }
+        if self.number("exceeds_maxmemory") != 0 {
+            text += "the data exceeds maxmemory, which applies from the takeover on\n";
+        }
+        text
+    }
+}
+
+/// Runs the command and returns its exit status.
+pub(super) fn run(options: &Options) -> u8 {
+    let mut screen = Screen::new();
+    let outcome = start_and_watch(options, &mut screen);
+    screen.end();
+    let (last, summary) = match outcome {
+        Ok(ended) => ended,
+        Err(error) => {
+            eprintln!("ferricstore import: {error}");
+            return FAILED;
+        }
+    };
+    let is_whole = last.number("skipped") == 0 && last.number("complete") != 0;
+    let text = match options.json {
+        true => format!("{}\n", serde_json::Value::Object(last.0)),
+        false => format!("{summary}\n{}", last.warnings()),
+    };
+    print(&text, if is_whole { WELL } else { DAMAGED })
+}
+
+fn connect(options: &Options) -> Outcome<Connection> {
+    let connection = Connection::open(&options.endpoint)?;
+    connection.set_timeout(Some(REPLY_TIMEOUT))?;
+    Ok(connection)
+}
+
+/// Returns the last status, and a sentence about the end.
+fn start_and_watch(options: &Options, screen: &mut Screen) -> Outcome<(Status, &'static str)> {
+    let mut connection = connect(options)?;
+    let is_new = Status::ask(&mut connection)?.is_none();
+    connection.send(&encode(&options.follow.start_command(options.replace)?))?;
+    if let error @ Value::Error(_) = connection.reply()? {
+        return Err(text(&error).trim_start_matches("ERR ").replace("REPLACE", "--replace").into());
+    }
+    let mut last = Status(Default::default());
+    loop {
+        let Some(status) = poll(options, &mut connection, screen)? else {
+            return Ok((last, "the migration has ended, and the server accepts writes"));
+        };
+        let (state, error) = (status.text("state"), status.text("error"));
+        if is_new && !error.is_empty() && status.number("full_syncs") == 0 {
+            // A typing mistake must not leave the server read-only.
+            connection.ask(&[COMMAND, "STOP"])?;
+            return Err(format!("{}; nothing was changed", failure(&status)).into());
+        }
+        if state == "stopped" {
+            let ways = "The server stays read-only. REPLICAOF NO ONE ends the migration";
+            return Err(format!("the migration has stopped: {}\n{ways}", failure(&status)).into());
+        }
+        screen.show(state, &status.line());
+        if options.follow.until_synced && status.is_synced() {
+            return Ok((status, "the server has caught up, and follows until REPLICAOF NO ONE"));
+        }
+        last = status;
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn failure(status: &Status) -> String {
+    match (status.text("error"), status.text("blocked_by")) {
+        (error, "") => error.to_owned(),
+        (error, name) => {
+            format!("{error}; to go on without it, run this again with --skip '{name}'")
+        }
+    }
+}
+
+/// Asks until the server answers, over new connections if need be.
+fn poll(
+    options: &Options,
+    connection: &mut Connection,
+    screen: &mut Screen,
+) -> Outcome<Option<Status>> {
+    let began = Instant::now();
+    loop {
+        match Status::ask(connection) {
+            Err(error) if began.elapsed() < OUTAGE_TIMEOUT => {
+                screen.show("unreachable", &format!("waiting for the server: {error}"));
+                std::thread::sleep(POLL_INTERVAL);
+                if let Ok(new) = connect(options) {
+                    *connection = new;
+                }
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Lines of progress on the standard error.
+struct Screen {
+    is_terminal: bool,
+    /// The state of the last line, and when that was written.
+    shown: Option<(String, Instant)>,
+}
+
+impl Screen {
+    fn new() -> Screen {
+        Screen { is_terminal: std::io::stderr().is_terminal(), shown: None }
+    }
+
+    fn show(&mut self, state: &str, line: &str) {
+        let same = self.shown.as_ref().filter(|(shown, _)| shown == state);
+        let text = match (self.is_terminal, same) {
+            (true, Some(_)) => format!("\r\x1b[K{line}"),
+            (true, None) => format!("{}{line}", if self.shown.is_some() { "\n" } else { "" }),
+            (false, Some((_, at))) if at.elapsed() < LINE_INTERVAL => return,
+            (false, _) => format!("{line}\n"),
+        };
+        self.shown = Some((state.to_owned(), Instant::now()));
+        // Progress that cannot be shown is no reason to stop.
+        let _ = std::io::stderr().write_all(text.as_bytes());
+    }
+
+    fn end(self) {
+        if self.is_terminal && self.shown.is_some() {
+            eprintln!();
+        }
+    }
+}

@@ -1,0 +1,220 @@
+"""The program of `scripts/check migration`, which describes its options."""
+
+import argparse
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+from servers import Node, Refused, Source, cluster, cut_over, free_port, wait_until
+from workload import MAX_SHORT_TTL_MS, Writer, fill
+
+PASSWORD = "source secret"
+# Up to this size there is time to restart the source and to copy it once more.
+SMALL_BYTES = 256 << 20
+
+
+def expect(condition, complaint):
+    if not condition:
+        raise SystemExit(complaint)
+
+
+def certificate(directory):
+    """One self-signed certificate serves as the authority and for both ends."""
+    files = [f"{directory}/{name}.pem" for name in ("cert", "key")]
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
+    names = "-subj /CN=source -addext subjectAltName=IP:127.0.0.1"
+    output = ["-out", files[0], "-keyout", files[1]]
+    subprocess.run([*request.split(), *names.split(), *output], check=True, capture_output=True)
+    return files
+
+
+class Run:
+    """One migration. `variant` chooses how the source sends, and what it is moved into."""
+
+    def __init__(self, options, program, variant, directory):
+        self.options, self.variant, self.began = options, variant, time.monotonic()
+        self.size, settings = options.megabytes << 20, []
+        self.follow = ["--source-password", PASSWORD]
+        settings += ["--repl-diskless-sync", "no" if variant == "disk" else "yes"]
+        settings += ["--rdbcompression", "yes" if self.size <= SMALL_BYTES else "no"]
+        tls_port = free_port()
+        if variant == "tls":
+            cert, key = certificate(directory)
+            settings += ["--tls-port", tls_port, "--tls-cert-file", cert, "--tls-key-file", key]
+            settings += ["--tls-ca-cert-file", cert]
+            settings += ["--user", "mover", "on", ">mover", "+psync", "+replconf"]
+            self.follow = ["--source-user", "mover", "--source-password", "mover"]
+            self.follow += ["--source-cacert", cert, "--source-cert", cert, "--source-key", key]
+        self.source = Source(directory, program, settings, PASSWORD)
+        self.follow += ["--follow", f"127.0.0.1:{tls_port if variant == 'tls' else self.source.port}"]
+        place = (directory, options.server, options.memory)
+        self.nodes = cluster(*place) if variant == "cluster" else [Node(*place)]
+        self.node, self.writer = self.nodes[0], None
+
+    def say(self, text):
+        print(f"  {time.monotonic() - self.began:6.1f} s  {text}", flush=True)
+
+    def tool(self, *words):
+        command = [self.options.server, *map(str, words)]
+        return subprocess.run(command, capture_output=True, text=True, timeout=900)
+
+    def run(self):
+        for server in [*self.nodes, self.source]:
+            server.spawn()
+        self.source.await_start()
+        self.keys = fill(self.source.client(), self.size, self.options.seed)
+        self.say(f"the source has {self.keys} keys")
+        for node in self.nodes:
+            node.await_start()
+        self.start_writer()
+        self.full_sync()
+        for _ in range(self.options.faults):
+            self.resumes("a cut link", self.cut_link)
+            self.resumes("kill -9", self.kill_leader)
+        if self.size <= SMALL_BYTES and self.variant == "disk":
+            self.resumes("a restart of the source", self.restart_source)
+            self.overrun_backlog()
+        self.finish()
+
+    def start_writer(self):
+        seed = random.getrandbits(32)
+        self.writer = Writer(self.source, self.keys, seed, is_paced=self.size <= SMALL_BYTES)
+        self.writer.start()
+
+    def full_sync(self):
+        self.node.client()("SET", "own", "data")
+        refused = self.tool("import", "-p", self.node.port, *self.follow)
+        expect(refused.returncode == 2 and "--replace" in refused.stderr, f"not refused: {refused}")
+        words = ["import", "-p", self.node.port, "--replace", "--until-synced", *self.follow]
+        command = ["setpriv", "--pdeathsig", "KILL", self.options.server, *map(str, words)]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as tool:
+            if self.size > SMALL_BYTES:
+                has_begun = lambda: self.node.status().get("sync_keys", 0) > self.keys // 50
+                wait_until("the full sync has begun", lambda: has_begun() or tool.poll() is not None)
+                self.kill_leader()
+                self.say("killed during the full sync")
+            output = tool.communicate()[0].decode()
+        expect(tool.returncode == 0, f"import has failed: {output}")
+        self.say(f"synced, with at most {max(it.peak_memory_mib() for it in self.nodes)} MiB resident")
+        for node in self.nodes:
+            client = node.client()
+            client("READONLY")
+            expect(client("TYPE", "large:RPUSH") == "list", "a key cannot be read")
+            [reply] = client.pipeline([("SET", "own", "data")])
+            expect(isinstance(reply, Refused) and "READONLY" in str(reply), f"a write got {reply}")
+
+    def await_writes(self):
+        """Until further writes have been committed here, as the source sees it."""
+        count = self.writer.count + 500
+        wait_until("the writer is further", lambda: self.writer.check() or self.writer.count > count)
+        client = self.source.client()
+        client("INCR", "marker")
+        is_confirmed = lambda: self.node.status() and client("WAIT", 1, 1000) == 1
+        wait_until("WAIT is answered", is_confirmed)
+
+    def resumes(self, what, fault):
+        self.await_writes()
+        before = wait_until("the status is known", self.node.status)
+        fault()
+        self.await_writes()
+        after = wait_until("the status is known", self.node.status)
+        expect(after["partial_syncs"] > before["partial_syncs"], f"{what} has not been noticed")
+        expect(after["full_syncs"] == before["full_syncs"], f"{what} has led to a full sync")
+        self.say(f"resumed after {what}")
+
+    def cut_link(self):
+        expect(self.source.client()("CLIENT", "KILL", "TYPE", "replica") > 0, "no link to cut")
+
+    def leader(self):
+        role = lambda node: node.client().info("cluster").get("ferricstore_cluster_role", "leader")
+        return wait_until("a node leads", lambda: [it for it in self.nodes if role(it) == "leader"])[0]
+
+    def kill_leader(self, meanwhile=lambda: None):
+        leader = self.leader()
+        leader.kill()
+        meanwhile()
+        leader.start()
+
+    def restart_source(self):
+        self.writer.stop()
+        client = self.source.client()
+        # It waits for its replicas, and saves the replication ID with the data.
+        client.socket.sendall(b"SHUTDOWN SAVE\r\n")
+        self.source.process.wait()
+        self.source.start()
+        self.start_writer()
+
+    def overrun_backlog(self):
+        def overrun():
+            client = self.source.client()
+            client("CONFIG", "SET", "repl-backlog-size", "16kb")
+            client("DEL", "bulk:5")
+            client("SET", "filler", bytes(1 << 20))
+            offset = int(client.info("replication")["master_repl_offset"])
+            first = lambda: int(client.info("replication")["repl_backlog_first_byte_offset"])
+            wait_until("the backlog has moved on", lambda: first() > offset - (1 << 19))
+
+        before = self.node.status()
+        self.kill_leader(overrun)
+        self.await_writes()
+        expect(self.node.status()["full_syncs"] > before["full_syncs"], "the backlog was enough")
+        self.say("copied again after the backlog was overrun")
+
+    def verify(self, *words):
+        words = [*words, "--a-password", PASSWORD, f"127.0.0.1:{self.source.port}"]
+        return self.tool("verify", *words, f"127.0.0.1:{self.leader().port}")
+
+    def finish(self):
+        self.writer.stop()
+        source, target = self.source.client(), self.node.client()
+        source("SET", "last", 1, "PX", MAX_SHORT_TTL_MS)
+        wait_until("the short TTLs are over", lambda: source("EXISTS", "last") == 0)
+        cut_over(source, target)
+        source("CLIENT", "UNPAUSE")
+        self.say("taken over")
+        equal = self.verify()
+        expect(equal.returncode == 0, f"verify found differences:\n{equal.stdout}{equal.stderr}")
+        expect(target("FCALL", "bump", 1, "new") == 1, "the function is missing")
+        target.pipeline([("SELECT", 1), ("INCR", "other:7")])
+        planted = self.verify("--db", 1)
+        expect(planted.returncode == 1 and "other:7" in planted.stdout, f"not found: {planted}")
+        self.say("verify found no difference, and then a planted one")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="scripts/check migration")
+    parser.add_argument("--server", required=True)
+    parser.add_argument("--sources", required=True)
+    parser.add_argument("--variants", default="disk,tls,cluster")
+    parser.add_argument("--megabytes", type=int, default=5120)
+    parser.add_argument("--memory", default="512mb")
+    parser.add_argument("--faults", type=int, default=2)
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
+    options = parser.parse_args()
+    sources, variants = options.sources.split(","), options.variants.split(",")
+    expect(set(variants) <= {"disk", "tls", "cluster"}, "the variants are disk, tls and cluster")
+    random.seed(options.seed)
+    os.makedirs("target/harness", exist_ok=True)
+    for number, variant in enumerate(variants):
+        program = sources[number % len(sources)]
+        version = subprocess.check_output([program, "--version"], text=True).split(" sha")[0]
+        print(f"{version}, {variant}, {options.megabytes} MB, seed {options.seed}", flush=True)
+        directory = os.path.abspath(tempfile.mkdtemp(prefix="migration.", dir="target/harness"))
+        run = Run(options, program, variant, directory)
+        try:
+            run.run()
+        except BaseException:
+            for server in [run.source, *run.nodes]:
+                subprocess.run(["tail", "-v", "-n", "15", server.log], stdout=sys.stderr)
+            raise
+        finally:
+            for server in [run.source, *run.nodes]:
+                server.kill()
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+main()
