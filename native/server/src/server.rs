@@ -407,7 +407,7 @@ impl Server {
         if !account.is_unrestricted() {
             self.node.acl.check(account, session.client(), (entry, args), place)?;
         }
-        if entry.has(Flag::Write) && self.is_read_only() && !session.is_source {
+        if entry.has(Flag::Write) && self.is_read_only() && replicaof::refuses(session, entry) {
             return Err(replicaof::READ_ONLY.into());
         }
         Ok(())

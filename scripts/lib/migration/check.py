@@ -102,7 +102,7 @@ class Run:
         self.say(f"synced, with at most {max(it.peak_memory_mib() for it in self.nodes)} MiB resident")
         for node in self.nodes:
             client = node.client()
-            client("READONLY")
+            client.pipeline([("READONLY",)])
             expect(client("TYPE", "large:RPUSH") == "list", "a key cannot be read")
             [reply] = client.pipeline([("SET", "own", "data")])
             expect(isinstance(reply, Refused) and "READONLY" in str(reply), f"a write got {reply}")

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd, ReceiveError};
-use ferric_engine::{Engine, Options, WriteError};
+use ferric_engine::{Engine, Op, Options, SOURCE_KEY, WriteError};
 use parking_lot::Mutex;
 
 use crate::common::chains::{self, Lists};
@@ -462,6 +462,28 @@ fn a_follower_holds_expiry_for_as_long_as_its_leader() {
     assert!(write(&mut pair));
     pair.follower.engine.lead(2).expect("it takes over");
     assert!(!pair.follower.engine.enter(0).is_expiry_held());
+}
+
+#[test]
+fn the_record_of_a_source_holds_expiry_on_a_new_leader_and_after_a_restart() {
+    let write = |pair: &mut Pair, is_present: bool| {
+        let engine = Arc::clone(&pair.leader.engine);
+        let mut access = engine.enter(0);
+        let shard = (quiet(Arc::new(SimIo::new())).route)(SOURCE_KEY, SHARDS);
+        let key = access.key(engine.reserved_space(), shard, SOURCE_KEY);
+        let put = Op::Put { key, meta: Default::default(), value: b"somewhere" };
+        let op = if is_present { put } else { Op::Delete { key } };
+        access.acquire(&key).expect("the lock").write(&[op]).expect("written");
+        drop(access);
+        pair.settle(engine.written(), 9);
+        pair.follower.engine.has_source()
+    };
+    let mut pair = Pair::new();
+    assert!(write(&mut pair, true) && !write(&mut pair, false) && write(&mut pair, true));
+    let restarted = Node::open(pair.follower.io.snapshot(), None, None);
+    assert!(restarted.engine.enter(0).is_expiry_held());
+    pair.follower.engine.lead(2).expect("it takes over");
+    assert!(pair.follower.engine.enter(0).is_expiry_held());
 }
 
 /// After a failed sync the system shows the bytes from its memory, and takes them for written.

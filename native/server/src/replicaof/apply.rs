@@ -379,7 +379,14 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     for (at, (entry, words)) in queue {
         ctx.reply.clear();
         nested(ctx, entry, &words)?;
-        if let Some(error) = ctx.reply.as_slice().strip_prefix(b"-") {
+        let error = match ctx.reply.as_slice() {
+            // This is how a stream that is loaded in pieces would lose a pending entry.
+            b"*0\r\n" if work.position.link == Link::Syncing && entry.full_name == "xclaim" => {
+                Some(&b"a pending entry has been deleted; acknowledge it at the source"[..])
+            }
+            reply => reply.strip_prefix(b"-"),
+        };
+        if let Some(error) = error {
             let (name, message) = describe(entry, &words, error);
             if !work.source.is_skipped(&name) {
                 return Ok(Err(Failure::Command { at: Some(at), name, message }));

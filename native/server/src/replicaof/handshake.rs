@@ -50,7 +50,8 @@ pub(super) fn run(
     if field(info, "redis_mode").or(field(info, "server_mode")) == Some("sentinel") {
         return Err(End::stopped("the source is a Sentinel; follow the master that it names"));
     }
-    let cluster = ask(&[b"CLUSTER", b"INFO"])?.ok();
+    let may_be_clustered = field(info, "cluster_enabled") != Some("0");
+    let cluster = if may_be_clustered { ask(&[b"CLUSTER", b"INFO"])?.ok() } else { None };
     let shards = field(cluster.as_deref(), "cluster_size");
     let is_shard = shards.map_or(field(info, "cluster_enabled") == Some("1"), |it| it != "1");
     if is_shard && !source.is_skipped("other-shards") {
@@ -60,6 +61,8 @@ pub(super) fn run(
     // As in Redis, a source need not understand these.
     let _ = ask(&[b"REPLCONF", b"listening-port", port.as_bytes()])?;
     let _ = ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
+    // Otherwise Valkey sends an older format, which has no expiry times for hash fields.
+    let _ = ask(&[b"REPLCONF", b"version", b"9.1.0"])?;
     let position = applier.position().clone();
     let (id, next) = match position.data {
         Data::Copy => (position.replication_id.as_str(), (position.offset + 1).to_string()),

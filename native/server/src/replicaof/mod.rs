@@ -28,6 +28,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferric_commands::table::CommandEntry;
 use parking_lot::{Condvar, Mutex};
 
 pub(crate) use apply::{Work, run_work};
@@ -39,6 +40,7 @@ pub use status::{Field, Status};
 use crate::job::Done;
 use crate::opening::Current;
 use crate::server::Server;
+use crate::session::Session;
 use apply::Applier;
 use connection::Connection;
 use records::{Link, Records};
@@ -169,6 +171,16 @@ impl Server {
     pub(crate) fn is_read_only(&self) -> bool {
         self.engine().has_source() && self.serves()
     }
+}
+
+/// Whether a write is refused while the store is read-only.
+pub(crate) fn refuses(session: &Session, entry: &CommandEntry) -> bool {
+    !session.is_source && !is_about_store(entry)
+}
+
+/// Whether a command is one of ours about the store, such as a consumer's of the change feed.
+fn is_about_store(entry: &CommandEntry) -> bool {
+    entry.full_name.starts_with("ferricstore.")
 }
 
 fn supervise(current: &Current, hooks: &Hooks) {

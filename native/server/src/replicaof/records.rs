@@ -10,6 +10,7 @@ use ferric_resp::{Encoder, Protocol, Value};
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 use ferric_values::string;
 
+use super::shown;
 use crate::context::{Args, Fault, Outcome};
 use crate::server::Server;
 
@@ -263,7 +264,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<&[u8]>> {
 }
 
 /// Both records.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Records {
     pub source: Source,
     pub position: Position,
@@ -317,13 +318,17 @@ impl Keys {
         }
         let put =
             |at: usize| Op::Put { key: self.0[at], meta: string::meta(0), value: &values[at] };
-        Ok(locked.write(&[put(0), put(1)])?)
+        // A follower applies a frame record by record, and must not find the source alone.
+        Ok(locked.write(&[put(1), put(0)])?)
     }
 }
 
 /// Reads the records and makes them the node's view. For a thread that may wait.
 pub(super) fn load(server: &Server) -> Option<Records> {
     if !server.is_open() || !server.engine().has_source() {
+        if server.engine().follows() {
+            server.migration().publish(None);
+        }
         return None;
     }
     let loaded = server.with_access(|access| {
@@ -343,6 +348,9 @@ pub(super) fn load(server: &Server) -> Option<Records> {
             && !server.engine().follows()
         {
             position.link = Link::Connecting;
+            if let Some(failure) = server.engine().failure() {
+                (position.link, position.error) = (Link::Stopped, shown(failure.as_bytes()));
+            }
         }
         server.migration().publish(records.clone());
         Ok(records)

@@ -44,7 +44,9 @@ impl Server {
         let limit = self.config().eviction().limit();
         let exceeds_max_data = limit != 0 && self.engine().enter(0).exceeds(limit);
         let view = self.migration().view.lock();
-        let Records { source, position } = view.records.as_ref()?;
+        // A cluster node learns of the records a moment after it has received them.
+        let unknown = Records::default();
+        let Records { source, position } = view.records.as_ref().unwrap_or(&unknown);
         let mut position = position.clone();
         if let Some(connection) = &view.connection {
             (position.lag_bytes, position.lag_ms) = connection.spool.lag();

@@ -10,7 +10,7 @@ use ferric_values::pattern::is_option;
 use super::apply::{Applier, Batch};
 use super::connection::Connection;
 use super::spool::Input;
-use super::{End, shown};
+use super::{End, is_about_store, shown};
 use crate::context::Args;
 
 /// Applies commands until the connection ends or one of them cannot be applied.
@@ -102,5 +102,5 @@ fn is_replicated(entry: &CommandEntry) -> bool {
     let is_own = entry.is(Trait::Wraps) || entry.full_name == "migrate" || entry.has(Flag::Admin);
     let writes = entry.has(Flag::Write) || entry.has(Flag::MayReplicate);
     matches!(entry.full_name.as_str(), "select" | "script|load" | "script|flush")
-        || entry.is_callable() && writes && !is_own
+        || entry.is_callable() && writes && !is_own && !is_about_store(entry)
 }

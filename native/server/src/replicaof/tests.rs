@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
 use ferric_rdb::encode::Writer;
-use ferric_rdb::module::ModuleType;
 use ferric_resp::{Decoder, Limits, Step};
 
 use super::Hooks;
@@ -266,9 +265,9 @@ fn a_broken_link_continues_after_the_last_whole_transaction_in_its_database() {
 #[test]
 fn after_a_power_cut_the_offset_matches_the_data_and_covers_what_was_acknowledged() {
     let (rig, mut source) = Rig::following(&[]);
-    let (disk, (sender, images)) = (rig.disk.clone(), mpsc::channel());
+    let (sender, images) = mpsc::channel();
     let step = source.commit("INCR n") - START;
-    rig.disk.on_call(Box::new(move |number, _| _ = sender.send(disk.crash_images(number, 2))));
+    rig.disk.on_call(Box::new(move |disk, _| _ = sender.send(disk.crash_images(disk.calls(), 2))));
     (0..4).for_each(|_| _ = source.commit("INCR n, INCR n"));
     let images: Vec<_> = images.try_iter().flatten().take(16).collect();
     rig.disk.on_call(Box::new(|_, _| ()));
@@ -348,8 +347,9 @@ fn a_database_that_the_store_lacks_cannot_be_skipped() {
 
 #[test]
 fn a_value_of_an_unknown_type_stops_the_full_sync_until_it_is_skipped() {
-    let module = ModuleType { name: "TSDB-TYPE".into(), version: 1 };
-    let series = ("series".to_owned(), Writer::default().module_string(&module, b"x"));
+    // A module's type byte, the 64-bit ID of TSDB-TYPE, and no data.
+    let value = [&[7, 0x81][..], &0x4d20_c1f9_360f_1001_u64.to_be_bytes(), &[0]].concat();
+    let series = ("series".to_owned(), value);
     let (rig, snapshot) = (Rig::new(), snapshot([series, string("a", "1")]));
     rig.follow("REPLICAOF", "");
     let _source = rig.full_sync(ID, &snapshot);

@@ -146,7 +146,7 @@ pub(super) fn run(options: &Options) -> u8 {
             return FAILED;
         }
     };
-    let is_whole = last.number("skipped") == 0 && last.number("complete") != 0;
+    let is_whole = last.number("skipped") == 0;
     let text = match options.json {
         true => format!("{}\n", serde_json::Value::Object(last.0)),
         false => format!("{summary}\n{}", last.warnings()),
