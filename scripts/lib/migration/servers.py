@@ -150,6 +150,8 @@ def cluster(directory, program, memory):
     listed = ",".join(f"{name}:{port}" for name, port in names.items())
     for node, (name, port) in zip(nodes, names.items()):
         node.command += ["--node-name", name, "--cluster-port", port, "--cluster-nodes", listed]
+        # A busy machine must not cause an election.
+        node.command += ["--election-ms", 3000]
     return nodes
 
 

@@ -189,11 +189,6 @@ impl Engine {
         }
     }
 
-    /// Whether [`Engine::close`] has been called.
-    pub fn is_closed(&self) -> bool {
-        self.core.stopped.load(Ordering::Relaxed)
-    }
-
     /// What the threads share.
     pub(crate) fn core(&self) -> &Arc<Core> {
         &self.core

@@ -142,8 +142,8 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     log::info!("migration: taking over at the source's offset {}", position.offset);
     if !is_complete {
         log::warn!("migration: the full sync was incomplete, so keys are missing or outdated");
-    } else if matches!(position.link, Link::Stopped | Link::Waiting) {
-        log::warn!("migration: the source's later writes are missing: {}", position.error);
+    } else if position.data == Data::Copy && position.link != Link::Streaming {
+        log::warn!("migration: the source's later writes may be missing: {}", position.error);
     }
     if is_too_large {
         log::warn!("migration: the data exceeds maxmemory, which applies from now on");
@@ -168,7 +168,8 @@ fn change(
     let keys = Keys::new(server, ctx.access);
     let mut locked = keys.lock(ctx.access)?;
     let Some(Records { source, position }) = edit(keys.read(&mut locked)?)? else { return Ok(()) };
-    let position = Position { id: fastrand::u64(1..), ..position.with_link(Link::Connecting) };
+    let (id, timeline) = (fastrand::u64(1..), server.engine().timeline().0);
+    let position = Position { id, timeline, ..position.with_link(Link::Connecting) };
     let (address, records) = (source.address(), Records { source, position });
     keys.write(&mut locked, Some(records.clone()))?;
     server.engine().set_has_source(true);

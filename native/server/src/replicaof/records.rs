@@ -5,6 +5,7 @@
 //! batch. Both are RESP arrays of strings.
 
 use ferric_commands::slot;
+use ferric_engine::history::Timeline;
 use ferric_engine::{Access, Key, Locked, Op, SOURCE_KEY};
 use ferric_resp::{Encoder, Protocol, Value};
 use ferric_values::pattern::{is_option, matches_ignoring_case};
@@ -22,6 +23,9 @@ const MAX_SOURCE_BYTES: usize = 1 << 20;
 pub(super) const SYNTAX: Fault = Fault::error("ERR syntax error");
 const UNREADABLE: Fault =
     Fault::error("ERR the migration's state is unreadable; end it with REPLICAOF NO ONE");
+
+const RESTORED: &str = "the store has been restored or copied; FERRICSTORE.FOLLOW RESUME follows \
+    the source again, and REPLICAOF NO ONE keeps the data as it is";
 
 /// Whom to follow. What is not given here comes from the node's settings.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -177,6 +181,8 @@ named! {
 pub(super) struct Position {
     /// Changes with every command about the migration, which ends the link of the earlier one.
     pub id: u64,
+    /// The store's timeline at that command. A restored store has another.
+    pub timeline: u64,
     pub data: Data,
     pub consent: Consent,
     pub link: Link,
@@ -202,9 +208,10 @@ pub(super) struct Position {
 }
 
 impl Position {
-    fn numbers(&mut self) -> [&mut u64; 11] {
+    fn numbers(&mut self) -> [&mut u64; 12] {
         [
             &mut self.id,
+            &mut self.timeline,
             &mut self.offset,
             &mut self.lag_bytes,
             &mut self.lag_ms,
@@ -270,14 +277,14 @@ pub(super) struct Records {
     pub position: Position,
 }
 
-/// Their keys.
-pub(super) struct Keys([Key<'static>; 2]);
+/// Their keys, and the timeline that they are read in.
+pub(super) struct Keys([Key<'static>; 2], Timeline);
 
 impl Keys {
     pub(super) fn new(server: &Server, access: &Access<'_>) -> Keys {
         let (space, shards) = (server.engine().reserved_space(), server.shards());
         let key = |name| access.key(space, slot::shard_of(name, shards), name);
-        Keys([key(SOURCE_KEY), key(POSITION_KEY)])
+        Keys([key(SOURCE_KEY), key(POSITION_KEY)], access.timeline())
     }
 
     pub(super) fn lock<'a, 'e>(&self, access: &'a mut Access<'e>) -> Result<Locked<'a, 'e>, Fault> {
@@ -288,7 +295,12 @@ impl Keys {
         let Some(entry) = locked.get(&self.0[0])? else { return Ok(None) };
         let source = decode(&entry.image()).and_then(|words| Source::parse(&words).ok());
         let (source, _) = source.ok_or(UNREADABLE)?;
-        Ok(Some(Records { source, position: self.read_position(locked)?.ok_or(UNREADABLE)? }))
+        let mut position = self.read_position(locked)?.ok_or(UNREADABLE)?;
+        // Following again by itself would undo the restore.
+        if position.timeline != self.1.0 {
+            position = Position { error: RESTORED.into(), ..position.with_link(Link::Stopped) };
+        }
+        Ok(Some(Records { source, position }))
     }
 
     pub(super) fn read_position(

@@ -38,7 +38,11 @@ impl Rig {
     }
 
     fn open(disk: SimIo, listener: TcpListener) -> Rig {
-        let mut options = Options::new("store", Arc::new(disk.clone()));
+        Rig::open_at("store", disk, listener)
+    }
+
+    fn open_at(directory: &str, disk: SimIo, listener: TcpListener) -> Rig {
+        let mut options = Options::new(directory, Arc::new(disk.clone()));
         (options.shards, options.segment_size) = (3, 1 << 20);
         let server = Arc::new(Server::open(options, ServerOptions::default()).expect("it opens"));
         let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
@@ -313,8 +317,10 @@ fn nothing_is_evicted_before_the_takeover() {
     let (rig, mut source) = Rig::following(&[("a", "1")]);
     rig.run("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
     source.commit("SET b 1, SET c 1");
-    assert_eq!(rig.run("DBSIZE"), ":3\r\n");
-    assert!(rig.run("INFO replication").contains("migration_exceeds_maxmemory:1"));
+    // The size of the data is unknown for a moment after a flush.
+    until(|| rig.run("INFO replication").contains("migration_exceeds_maxmemory:1").then_some(()));
+    source.commit("SET d 1");
+    assert_eq!(rig.run("DBSIZE"), ":4\r\n");
 }
 
 #[test]
@@ -443,12 +449,29 @@ fn unsuitable_sources_are_named_before_anything_is_deleted() {
 }
 
 #[test]
+fn a_restored_backup_follows_again_only_when_told_to() {
+    let (rig, mut source) = Rig::following(&[]);
+    let offset = source.commit("INCR n");
+    let (sender, done) = mpsc::channel();
+    let tell = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
+    rig.server.engine().backup("/backup".as_ref(), Vec::new(), tell);
+    assert_eq!(done.recv_timeout(TIMEOUT), Ok(true));
+    rig.server.engine().close().expect("it closes");
+    let rig = Rig::open_at("/backup", rig.disk, rig.listener);
+    assert!(rig.until_stopped().error.contains("restored"));
+    assert_eq!(rig.run("INCR n"), READ_ONLY);
+    rig.run("FERRICSTORE.FOLLOW RESUME");
+    rig.continued(offset).commit("INCR n");
+    assert_eq!(rig.run("GET n"), "$1\r\n2\r\n");
+}
+
+#[test]
 fn the_login_is_never_shown_and_survives_a_restart() {
     let rig = Rig::new();
-    rig.follow("CONFIG SET masteruser mover masterauth first, REPLICAOF", "");
+    rig.follow("CONFIG SET masteruser mover masterauth 1st-word, REPLICAOF", "");
     let (_source, seen) = rig.accept("");
-    assert_eq!(seen[0], "AUTH mover first");
-    assert!(!(rig.run("CONFIG GET master*") + &rig.run("INFO")).contains("first"));
+    assert_eq!(seen[0], "AUTH mover 1st-word");
+    assert!(!(rig.run("CONFIG GET master*") + &rig.run("INFO")).contains("1st-word"));
     rig.run("CONFIG SET masterauth second");
     until(|| (rig.server.engine().undurable() == 0).then_some(()));
     assert_eq!(rig.restarted().accept("").1[0], "AUTH mover second");

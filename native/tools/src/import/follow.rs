@@ -194,7 +194,9 @@ fn start_and_watch(options: &Options, screen: &mut Screen) -> Outcome<(Status, &
 
 fn failure(status: &Status) -> String {
     match (status.text("error"), status.text("blocked_by")) {
-        (error, "") => error.to_owned(),
+        (error, "") => {
+            error.replace("FERRICSTORE.FOLLOW RESUME RESYNC", "this again with --replace")
+        }
         (error, name) => {
             format!("{error}; to go on without it, run this again with --skip '{name}'")
         }
