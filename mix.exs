@@ -7,7 +7,7 @@ defmodule FerricStore.MixProject do
   @version "0.1.0"
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all.
-  @crates ~w(bucket cluster commands config consensus engine load lua net nif rdb resp
+  @crates ~w(archive bucket cluster commands config consensus engine load lua net nif rdb resp
              s3 server tools values volumes)
 
   # Serving HTTP needs the first two. The others have adapters in lib/ferricstore/adapters, which

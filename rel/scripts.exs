@@ -14,6 +14,7 @@ defmodule FerricStore.ReleaseScripts do
       check          Reports damage in a data directory
       salvage        Copies the intact data of a data directory to a new one
       stat           Describes a data directory
+      restore        Makes a data directory from an archive
       import         Imports an RDB or AOF file into the running server
       export         Writes an RDB file for Redis or Valkey
       verify         Compares two servers key by key

@@ -79,6 +79,45 @@ groups:
           summary: This node's store was corrupt, and has been replaced from another node.
           description: No data was lost. Check the disk for errors, and replace it if this recurs.
 
+      - alert: FerricStoreArchiveBehind
+        expr: ferricstore_archive_lag_seconds > 60
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Writes of more than a minute ago are not in the archive.
+          description: >-
+            `archive_error` in INFO says why. Restore access to the bucket before the backlog
+            exceeds FERRICSTORE_ARCHIVE_MAX_BACKLOG, or the archive gets a gap.
+
+      - alert: FerricStoreArchiveFailing
+        expr: ferricstore_archive_failing == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: This server cannot write or read its archive.
+          description: "`archive_error` in INFO and the server's log give the cause and the remedy."
+
+      - alert: FerricStoreArchiveNotRestorable
+        expr: ferricstore_archive_restorable == 0
+        for: 1h
+        labels: { severity: critical }
+        annotations:
+          summary: No snapshot leads up to the archived log, so recent writes cannot be restored.
+          description: >-
+            A large snapshot may still be uploading: watch ferricstore_archive_uploaded_bytes_total.
+            Otherwise `archive_error` in INFO says why.
+
+      - alert: FerricStoreArchiveGap
+        expr: >-
+          ferricstore_archive_gaps_total > 0
+          unless ferricstore_archive_gaps_total offset 1h == ferricstore_archive_gaps_total
+        labels: { severity: warning }
+        annotations:
+          summary: The archive has a new gap, whose times cannot be restored.
+          description: >-
+            `ferricstore restore --list` shows it. After an outage, consider a larger
+            FERRICSTORE_ARCHIVE_MAX_BACKLOG or disk.
+
       - alert: FerricStoreNoLeader
         expr: ferricstore_cluster_has_leader == 0
         for: 30s

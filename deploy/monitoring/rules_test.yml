@@ -70,3 +70,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="FerricStoreFollowerBehind", peer="slow"}', value: 1 }
           - { labels: '{alertname="FerricStoreFollowerSilent", peer="gone"}', value: 1 }
+
+  - name: an archive that falls behind or has a new gap is reported
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_archive_lag_seconds{instance="good"}', values: 1x90 }
+      - { series: 'ferricstore_archive_lag_seconds{instance="outage"}', values: 0+60x90 }
+      - { series: 'ferricstore_archive_gaps_total{instance="old"}', values: 1x90 }
+      - { series: 'ferricstore_archive_gaps_total{instance="new"}', values: 0x80 1x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreArchiveBehind", instance="outage"}', value: 1 }
+          - { labels: '{alertname="FerricStoreArchiveGap", instance="new"}', value: 1 }

@@ -51,6 +51,7 @@ defmodule FerricStore.Store do
     unix_socket: nil,
     parameters: [],
     s3: [],
+    archive: nil,
     segment_size: 64 * 1024 * 1024,
     databases: 16,
     max_memory: 0,
@@ -101,6 +102,8 @@ defmodule FerricStore.Store do
     * `:parameters` - initial `CONFIG SET` parameters as pairs of strings, such as
       `{"maxmemory", "1gb"}` and `{"maxmemory-policy", "allkeys-lru"}`. For listener parameters such
       as `tls-port`, this only sets what `CONFIG GET` reports
+    * `:archive` - a directory or `s3://bucket/prefix` to which the store is backed up continuously.
+      The other settings of an archive, such as `archive-retention`, go into `:parameters`
     * `:s3` - how to reach `s3://` locations: the `FERRICSTORE_S3_*` settings as a keyword list, such
       as `[region: "eu-west-1", access_key_id: id, secret_access_key: key]`. Needs a build with
       `FERRIC_S3=1`
@@ -571,7 +574,7 @@ defmodule FerricStore.Store do
     data_dir = options[:data_dir] || raise ArgumentError, "FerricStore needs a data_dir: option"
     if data_dir in ["", []], do: raise(ArgumentError, "data_dir: must not be empty")
     options = options |> Map.new() |> Map.update!(:max_memory, &memory_budget/1)
-    options = Map.update!(options, :s3, &s3_settings/1)
+    options = options |> Map.update!(:s3, &s3_settings/1) |> archive_as_parameter()
 
     place =
       if data_dir == :memory,
@@ -580,6 +583,13 @@ defmodule FerricStore.Store do
 
     version = to_string(Application.spec(:ferricstore, :vsn))
     options |> Map.merge(place) |> Map.put(:version, version)
+  end
+
+  defp archive_as_parameter(options) do
+    case Map.pop(options, :archive) do
+      {nil, options} -> options
+      {place, options} -> Map.update!(options, :parameters, &(&1 ++ [{"archive", "#{place}"}]))
+    end
   end
 
   # The message must not show the options, since they include the credentials.

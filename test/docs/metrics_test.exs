@@ -23,8 +23,9 @@ defmodule FerricStore.Docs.MetricsTest do
     peers: [%{name: "b", heard_ms: 1, replica: %{lag: 0}}]
   }
 
-  test "names, types, labels and descriptions match the code" do
-    store = start_store(data_dir: :memory)
+  @tag :tmp_dir
+  test "names, types, labels and descriptions match the code", %{tmp_dir: directory} do
+    store = start_store(data_dir: :memory, archive: Path.join(directory, "archive"))
     # Per-command metrics have labels only after a command has run.
     FerricStore.get("a", store: store)
 

@@ -7,7 +7,8 @@ defmodule FerricStore.DeployTest do
   defp found(pattern, text),
     do: pattern |> Regex.scan(text, capture: :all_but_first) |> List.flatten() |> Enum.uniq()
 
-  test "alerts and panels ask for metrics of the server" do
+  @tag :tmp_dir
+  test "alerts and panels ask for metrics of the server", %{tmp_dir: directory} do
     cluster = %{
       standing: :leader,
       leader: "a",
@@ -24,7 +25,7 @@ defmodule FerricStore.DeployTest do
       peers: [%{name: "b", heard_ms: nil, replica: %{lag: 0}}]
     }
 
-    store = start_store(data_dir: :memory)
+    store = start_store(data_dir: :memory, archive: Path.join(directory, "archive"))
     FerricStore.get("a", store: store)
 
     served =

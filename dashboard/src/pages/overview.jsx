@@ -31,6 +31,7 @@ export function Overview({ figures, points }) {
         </Card>
         <Memory {...figures} />
         <Disk {...figures} />
+        {figures.archive && <Archive {...figures.archive} />}
       </div>
       <Card title="Commands" note="The commands with the highest total time since startup.">
         <Table
@@ -96,6 +97,24 @@ function Disk({ disk_bytes, live_bytes, dead_bytes, last_checkpoint_s, ...more }
           "Last checkpoint": last_checkpoint_s
             ? `${seconds(Math.max(Math.round(Date.now() / 1000 - last_checkpoint_s), 0))} ago`
             : "none yet",
+        }}
+      />
+    </Card>
+  );
+}
+
+function Archive({ state, error, restorable, lag_ms, snapshot_s, gaps, uploaded_bytes }) {
+  const age = Math.max(Math.round(Date.now() / 1000 - snapshot_s), 0);
+  return (
+    <Card title="Archive" note={error ?? "Continuous backup for point-in-time restore."}>
+      <Facts
+        facts={{
+          State: state,
+          Lag: `${(lag_ms / 1000).toFixed(1)} s`,
+          Restorable: restorable ? "yes" : "no",
+          "Last snapshot": snapshot_s ? `${seconds(age)} ago` : "none yet",
+          Gaps: count(gaps),
+          Uploaded: size(uploaded_bytes),
         }}
       />
     </Card>

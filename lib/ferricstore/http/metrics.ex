@@ -131,6 +131,7 @@ defmodule FerricStore.HTTP.Metrics do
       merge_state(stats.merge_state),
       recovery(stats),
       migration(Map.new(stats.migration)),
+      archive(stats.archive),
       commands(stats.commands),
       latency(stats),
       virtual_machine()
@@ -207,6 +208,41 @@ defmodule FerricStore.HTTP.Metrics do
              if(peer.heard_ms, do: peer.heard_ms / 1000, else: :infinity)}
         )
       )
+    ]
+  end
+
+  @doc "Metrics of a store's archive, from the `:archive` of its statistics. Empty without one."
+  @spec archive(map() | nil) :: iodata()
+  def archive(nil), do: []
+
+  def archive(archive) do
+    flag = &if(&1, do: 1, else: 0)
+
+    values = [
+      {"writer", :gauge, "1 if this server uploads the archive.",
+       flag.(archive.state == "archiving")},
+      {"failing", :gauge, "1 if the last attempt to archive has failed.", flag.(archive.error)},
+      {"restorable", :gauge, "1 if a snapshot leads up to the last archived write.",
+       flag.(archive.restorable)},
+      {"lag_seconds", :gauge, "Age of the oldest committed write that is not archived.",
+       archive.lag_ms / 1000},
+      {"lag_bytes", :gauge, "Log bytes that are not archived.", archive.lag_bytes},
+      {"last_snapshot_timestamp_seconds", :gauge, "Unix time of the newest snapshot, or 0.",
+       archive.snapshot_s},
+      {"gaps_total", :counter, "Gaps that this server has left in the archive.", archive.gaps},
+      {"failed_requests_total", :counter, "Requests to the archive that have failed.",
+       archive.failed_requests},
+      {"uploaded_bytes_total", :counter, "Bytes uploaded to the archive.", archive.uploaded_bytes}
+    ]
+
+    requests = for {kind, count} <- archive.requests, do: {"", labels(kind: kind), count}
+
+    [
+      metric("archive_requests_total", :counter, "Requests to the archive, by kind.", requests)
+      | for(
+          {name, type, help, value} <- values,
+          do: metric("archive_" <> name, type, help, [{"", "", value}])
+        )
     ]
   end
 

@@ -47,6 +47,9 @@ impl Settings {
         settings.cluster = Cluster::of(&settings, env)?;
         settings.check_ports(env)?;
         settings.s3_options()?;
+        if let Some(Err(why)) = settings.get("archive").text().map(ferric_bucket::Location::parse) {
+            return Err(format!("{}: {why}", env.source("archive")));
+        }
         settings.parameters = settings.collect_parameters(env);
         settings.warnings = settings.collect_warnings(env);
         Ok(settings)

@@ -38,7 +38,7 @@ pub(crate) struct ClusterNode {
     election: Duration,
     /// Keyed with the cluster's secret.
     signer: Hmac<Sha256>,
-    name: String,
+    pub name: String,
     responder: Arc<Responder>,
 }
 

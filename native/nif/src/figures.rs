@@ -87,6 +87,44 @@ struct Figures<'a> {
     latency: Vec<(Term<'a>, u64)>,
     /// Empty unless the store follows a source.
     migration: Vec<(&'static str, Term<'a>)>,
+    archive: Option<Archive>,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Archive {
+    state: &'static str,
+    error: Option<String>,
+    restorable: bool,
+    lag_ms: u64,
+    lag_bytes: u64,
+    snapshot_s: u64,
+    gaps: u64,
+    requests: Vec<(&'static str, u64)>,
+    failed_requests: u64,
+    uploaded_bytes: u64,
+}
+
+fn archive(server: &ferric_server::Server) -> Option<Archive> {
+    let status = server.archive_status()?;
+    let sent = status.requests;
+    Some(Archive {
+        state: status.phase.name(),
+        error: status.error,
+        restorable: status.is_restorable,
+        lag_ms: status.lag_ms,
+        lag_bytes: status.lag_bytes,
+        snapshot_s: status.snapshot_ms / 1000,
+        gaps: status.gaps,
+        requests: vec![
+            ("put", sent.puts),
+            ("get", sent.gets),
+            ("list", sent.lists),
+            ("delete", sent.deletes),
+        ],
+        failed_requests: sent.errors,
+        uploaded_bytes: sent.bytes_uploaded,
+    })
 }
 
 /// Measuring waits for the lock of every shard, which a long command may have: no normal scheduler does that.
@@ -181,6 +219,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         last_checkpoint_s: stats.last_checkpoint_s,
         recovery: stats.recovery,
         recovery_ms: stats.recovery_ms,
+        archive: archive(&server),
         commands: server.stats().commands().into_iter().map(command).collect(),
         latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
         migration: migration.map(|(name, value)| (name, field(env, value))).collect(),

@@ -301,6 +301,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let messenger = options.messenger;
     engine.waiters_called = Arc::new(move || waiting::deliver(messenger));
     let server = ServerOptions {
+        node: options.cluster.as_ref().map(|node| node.name.clone()),
         databases: options.databases,
         password: options.password.map(String::into_bytes),
         acl_file: options.acl_file.map(PathBuf::from),
@@ -357,12 +358,17 @@ fn audit(store: ResourceArc<Store>) -> Vec<(u64, String)> {
 #[rustler::nif(schedule = "DirtyIo")]
 fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     let outcome = match &store.cluster {
-        None => store.server().engine().close(),
+        None => {
+            let server = store.server.load_full();
+            server.finish_archive();
+            server.engine().close()
+        }
         Some(cluster) => {
             let server = store.server.load_full();
             // So that the other nodes' clients have their replies, or go to the next leader.
             let _drain = server.drain(DRAIN_TIMEOUT);
             cluster.links.stop();
+            server.finish_archive();
             cluster.node.close(&server);
             Ok(())
         }

@@ -5,6 +5,7 @@
 
 pub mod acl;
 mod administration;
+pub mod archive;
 pub mod audit;
 mod blocked;
 pub mod catalog;

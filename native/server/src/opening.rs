@@ -130,8 +130,11 @@ impl Server {
     ///
     /// # Errors
     /// See [`OpenError`]. This server stays in place then.
-    pub fn reopen(&self, options: Options) -> Result<Arc<Server>, OpenError> {
-        Ok(self.replace(Server::open_engine(options, self.observer())?, false))
+    pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
+        self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
+        let engine = Server::open_engine(options, self.observer())?;
+        self.archiving().iter().for_each(|archiving| archiving.attach(&engine));
+        Ok(self.replace(engine, false))
     }
 
     fn replace(&self, engine: Arc<Engine>, is_placeholder: bool) -> Arc<Server> {

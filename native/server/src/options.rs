@@ -33,6 +33,8 @@ pub struct ServerOptions {
     /// more of, for CONFIG GET: the ones of TLS. Each `user` is a line as in the file of users, without that word: it
     /// holds whatever the file says.
     pub parameters: Vec<(String, String)>,
+    /// The name of this cluster node; `None` on a single server.
+    pub node: Option<String>,
     /// How to reach `s3://` locations.
     pub s3: S3Options,
     /// The data directory.
@@ -56,6 +58,7 @@ impl Default for ServerOptions {
             port: 0,
             unix_socket: None,
             parameters: Vec::new(),
+            node: None,
             s3: S3Options::default(),
             data_dir: String::new(),
             durability: Durability::Quorum,

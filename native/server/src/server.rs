@@ -18,6 +18,7 @@ use ferric_values::registry::ValueCodec;
 use crate::acl::{Acl, CallOrigin, CommandSet, File};
 use crate::administration::job_status::JobStatus;
 use crate::administration::memory_use::measure_runtime;
+use crate::archive::{self, Archiving};
 use crate::audit::Audit;
 use crate::blocked::Blocked;
 use crate::clients::pause::Pause;
@@ -57,6 +58,7 @@ pub struct Server {
 struct Node {
     observer: Arc<KeyspaceObserver>,
     openings: Openings,
+    archiving: Option<Archiving>,
     router: Router,
     mesh: Arc<Mesh>,
     watches: Arc<Watches>,
@@ -112,6 +114,7 @@ impl Node {
         Node {
             observer,
             openings: Openings::default(),
+            archiving: None,
             router: Router::default(),
             discovery: crate::discovery::Discovery::new(config.options()),
             version: config.options().version.clone(),
@@ -151,9 +154,13 @@ impl Server {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub fn open(engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
+    pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
         let options = ServerOptions { durability: engine.durability, ..options };
         let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
+        let archiving = Archiving::configure(&options).map_err(OpenError::Config)?;
+        archive::before_opening(archiving.as_ref(), &engine, &sidecar(&engine, &options, ""))
+            .map_err(OpenError::Config)?;
+        archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
         let users = sidecar(&engine, &options, sidecars::USERS);
         let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
         let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
@@ -163,7 +170,7 @@ impl Server {
         let observer = Arc::new(KeyspaceObserver::new(config));
         measure_runtime();
         let engine = Server::open_engine(engine, &observer)?;
-        let node = Arc::new(Node::new(observer, acl, disabled, files));
+        let node = Arc::new(Node { archiving, ..Node::new(observer, acl, disabled, files) });
         let server = Server::new(node, engine, Opening::new(0, false));
         server.remove_unfinished_exports();
         server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
@@ -171,6 +178,7 @@ impl Server {
         if is_single {
             server.discard_catalog();
         }
+        server.start_archiving().map_err(OpenError::Config)?;
         Ok(server)
     }
 
@@ -221,6 +229,10 @@ impl Server {
     #[inline]
     pub(crate) fn opening(&self) -> &Opening {
         &self.opening
+    }
+
+    pub(crate) fn archiving(&self) -> Option<&Archiving> {
+        self.node.archiving.as_ref()
     }
 
     pub(crate) fn openings(&self) -> &Openings {

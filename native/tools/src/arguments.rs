@@ -13,6 +13,7 @@ Commands for a data directory that no server has open:
     check DIR           verify all files and report damage
     salvage DIR OUT     copy all intact data to a new store
     stat DIR            summarize the files of a store
+    restore ARCHIVE DIR make a new one from an archive
 
 Other commands:
 

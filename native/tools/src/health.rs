@@ -20,7 +20,7 @@ Exit status: 0 = ready, 1 = not ready.
 ";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_ANSWER: u64 = 64 << 10;
+const MAX_ANSWER: u64 = 1 << 20;
 
 /// Runs the command and returns its exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
@@ -52,15 +52,15 @@ fn names_another_address(env: &Environment, server: &Server) -> bool {
 /// This also reaches a server of an older release.
 fn over_http(env: &Environment, port: u16) -> Outcome<u8> {
     let host = variables::own_host(env, &["health-bind", "bind"])?;
-    let answer =
-        ask(&host, port).map_err(|error| format!("cannot reach {host}:{port}: {error}"))?;
+    let answer = ask(&host, port, "/health/ready")
+        .map_err(|error| format!("cannot reach {host}:{port}: {error}"))?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
     Ok(print(body, if head.split(' ').nth(1) == Some("200") { WELL } else { DAMAGED }))
 }
 
-fn ask(host: &str, port: u16) -> std::io::Result<String> {
+pub(crate) fn ask(host: &str, port: u16, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect((host, port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(b"GET /health/ready HTTP/1.0\r\n\r\n")?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     std::io::read_to_string(stream.take(MAX_ANSWER))
 }

@@ -18,6 +18,7 @@ mod instance;
 mod json;
 mod platform;
 mod progress;
+mod restore;
 mod show;
 mod start;
 mod variables;
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
             control::run(name, &words[1..])
         }
         "export" => return ExitCode::from(export::run(&words[1..])),
+        "restore" => return ExitCode::from(restore::run(&words[1..])),
         "verify" => return ExitCode::from(verify::run(&words[1..])),
         "daemon" => start::daemon::run(),
         _ => return run_on_files(name, &words),

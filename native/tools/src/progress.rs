@@ -97,7 +97,7 @@ fn line(progress: Progress, elapsed: Duration) -> String {
     let Progress { stage, done, total } = progress;
     let percent = (u128::from(done) * 100).checked_div(u128::from(total)).unwrap_or(100);
     let rate = done as f64 / elapsed.as_secs_f64().max(0.001);
-    if stage.contains("keys") && stage.starts_with("writing") {
+    if stage == "frames" || stage.contains("keys") && stage.starts_with("writing") {
         format!("{stage}: {percent} % of {total} ({rate:.0}/s)")
     } else {
         format!("{stage}: {percent} % of {} MB ({:.0} MB/s)", total / 1_000_000, rate / 1e6)

@@ -10,6 +10,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Network", settings: NETWORK },
     Section { title: "Clients", settings: CLIENTS },
     Section { title: "Storage", settings: STORAGE },
+    Section { title: "Archive", settings: ARCHIVE },
     Section { title: "S3", settings: S3 },
     Section { title: "Memory and eviction", settings: MEMORY },
     Section { title: "Security", settings: SECURITY },
@@ -183,6 +184,30 @@ const POLICIES: Kind = Choice(&[
     "allkeys-random",
     "noeviction",
 ]);
+
+const ARCHIVE: &[Setting] = &[
+    setting("archive", Text, "")
+        .doc("Where the store is backed up continuously: `s3://bucket/prefix` or a directory.")
+        .config("archive", Immutable),
+    setting("archive-retention", integer(1, I32_MAX), "604800")
+        .doc("Seconds for which a state can be restored. The default is a week.")
+        .config("archive-retention", Immutable),
+    setting("archive-interval-ms", integer(10, 3_600_000), "1000")
+        .doc("Milliseconds between two uploads of the log. Each is one request.")
+        .config("archive-interval-ms", Immutable),
+    setting("archive-snapshot-interval", integer(1, I32_MAX), "86400")
+        .doc("Seconds between two snapshots. A log that outgrows the store leads to one earlier.")
+        .config("archive-snapshot-interval", Immutable),
+    setting("archive-max-backlog", Size { min: MB }, "8gb")
+        .doc("Log that is kept on disk during an outage. Beyond it the archive may get a gap.")
+        .config("archive-max-backlog", Immutable),
+    setting("archive-shutdown-timeout", integer(0, 20), "5")
+        .doc("Seconds that a shutdown waits for the last upload.")
+        .config("archive-shutdown-timeout", Immutable),
+    setting("archive-restore", Bool, "false")
+        .doc("Whether a single server with an empty data directory restores the archive at start.")
+        .config("archive-restore", Immutable),
+];
 
 const S3: &[Setting] = &[
     setting("s3-endpoint", Text, "")

@@ -85,6 +85,7 @@ pub(super) fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let saved = ctx.caller.server.save_settings();
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
     catalog::note_saved_settings(ctx.caller.server);
+    crate::archive::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

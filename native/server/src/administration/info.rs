@@ -392,6 +392,7 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("coalesced_writes", stats.coalesced);
     tiers(text, &stats);
     space(text, &stats);
+    ctx.caller.server.archive_info().iter().for_each(|(name, value)| text.field(name, value));
 }
 
 /// Memory and what is read past it.

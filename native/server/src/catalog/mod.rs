@@ -30,13 +30,14 @@ use contents::Header;
 pub use contents::Items;
 use encoding::Reader;
 use node::Startup;
+pub(crate) use node::{explain, files_of};
 
 use crate::acl::{Account, File};
 use crate::clients::Transport;
 use crate::context::{Fault, Rerun};
 use crate::server::Server;
 
-const KEY: &[u8] = b"catalog";
+pub(crate) const KEY: &[u8] = b"catalog";
 /// The limit on the encoded catalog, all of which every change writes.
 const MAX_BYTES: usize = 64 << 20;
 

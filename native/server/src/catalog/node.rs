@@ -191,11 +191,7 @@ impl Server {
 
     /// The files that a backup gets in place of this node's own, which may be out of date.
     pub(crate) fn catalog_files(&self) -> Vec<Attachment> {
-        vec![
-            (sidecars::USERS, self.acl().to_text()),
-            (sidecars::SETTINGS, self.config().changes().into_bytes()),
-            (sidecars::STARTUP, RESTORED.to_vec()),
-        ]
+        files(self.config())
     }
 
     /// Runs an operation on a thread that may wait, until it needs no further attempt.
@@ -213,6 +209,21 @@ impl Server {
         }
         Err(Fault::Rerun(Rerun::Busy))
     }
+}
+
+fn files(config: &Config) -> Vec<Attachment> {
+    vec![
+        (sidecars::USERS, config.acl().to_text()),
+        (sidecars::SETTINGS, config.changes().into_bytes()),
+        (sidecars::STARTUP, RESTORED.to_vec()),
+    ]
+}
+
+/// The same files for a catalog as it is stored; `None` if it is damaged.
+pub(crate) fn files_of(stored: &[u8]) -> Option<Vec<Attachment>> {
+    let (catalog, config) = (Catalog::decode(stored)?, Config::detached());
+    items::install(config.acl(), &config, &items::capture(config.acl(), &config), catalog.items());
+    Some(files(&config))
 }
 
 /// Followers authenticate their clients, also before a link has brought the leader's catalog.
@@ -238,7 +249,7 @@ fn poll(server: &Current) {
     }
 }
 
-fn explain(fault: Fault) -> String {
+pub(crate) fn explain(fault: Fault) -> String {
     match fault {
         Fault::Error(text) => text.trim_start_matches("ERR ").to_owned(),
         Fault::Full => "the disk is full".into(),

@@ -1,5 +1,6 @@
 //! `doctor`: checks the machine and the settings that a server would use here.
 
+mod archive;
 mod disk;
 mod env_file;
 mod finding;
@@ -26,8 +27,8 @@ doctor [--env-file PATH] [FILE | -] [--NAME VALUE...]...
 
 Validates the settings as `start` does, then checks what affects speed and safety: io_uring, the
 data directory's file system and sync time, swap, huge pages, file limits, processors, protected
-mode, the round trip to other nodes, the age of the HTTP library and a running migration. It writes
-and removes one small file.
+mode, the round trip to other nodes, the archive, the age of the HTTP library and a running
+migration. It writes and removes one small file.
 
 Run it as the server's user, and for a container inside the container. If the server is running,
 its actual settings are checked, unless your variables or arguments contradict them. Otherwise
@@ -63,6 +64,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     let notes = crate::start::apply(&arguments, &mut env).map_err(start::refused)?.notes;
     let server = Server::find(&env, !arguments.is_empty()).map_err(start::refused)?;
     let migration = server.as_ref().and_then(|server| migration::examine(&server.settings()?));
+    let running = server.as_ref().and_then(Server::settings);
     let env = running::choose(env, server, is_complete, findings);
     let (settings, effective) = start::examine(env, &notes, findings)?;
     let read = Os::read_system_file;
@@ -71,6 +73,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(disk::examine(data, settings.get("io").text(), &read));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
     findings.extend(settings::examine(&settings, effective, cores));
+    findings.extend(archive::examine(&settings, running.as_ref()));
     findings.extend(libraries::examine());
     findings.extend(migration);
     Ok(())

@@ -101,6 +101,7 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);
         disconnect_removed(ctx);
+        crate::archive::record_files(ctx.caller.server, ctx.access)?;
     }
     ctx.reply.ok();
     Ok(())
@@ -117,6 +118,7 @@ pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let path = acl.file().path().display();
     acl.save().map_err(|error| format!("ERR writing the users to {path}: {error}"))?;
     catalog::note_saved_users(ctx.caller.server);
+    crate::archive::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

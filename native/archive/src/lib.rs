@@ -1,0 +1,15 @@
+//! Continuous backup of a store to a bucket, and restore to a point in time.
+//!
+//! The archive holds the log's committed frames and, from time to time, a snapshot of the store's
+//! files. An [`Archiver`] writes it. [`restore`] copies a snapshot and appends later frames to it.
+//! FORMAT.md specifies the objects, and the rules that keep several writers apart.
+
+mod error;
+mod objects;
+pub mod restore;
+pub mod time;
+mod writer;
+
+pub use error::{Error, Result};
+pub use objects::{Archive, FlushMark, Frames};
+pub use writer::{Archiver, Phase, Settings, Snapshotter, Status, Uploader};

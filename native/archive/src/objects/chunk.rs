@@ -1,0 +1,122 @@
+//! Chunks: consecutive frames of the log.
+
+use ferric_engine::history::{LogFrame, LogPosition, frames};
+
+use super::codec::{Decoder, ENVELOPE, Encoder, compress, decompress};
+use crate::{Error, Result};
+
+const MAGIC: &[u8; 8] = b"FRCACHNK";
+/// The length of a chunk's header.
+pub(super) const HEADER: usize = ENVELOPE + 15 * 8;
+
+/// Frames store their time modulo 194 days. Looking this far back from the uploader's clock dates
+/// those of the last 193 days correctly, and those of a leader whose clock is up to a day ahead.
+const MIDDLE_AGE_MS: u64 = 96 * 86_400_000;
+
+/// What a chunk says about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ChunkHeader {
+    /// The first frame since the last gap. Only snapshots from there on can be continued by it.
+    pub run: u64,
+    /// Before its first frame, and after its last.
+    pub from: LogPosition,
+    pub to: LogPosition,
+    /// The address and fingerprint of its last frame.
+    pub last_address: u64,
+    pub last_fingerprint: u64,
+    /// See [`digest`].
+    pub digest: u64,
+    /// The uploader's clock.
+    pub clock_ms: u64,
+    /// The time of its last frame.
+    pub last_ms: u64,
+    /// What was committed before this time is in it, or in earlier chunks.
+    pub complete_ms: u64,
+    /// The time of the timeline's last frame so far that has changed data, or 0.
+    pub changed_ms: u64,
+    /// The number of databases of the uploader.
+    pub spaces: u64,
+    /// Length of the frames, and checksum of their compressed form.
+    pub len: u64,
+    pub crc: u64,
+}
+
+/// A hash of the frames in `bytes` that is the same on every replica.
+pub(crate) fn digest(bytes: &[u8]) -> u64 {
+    frames(bytes).fold(0, |sum, frame| sum.rotate_left(5).wrapping_add(frame.fingerprint()))
+}
+
+/// When a frame was written that is uploaded at `clock_ms`.
+pub(crate) fn frame_time_ms(frame: &LogFrame<'_>, clock_ms: u64) -> u64 {
+    let near_ms = clock_ms.saturating_sub(MIDDLE_AGE_MS);
+    frame.time_ms(near_ms).unwrap_or(clock_ms)
+}
+
+impl ChunkHeader {
+    /// Completes the header from the frames, and returns the object.
+    pub(crate) fn encode(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
+        for frame in frames(bytes) {
+            (self.last_address, self.last_fingerprint) = (frame.address(), frame.fingerprint());
+            self.last_ms = frame_time_ms(&frame, self.clock_ms);
+            if frame.changes_data() {
+                self.changed_ms = self.last_ms;
+            }
+        }
+        let packed = compress(bytes)?;
+        (self.digest, self.len) = (digest(bytes), bytes.len() as u64);
+        self.crc = crc32c::crc32c(&packed).into();
+        self.complete_ms = self.complete_ms.max(self.last_ms.min(self.clock_ms));
+        let mut object = Encoder::new(MAGIC)
+            .numbers([self.run])
+            .position(self.from)
+            .position(self.to)
+            .numbers([self.last_address, self.last_fingerprint, self.digest])
+            .numbers([self.clock_ms, self.last_ms, self.complete_ms, self.changed_ms])
+            .numbers([self.spaces, self.len, self.crc])
+            .finish();
+        object.extend(packed);
+        Ok(object)
+    }
+
+    /// Reads the header of the chunk that is named for the frame `first`.
+    pub(super) fn decode(name: &str, first: u64, object: &[u8]) -> Result<ChunkHeader> {
+        let mut input = Decoder::new(name, MAGIC, object.get(..HEADER).unwrap_or(object))?;
+        let header = ChunkHeader {
+            run: input.number()?,
+            from: input.position()?,
+            to: input.position()?,
+            last_address: input.number()?,
+            last_fingerprint: input.number()?,
+            digest: input.number()?,
+            clock_ms: input.number()?,
+            last_ms: input.number()?,
+            complete_ms: input.number()?,
+            changed_ms: input.number()?,
+            spaces: input.number()?,
+            len: input.number()?,
+            crc: input.number()?,
+        };
+        if header.from.frame != first || header.to.frame <= first {
+            return Err(Error::damaged(name, "it holds other frames than its name says"));
+        }
+        Ok(header)
+    }
+}
+
+/// A chunk that has been verified.
+pub(crate) struct Chunk {
+    pub name: String,
+    pub header: ChunkHeader,
+    pub bytes: Vec<u8>,
+}
+
+impl Chunk {
+    pub(super) fn decode(name: String, first: u64, object: &[u8]) -> Result<Chunk> {
+        let header = ChunkHeader::decode(&name, first, object)?;
+        let bytes = decompress(&name, &object[HEADER..], header.crc, header.len)?;
+        if digest(&bytes) != header.digest {
+            return Err(Error::damaged(&name, "its frames do not match its header"));
+        }
+        Ok(Chunk { name, header, bytes })
+    }
+}

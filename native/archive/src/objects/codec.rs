@@ -1,0 +1,104 @@
+//! The envelope of every structured object: a magic number, a version, fields and a checksum.
+
+use ferric_engine::history::LogPosition;
+
+use crate::{Error, Result};
+
+const VERSION: u64 = 1;
+/// Length of the magic number, the version and the checksum.
+pub(super) const ENVELOPE: usize = 20;
+
+pub(super) struct Encoder(Vec<u8>);
+
+impl Encoder {
+    pub(super) fn new(magic: &[u8; 8]) -> Encoder {
+        let mut encoder = Encoder(magic.to_vec());
+        encoder.numbers([VERSION]);
+        encoder
+    }
+
+    pub(super) fn numbers(&mut self, numbers: impl IntoIterator<Item = u64>) -> &mut Encoder {
+        self.0.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
+        self
+    }
+
+    pub(super) fn position(&mut self, position: LogPosition) -> &mut Encoder {
+        self.numbers([position.frame, position.address])
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> &mut Encoder {
+        self.numbers([bytes.len() as u64]).0.extend_from_slice(bytes);
+        self
+    }
+
+    pub(super) fn finish(&mut self) -> Vec<u8> {
+        let mut bytes = std::mem::take(&mut self.0);
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+}
+
+pub(super) struct Decoder<'a> {
+    name: &'a str,
+    rest: &'a [u8],
+}
+
+impl<'a> Decoder<'a> {
+    /// Verifies the envelope of the object `name`.
+    pub(super) fn new(name: &'a str, magic: &[u8; 8], bytes: &'a [u8]) -> Result<Decoder<'a>> {
+        let Some((fields, crc)) = bytes.split_last_chunk().filter(|_| bytes.starts_with(magic))
+        else {
+            return Err(Error::damaged(name, "it does not begin as it should"));
+        };
+        if crc32c::crc32c(fields) != u32::from_le_bytes(*crc) {
+            return Err(Error::damaged(name, "checksum mismatch"));
+        }
+        let mut decoder = Decoder { name, rest: fields };
+        decoder.take(magic.len() as u64)?;
+        match decoder.number()? {
+            VERSION => Ok(decoder),
+            _ => Err(Error::TooNew(name.to_owned())),
+        }
+    }
+
+    fn take(&mut self, len: u64) -> Result<&'a [u8]> {
+        let split = usize::try_from(len).ok().and_then(|len| self.rest.split_at_checked(len));
+        let (taken, rest) = split.ok_or_else(|| Error::damaged(self.name, "it is truncated"))?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    pub(super) fn number(&mut self) -> Result<u64> {
+        Ok(self.take(8)?.first_chunk().copied().map_or(0, u64::from_le_bytes))
+    }
+
+    pub(super) fn position(&mut self) -> Result<LogPosition> {
+        Ok(LogPosition { frame: self.number()?, address: self.number()? })
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8]> {
+        let len = self.number()?;
+        self.take(len)
+    }
+}
+
+/// A fast level, because the archiver shares its processors with the clients' commands.
+const ZSTD_LEVEL: i32 = 1;
+
+pub(crate) fn compress(bytes: &[u8]) -> Result<Vec<u8>> {
+    Ok(zstd::bulk::compress(bytes, ZSTD_LEVEL)?)
+}
+
+/// The `len` bytes that `packed` stands for, if its checksum is `crc`.
+pub(super) fn decompress(name: &str, packed: &[u8], crc: u64, len: u64) -> Result<Vec<u8>> {
+    if u64::from(crc32c::crc32c(packed)) != crc {
+        return Err(Error::damaged(name, "checksum mismatch"));
+    }
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(len as usize).map_err(std::io::Error::other)?;
+    let unpacked = zstd::bulk::Decompressor::new()?.decompress_to_buffer(packed, &mut bytes);
+    match unpacked.map_err(|error| Error::damaged(name, error))? as u64 == len {
+        true => Ok(bytes),
+        false => Err(Error::damaged(name, "it has the wrong length")),
+    }
+}

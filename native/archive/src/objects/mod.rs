@@ -1,0 +1,217 @@
+//! The objects of an archive: their names and encodings. FORMAT.md specifies them.
+
+mod chunk;
+mod codec;
+mod epoch;
+mod log;
+mod manifest;
+mod snapshots;
+
+use std::sync::Arc;
+
+use ferric_bucket::Bucket;
+use ferric_engine::history::Timeline;
+
+pub(crate) use chunk::{Chunk, ChunkHeader, digest, frame_time_ms};
+pub(crate) use codec::compress;
+use codec::{Decoder, Encoder};
+pub(crate) use epoch::Epoch;
+pub use log::FlushMark;
+pub(crate) use log::{End, OVERLAP};
+pub(crate) use manifest::{FileEntry, Manifest, Part, PartId, SnapshotId, is_store_file};
+pub(crate) use snapshots::Lease;
+
+use crate::error::optional;
+use crate::{Error, Result};
+
+/// Says which store the archive belongs to.
+const OWNER: &str = "ARCHIVE";
+const OWNER_MAGIC: &[u8; 8] = b"FRCARCHV";
+/// A download is tried so often, on top of what the back end does.
+const ATTEMPTS: usize = 3;
+/// Requests that are in flight together.
+pub(crate) const PARALLEL: usize = 8;
+
+/// An archive in a bucket. Its methods block.
+#[derive(Clone, Debug)]
+pub struct Archive {
+    bucket: Arc<dyn Bucket>,
+}
+
+/// Consecutive frames from an archive.
+pub struct Frames {
+    /// For [`ferric_engine::history::frames`].
+    pub bytes: Vec<u8>,
+    clock_ms: u64,
+}
+
+impl Frames {
+    /// When one of them was written, in Unix milliseconds, rounded down to the second.
+    pub fn time_ms(&self, frame: &ferric_engine::history::LogFrame<'_>) -> u64 {
+        frame_time_ms(frame, self.clock_ms)
+    }
+}
+
+impl Archive {
+    /// Sends no request.
+    pub fn new(bucket: Arc<dyn Bucket>) -> Archive {
+        Archive { bucket }
+    }
+
+    pub(crate) fn bucket(&self) -> &dyn Bucket {
+        &*self.bucket
+    }
+
+    /// Whether any store has begun to use it.
+    ///
+    /// # Errors
+    /// The bucket does not answer.
+    pub fn is_in_use(&self) -> Result<bool> {
+        let owner = optional(self.bucket.head(OWNER).map_err(Error::from))?;
+        Ok(owner.is_some() || !self.timelines()?.is_empty())
+    }
+
+    /// The chunk that holds a frame, which may begin with earlier ones. `None` if the archive no
+    /// longer has the frame, or not yet.
+    ///
+    /// # Errors
+    /// The bucket does not answer, or the chunk is damaged.
+    pub fn read_frames(&self, timeline: Timeline, frame: u64) -> Result<Option<Frames>> {
+        let folder = self.folder(timeline);
+        let Some(header) = folder.find_chunk(frame, u64::MAX)? else { return Ok(None) };
+        let chunk = optional(folder.chunk(header.from.frame))?;
+        Ok(chunk.map(|chunk| Frames { bytes: chunk.bytes, clock_ms: chunk.header.clock_ms }))
+    }
+
+    /// Makes it the archive of the store with this identity, unless it is another's.
+    pub(crate) fn adopt(&self, identity: &[u8]) -> Result<()> {
+        let found = match optional(self.bucket.get(OWNER).map_err(Error::from))? {
+            Some(found) => found,
+            None => {
+                let object = Encoder::new(OWNER_MAGIC).bytes(identity).finish();
+                create(&*self.bucket, OWNER, object)?;
+                self.bucket.get(OWNER)?
+            }
+        };
+        if Decoder::new(OWNER, OWNER_MAGIC, &found)?.bytes()? == identity {
+            return Ok(());
+        }
+        Err(Error::Foreign(
+            "the archive belongs to another store. Restore that one with `ferricstore restore`, or \
+             give this one an archive of its own"
+                .into(),
+        ))
+    }
+
+    pub(crate) fn folder(&self, timeline: Timeline) -> Folder {
+        Folder { bucket: Arc::clone(&self.bucket), timeline }
+    }
+
+    pub(crate) fn timelines(&self) -> Result<Vec<Folder>> {
+        let ids = self.bucket.folders("")?.into_iter().filter_map(|name| name.parse().ok());
+        Ok(ids.map(|timeline| self.folder(timeline)).collect())
+    }
+}
+
+/// False if the name is taken.
+fn create(bucket: &dyn Bucket, name: &str, object: Vec<u8>) -> Result<bool> {
+    created(bucket.create(name, Arc::new(object)))
+}
+
+fn created(outcome: ferric_bucket::Result<()>) -> Result<bool> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(ferric_bucket::Error::AlreadyExists(_)) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The objects of one timeline.
+#[derive(Clone)]
+pub(crate) struct Folder {
+    bucket: Arc<dyn Bucket>,
+    pub timeline: Timeline,
+}
+
+impl Folder {
+    /// Names consist of numbers of equal width, so that they sort as those do.
+    fn name<const N: usize>(&self, kind: &str, numbers: [u64; N]) -> String {
+        let numbers = numbers.map(|number| format!("{number:020}")).join("-");
+        format!("{}/{kind}/{numbers}", self.timeline)
+    }
+
+    /// The numbers and size of up to `limit` objects. Other names are skipped.
+    fn list<const N: usize>(
+        &self,
+        kind: &str,
+        after: Option<[u64; N]>,
+        limit: usize,
+    ) -> Result<Vec<([u64; N], u64)>> {
+        let after = after.map(|numbers| self.name(kind, numbers));
+        let listed =
+            self.bucket.list(&format!("{}/{kind}", self.timeline), after.as_deref(), limit)?;
+        let parsed = listed.into_iter().filter_map(|object| {
+            let parts = object.name.rsplit('/').next()?.split('-');
+            let numbers: Vec<u64> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
+            let numbers = numbers.try_into().ok()?;
+            (self.name(kind, numbers) == object.name).then_some((numbers, object.size))
+        });
+        Ok(parsed.collect())
+    }
+
+    /// False if the name is taken.
+    pub(crate) fn create(&self, name: &str, object: Vec<u8>) -> Result<bool> {
+        create(&*self.bucket, name, object)
+    }
+
+    /// The same for an object that may have to be sent again.
+    pub(crate) fn create_shared(&self, name: &str, object: &Arc<Vec<u8>>) -> Result<bool> {
+        created(self.bucket.create(name, Arc::clone(object) as _))
+    }
+
+    pub(crate) fn exists(&self, name: &str) -> Result<bool> {
+        Ok(optional(self.bucket.head(name).map_err(Error::from))?.is_some())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>> {
+        let mut outcome = self.bucket.get(name);
+        for _ in 1..ATTEMPTS {
+            if matches!(outcome, Err(ferric_bucket::Error::Unavailable(_))) {
+                outcome = self.bucket.get(name);
+            }
+        }
+        Ok(outcome?)
+    }
+
+    /// Downloads a few objects at the same time.
+    pub(crate) fn get_all(&self, names: &[String]) -> Vec<Result<Vec<u8>>> {
+        in_parallel(names, |name| self.get(name))
+    }
+
+    pub(crate) fn delete(&self, name: &str) -> Result<()> {
+        Ok(self.bucket.delete(name)?)
+    }
+
+    /// Deletes objects in their order. A week has 600,000 chunks, so several go at a time.
+    pub(crate) fn delete_all(&self, names: &[String]) -> Result<()> {
+        let mut batches = names.chunks(PARALLEL);
+        batches.try_for_each(|batch| in_parallel(batch, |it| self.delete(it)).into_iter().collect())
+    }
+}
+
+/// Makes each request on a thread of its own, because their latency is what takes the time.
+fn in_parallel<T: Send>(
+    names: &[String],
+    request: impl Fn(&str) -> Result<T> + Sync,
+) -> Vec<Result<T>> {
+    if let [name] = names {
+        return vec![request(name)];
+    }
+    std::thread::scope(|scope| {
+        let request = &request;
+        let spawn = |name| std::thread::Builder::new().spawn_scoped(scope, move || request(name));
+        let threads: Vec<_> = names.iter().map(|name| spawn(name.as_str())).collect();
+        let panicked = |_| Err(std::io::Error::other("a request has panicked").into());
+        threads.into_iter().map(|thread| thread?.join().unwrap_or_else(panicked)).collect()
+    })
+}

@@ -1,0 +1,245 @@
+//! Writes a snapshot's files, and appends the later frames to them.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use ferric_engine::Clock;
+use ferric_engine::history::{Appender, TIMELINE_FILE, Timeline, frames};
+use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::tools::Progress;
+
+use super::overview::histories;
+use super::plan::{Plan, plan};
+use super::stream::ChunkStream;
+use super::{OnProgress, Target};
+use crate::objects::{
+    FileEntry, Folder, Lease, Manifest, PARALLEL, SnapshotId, frame_time_ms, is_store_file,
+};
+use crate::{Archive, Error, Result};
+
+const MANIFEST: &str = "STORE";
+/// A lease lasts an hour, and is renewed when half of that is left.
+const LEASE_MS: u64 = 3_600_000;
+/// Snapshots that are tried if some are damaged.
+const MAX_SNAPSHOTS: usize = 3;
+/// Pieces of this size that are all zeros are left as holes, as they are in merged segments.
+const HOLE: usize = 64 << 10;
+
+/// What to restore, and where.
+pub struct Request<'a> {
+    /// The state.
+    pub target: Target,
+    /// `None` for the timeline that was in use then.
+    pub timeline: Option<Timeline>,
+    /// Where the files go.
+    pub io: Arc<dyn Io>,
+    /// An existing directory without a store.
+    pub dir: &'a Path,
+    /// For leases.
+    pub clock: Arc<dyn Clock>,
+    /// Is told how far it is.
+    pub progress: &'a mut OnProgress<'a>,
+}
+
+/// A store that has been written, and has yet to be opened.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// Where it comes from.
+    pub timeline: Timeline,
+    /// Its last frame.
+    pub frame: u64,
+    /// When that was written, or the snapshot taken, in Unix milliseconds.
+    pub time_ms: u64,
+    /// The shard count of its checkpoint.
+    pub shards: u16,
+    /// The number of databases that it needs.
+    pub spaces: u16,
+    /// What the user should know.
+    pub notes: Vec<String>,
+}
+
+fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Whether a directory has a store, or a part of one.
+///
+/// # Errors
+/// It cannot be listed. One that does not exist has none.
+pub fn is_store(io: &dyn Io, dir: &Path) -> std::io::Result<bool> {
+    let is_part = |name: &str| name == MANIFEST || name == "MEMBER" || is_store_file(name);
+    match io.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        files => Ok(files?.iter().any(|path| is_part(name_of(path)))),
+    }
+}
+
+/// Removes what an unfinished restore has written.
+///
+/// # Errors
+/// What the disk says.
+pub fn remove_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
+    let others = [MANIFEST, TIMELINE_FILE, "segment.new", "checkpoint.new", "SEGMENTS.new"];
+    let mut files = io.list(dir)?;
+    files.retain(|path| is_store_file(name_of(path)) || others.contains(&name_of(path)));
+    files.sort_by_key(|path| name_of(path) != MANIFEST);
+    files.iter().try_for_each(|path| io.remove(path))?;
+    io.sync_dir(dir)
+}
+
+/// Writes the requested state to the directory. The store's manifest comes last, so what a crash
+/// leaves is not taken for a store. An error may leave files: see [`remove_store`].
+///
+/// # Errors
+/// The directory has a store, the archive lacks the state, or an object is damaged.
+pub fn download(archive: &Archive, request: &mut Request<'_>) -> Result<Restored> {
+    if is_store(&*request.io, request.dir)? {
+        let text = format!("{} already holds a store", request.dir.display());
+        return Err(std::io::Error::new(ErrorKind::AlreadyExists, text).into());
+    }
+    let mut plan = plan(histories(archive)?, request.timeline, request.target)?;
+    let folder = archive.folder(plan.timeline);
+    let mut first_error = None;
+    for id in plan.snapshots.clone().into_iter().take(MAX_SNAPSHOTS) {
+        let mut job = Job { folder: &folder, request, leases: Vec::new(), is_leasing: true };
+        let outcome = job.run(id, &mut plan);
+        // They expire anyway.
+        job.leases.iter().for_each(|lease| drop(folder.delete(&lease.name)));
+        match outcome {
+            Err(error) if error.is_loss() => {
+                remove_store(&*request.io, request.dir)?;
+                plan.notes.push(format!("{error}, so an older snapshot was used"));
+                first_error.get_or_insert(error);
+            }
+            Err(error) => return Err(error),
+            Ok(restored) => return Ok(restored),
+        }
+    }
+    Err(first_error.unwrap_or(Error::NotRestorable("no snapshot leads to that state".into())))
+}
+
+/// A restore from one snapshot.
+struct Job<'j, 'a> {
+    folder: &'j Folder,
+    request: &'j mut Request<'a>,
+    leases: Vec<Lease>,
+    /// False if the credentials do not allow it.
+    is_leasing: bool,
+}
+
+impl Job<'_, '_> {
+    fn run(&mut self, id: SnapshotId, plan: &mut Plan) -> Result<Restored> {
+        let manifest = self.folder.manifest(id)?;
+        self.keep_leased(&manifest)?;
+        // Retention reads the leases after it has deleted manifests.
+        if !self.folder.exists(&self.folder.manifest_name(id))? {
+            return Err(ferric_bucket::Error::NotFound(self.folder.manifest_name(id)).into());
+        }
+        let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
+        for file in &manifest.files {
+            self.write_file(&manifest, file, &mut progress)?;
+        }
+        let mut restored = Restored {
+            timeline: plan.timeline,
+            frame: id.frame - 1,
+            time_ms: id.taken_ms,
+            shards: manifest.shards as u16,
+            spaces: manifest.spaces as u16,
+            notes: plan.notes.clone(),
+        };
+        self.append_log(&manifest, plan, &mut restored).map_err(|error| match error.is_loss() {
+            // An older snapshot would need the same chunk.
+            true => Error::NotRestorable(format!(
+                "{error}. `--timeline {} --frame {}` restores the last state before it, of {}",
+                plan.timeline,
+                restored.frame,
+                crate::time::show(restored.time_ms)
+            )),
+            false => error,
+        })?;
+        let (io, dir) = (&*self.request.io, self.request.dir);
+        io.sync_dir(dir)?;
+        io.open(&dir.join(MANIFEST), OpenMode::Create)?.write_durable(&manifest.store, 0)?;
+        io.sync_dir(dir)?;
+        Ok(restored)
+    }
+
+    fn keep_leased(&mut self, manifest: &Manifest) -> Result<()> {
+        let now_ms = self.request.clock.now_ms();
+        let is_due = self.leases.last().is_none_or(|it| it.expires_ms < now_ms + LEASE_MS / 2);
+        if is_due && self.is_leasing {
+            match self.folder.lease(manifest, now_ms + LEASE_MS) {
+                Ok(lease) => self.leases.push(lease),
+                // A read-only or full bucket can be restored from. If an object expires
+                // meanwhile, the restore fails and names it.
+                Err(Error::Bucket(_)) => self.is_leasing = false,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn write_file(
+        &mut self,
+        manifest: &Manifest,
+        entry: &FileEntry,
+        progress: &mut Progress,
+    ) -> Result<()> {
+        let file = self.request.io.open(&self.request.dir.join(&entry.name), OpenMode::Create)?;
+        let (mut offset, len) = (0, entry.parts.iter().map(|part| part.len).sum::<u64>());
+        for parts in entry.parts.chunks(PARALLEL) {
+            self.keep_leased(manifest)?;
+            let names: Vec<_> = parts.iter().map(|part| self.folder.part_name(part.id)).collect();
+            for (part, object) in parts.iter().zip(self.folder.get_all(&names)) {
+                for piece in self.folder.decode_part(part, &object?)?.chunks(HOLE) {
+                    let end = offset + piece.len() as u64;
+                    if end == len || piece != &[0; HOLE][..piece.len()] {
+                        file.write_all_at(piece, offset)?;
+                    }
+                    offset = end;
+                }
+                progress.done += part.len;
+                (self.request.progress)(*progress)?;
+            }
+        }
+        Ok(file.sync_data()?)
+    }
+
+    fn append_log(
+        &mut self,
+        manifest: &Manifest,
+        plan: &Plan,
+        restored: &mut Restored,
+    ) -> Result<()> {
+        let Manifest { store, position, previous_end, .. } = manifest;
+        let (io, dir) = (Arc::clone(&self.request.io), self.request.dir);
+        let mut log = Appender::open(io, dir, store, *position, *previous_end)?;
+        let mut chunks = ChunkStream::new(self.folder, position.frame);
+        let total = plan.end_frame.saturating_sub(position.frame);
+        'log: while log.position().frame < plan.end_frame {
+            self.keep_leased(manifest)?;
+            let chunk = chunks.holding(log.position().frame)?;
+            restored.spaces = restored.spaces.max(chunk.header.spaces as u16);
+            let next = log.position().frame;
+            for frame in frames(&chunk.bytes).skip_while(|frame| frame.number() < next) {
+                let time_ms = frame_time_ms(&frame, chunk.header.clock_ms);
+                if frame.number() >= plan.end_frame || time_ms >= plan.end_ms {
+                    break 'log;
+                }
+                log.append(&frame).map_err(|error| match error.kind() {
+                    ErrorKind::InvalidData => Error::damaged(&chunk.name, error),
+                    _ => error.into(),
+                })?;
+                (restored.frame, restored.time_ms) = (frame.number(), time_ms);
+            }
+            if log.position().frame == next {
+                return Err(Error::damaged(&chunk.name, format!("it lacks frame {next}")));
+            }
+            let done = log.position().frame - position.frame;
+            (self.request.progress)(Progress { stage: "frames", done, total })?;
+        }
+        (self.request.progress)(Progress { stage: "frames", done: total, total })?;
+        Ok(log.sync()?)
+    }
+}

@@ -1,0 +1,28 @@
+//! Makes a store from an archive, and says what an archive can restore.
+
+mod download;
+mod overview;
+mod plan;
+mod stream;
+mod verify;
+
+pub use download::{Request, Restored, download, is_store, remove_store};
+pub use overview::{History, Window, histories};
+pub use verify::{Verification, verify};
+
+/// The state to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The last one that is archived.
+    Latest,
+    /// The one at this time, in Unix milliseconds. Frames are dated to the second, so the writes
+    /// of this second are left out.
+    Time(u64),
+    /// The one after this frame.
+    Frame(u64),
+    /// The one just before the last FLUSHALL or FLUSHDB that has deleted keys.
+    BeforeFlush,
+}
+
+/// Is told how far the work is. An error ends it.
+pub type OnProgress<'a> = dyn FnMut(ferric_engine::tools::Progress) -> std::io::Result<()> + 'a;

@@ -1,0 +1,131 @@
+//! Which states an archive has, going by its names and a few headers.
+
+use ferric_engine::history::Timeline;
+
+use crate::objects::{ChunkHeader, FlushMark, Folder, SnapshotId};
+use crate::{Archive, Result};
+
+/// A stretch of a timeline in which every state can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    /// The first and the last frame that a restore can end with.
+    pub first_frame: u64,
+    #[expect(missing_docs, reason = "see above")]
+    pub last_frame: u64,
+    /// When its first snapshot was taken, in Unix milliseconds.
+    pub from_ms: u64,
+    /// The last time whose state is known to be in it.
+    pub to_ms: u64,
+}
+
+/// What an archive has of one timeline.
+#[derive(Clone, Debug)]
+pub struct History {
+    /// Its ID.
+    pub timeline: Timeline,
+    /// When its first writer began, in Unix milliseconds.
+    pub started_ms: u64,
+    /// When data was last changed in it, or 0.
+    pub changed_ms: u64,
+    /// From the oldest to the newest. Between two of them is a gap.
+    pub windows: Vec<Window>,
+    /// Whether frames follow the last window that no snapshot leads up to yet.
+    pub awaits_snapshot: bool,
+    /// From the oldest to the newest.
+    pub flushes: Vec<FlushMark>,
+    pub(crate) snapshots: Vec<SnapshotId>,
+}
+
+/// The timelines that have anything, from the oldest to the newest.
+///
+/// # Errors
+/// The bucket does not answer.
+pub fn histories(archive: &Archive) -> Result<Vec<History>> {
+    let all = archive.timelines()?.iter().map(History::read).collect::<Result<Vec<_>>>()?;
+    let mut all: Vec<_> =
+        all.into_iter().filter(|it| !it.windows.is_empty() || it.awaits_snapshot).collect();
+    all.sort_by_key(|history| (history.started_ms, history.timeline));
+    Ok(all)
+}
+
+/// The last of these chunks, which come from the last to the first. One whose header is damaged
+/// counts with its first frame, so that a restore meets it and names it.
+fn last_chunk(folder: &Folder, firsts: Vec<u64>) -> Result<Option<ChunkHeader>> {
+    let reached = firsts.first().map(|first| first + 1);
+    for first in firsts {
+        match folder.chunk_header(first) {
+            Err(error) if error.is_loss() => {}
+            Err(error) => return Err(error),
+            Ok(mut chunk) => {
+                chunk.to.frame = chunk.to.frame.max(reached.unwrap_or(0));
+                return Ok(Some(chunk));
+            }
+        }
+    }
+    let to = |frame| ferric_engine::history::LogPosition { frame, address: 0 };
+    Ok(reached.map(|frame| ChunkHeader { to: to(frame), ..ChunkHeader::default() }))
+}
+
+impl History {
+    fn read(folder: &Folder) -> Result<History> {
+        let snapshots = folder.snapshots()?;
+        let newest = snapshots.last().map_or(0, |snapshot| snapshot.frame);
+        let later = folder.chunks_after(newest, usize::MAX)?;
+        let mut before = later.last().map_or(newest, |(first, _)| *first);
+        let (mut windows, mut left) = (Vec::new(), &snapshots[..]);
+        let (mut last, mut changed_ms) = (None, 0);
+        // From run to run, backwards.
+        loop {
+            let chunk = last_chunk(folder, folder.chunks_before(before, 4)?)?;
+            let (run, end) = chunk.map_or((0, 0), |chunk| (chunk.run, chunk.to.frame));
+            last = last.or(chunk.map(|_| end));
+            changed_ms = changed_ms.max(chunk.map_or(0, |chunk| chunk.changed_ms));
+            let (earlier, alone) = left.split_at(left.partition_point(|it| it.frame <= end));
+            let (earlier, within) = earlier.split_at(earlier.partition_point(|it| it.frame < run));
+            for same in alone.chunk_by(|a, b| a.frame == b.frame).rev() {
+                windows.extend(Window::of(same, same[0].frame, 0));
+            }
+            windows.extend(Window::of(within, end, chunk.map_or(0, |chunk| chunk.complete_ms)));
+            left = earlier;
+            if left.is_empty() || chunk.is_none() {
+                break;
+            }
+            before = run.min(before).saturating_sub(1);
+        }
+        windows.reverse();
+        let restorable = windows.last().map_or(0, |window| window.last_frame + 1);
+        let first_snapshot_ms = snapshots.first().map_or(0, |snapshot| snapshot.taken_ms);
+        Ok(History {
+            timeline: folder.timeline,
+            started_ms: folder.intact_epoch(1)?.map_or(first_snapshot_ms, |it| it.claimed_ms),
+            changed_ms,
+            awaits_snapshot: last.is_some_and(|last| last > restorable),
+            windows,
+            flushes: folder.flushes()?,
+            snapshots,
+        })
+    }
+
+    /// The window in which a restore can end with this frame.
+    pub fn window_of(&self, frame: u64) -> Option<&Window> {
+        self.windows.iter().find(|it| (it.first_frame..=it.last_frame).contains(&frame))
+    }
+
+    /// The number of its snapshots.
+    pub fn snapshot_count(&self) -> usize {
+        self.snapshots.len()
+    }
+}
+
+impl Window {
+    /// That of the `snapshots` of a run whose next frame is `end`.
+    fn of(snapshots: &[SnapshotId], end: u64, complete_ms: u64) -> Option<Window> {
+        let (first, last) = (snapshots.first()?, snapshots.last()?);
+        Some(Window {
+            first_frame: first.frame - 1,
+            last_frame: end - 1,
+            from_ms: first.taken_ms,
+            to_ms: complete_ms.max(last.taken_ms),
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! Downloads everything that a restore may need, and checks it.
+
+use std::collections::HashSet;
+
+use ferric_engine::history::Timeline;
+use ferric_engine::tools::Progress;
+
+use super::OnProgress;
+use super::overview::{History, Window, histories};
+use super::stream::ChunkStream;
+use crate::objects::{Folder, PARALLEL, Part};
+use crate::{Archive, Error, Result};
+
+/// What [`verify`] has found.
+#[derive(Debug, Default)]
+pub struct Verification {
+    /// Objects that are intact.
+    pub objects: u64,
+    /// One sentence for each that is missing or damaged.
+    pub problems: Vec<String>,
+}
+
+impl Verification {
+    /// Counts an object. Only an error that says nothing about it is passed on.
+    fn note<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
+        match outcome {
+            Ok(object) => {
+                self.objects += 1;
+                Ok(Some(object))
+            }
+            Err(error) if error.is_loss() => {
+                self.problems.push(error.to_string());
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Verifies one timeline, or all.
+///
+/// # Errors
+/// The bucket does not answer, or has nothing to verify. Damage is no error.
+pub fn verify(
+    archive: &Archive,
+    timeline: Option<Timeline>,
+    progress: &mut OnProgress<'_>,
+) -> Result<Verification> {
+    let mut all = histories(archive)?;
+    all.retain(|it| !it.windows.is_empty() && timeline.is_none_or(|id| id == it.timeline));
+    if all.is_empty() {
+        return Err(Error::NotRestorable("the archive has no complete snapshot".into()));
+    }
+    let mut found = Verification::default();
+    for history in &all {
+        let folder = archive.folder(history.timeline);
+        snapshots(&folder, history, &mut found, progress)?;
+        for window in &history.windows {
+            log(&folder, window, &mut found, progress)?;
+        }
+    }
+    Ok(found)
+}
+
+fn snapshots(
+    folder: &Folder,
+    history: &History,
+    found: &mut Verification,
+    progress: &mut OnProgress<'_>,
+) -> Result<()> {
+    let (mut seen, mut parts) = (HashSet::new(), Vec::<Part>::new());
+    for id in &history.snapshots {
+        if let Some(manifest) = found.note(folder.manifest(*id))? {
+            parts.extend(manifest.parts().filter(|part| seen.insert(part.id)));
+        }
+    }
+    let (mut done, total) = (0, parts.iter().map(|part| part.len).sum());
+    for batch in parts.chunks(PARALLEL) {
+        let names: Vec<_> = batch.iter().map(|part| folder.part_name(part.id)).collect();
+        for (part, object) in batch.iter().zip(folder.get_all(&names)) {
+            found.note(object.and_then(|object| folder.decode_part(part, &object)))?;
+            done += part.len;
+            progress(Progress { stage: "snapshots", done, total })?;
+        }
+    }
+    Ok(())
+}
+
+fn log(
+    folder: &Folder,
+    window: &Window,
+    found: &mut Verification,
+    progress: &mut OnProgress<'_>,
+) -> Result<()> {
+    let (first, end) = (window.first_frame + 1, window.last_frame + 1);
+    let (mut chunks, mut frame) = (ChunkStream::new(folder, first), first);
+    while frame < end {
+        frame = match found.note(chunks.holding(frame))? {
+            Some(chunk) => chunk.header.to.frame,
+            None => folder.chunks_after(frame, 1)?.first().map_or(end, |(next, _)| *next),
+        };
+        progress(Progress { stage: "frames", done: frame.min(end) - first, total: end - first })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! What a cluster node does while another one uploads.
+//!
+//! The nodes coordinate through the bucket alone. Each follows the chunks to move its own pin, and
+//! takes over when the archive stops advancing although there is work. That covers a writer that
+//! is down, cut off from the cluster or cut off from the bucket, and an idle cluster sends nothing.
+
+use ferric_engine::history::LogError;
+
+use super::shared::Shared;
+use super::uploader::Session;
+use crate::error::optional;
+use crate::objects::{End, PartId};
+use crate::{Error, Result};
+
+/// A writer gets so many intervals, and at least so long, for a chunk.
+const TIMEOUT_INTERVALS: u64 = 3;
+const MIN_TIMEOUT_MS: u64 = 5000;
+/// The same while this node shuts down.
+const FLUSH_TIMEOUT_MS: u64 = 2000;
+const FLUSH_POLL_MS: u64 = 200;
+/// A node waits so many times longer if it lacks the next frames, for the others' sake.
+const WITHOUT_FRAMES: u64 = 3;
+/// And for a part of a snapshot, or after it has lost the role itself: a slow bucket must not make
+/// the nodes take turns, since each change restarts a snapshot.
+const RELUCTANCE: u64 = 6;
+const DISPLACEMENT_MEMORY_MS: u64 = 600_000;
+/// Time between two looks at the snapshots while chunks arrive.
+const SNAPSHOTS_INTERVAL_MS: u64 = 60_000;
+
+/// What a node has seen of the writer.
+#[derive(Default)]
+pub(super) struct Watch {
+    polled_ms: Option<u64>,
+    listed_ms: u64,
+    /// Since when work has been waiting without progress.
+    stalled_since_ms: Option<u64>,
+    /// The newest part of a snapshot.
+    part: Option<PartId>,
+}
+
+impl Watch {
+    pub(super) fn reset(&mut self) {
+        self.stalled_since_ms = None;
+    }
+}
+
+impl Session {
+    pub(super) fn stand_by(
+        &mut self,
+        shared: &Shared,
+        displaced_at_ms: Option<u64>,
+    ) -> Result<bool> {
+        let (now_ms, is_flushing) = (shared.steady_ms(), shared.is_flushing());
+        let committed = shared.engine()?.committed();
+        let is_behind = self.end.is_some_and(|end| end.position.frame < committed.frame);
+        let is_restorable = shared.state.lock().is_restorable();
+        let poll_ms = if is_flushing { FLUSH_POLL_MS } else { shared.settings.interval_ms };
+        let is_ahead = self.end.is_some_and(|end| end.position.frame > committed.frame);
+        if !is_behind && (is_restorable || is_ahead) {
+            self.watch.reset();
+            return Ok(false);
+        } else if self.watch.polled_ms.is_some_and(|at| now_ms < at + poll_ms) {
+            return Ok(false);
+        }
+        let mut has_advanced = self.follow(shared)?;
+        self.watch.polled_ms = Some(now_ms);
+        if !is_restorable || now_ms >= self.watch.listed_ms + SNAPSHOTS_INTERVAL_MS {
+            has_advanced |= self.follow_snapshots(shared, !is_behind)?;
+        }
+        if has_advanced {
+            self.watch.reset();
+            return Ok(false);
+        }
+        let stalled_ms = now_ms - *self.watch.stalled_since_ms.get_or_insert(now_ms);
+        let was_displaced = displaced_at_ms.is_some_and(|at| now_ms < at + DISPLACEMENT_MEMORY_MS);
+        let mut timeout_ms = MIN_TIMEOUT_MS.max(TIMEOUT_INTERVALS * shared.settings.interval_ms);
+        if is_flushing && is_behind {
+            timeout_ms = FLUSH_TIMEOUT_MS;
+        } else if was_displaced || !is_behind {
+            timeout_ms *= RELUCTANCE;
+        }
+        if stalled_ms < timeout_ms {
+            return Ok(false);
+        }
+        // The writer may have left a gap, or begun the timeline elsewhere than was expected.
+        let end = self.folder.end(self.folder.snapshots()?.pop());
+        let known = self.end.map_or(0, |end| end.position.frame);
+        match end {
+            Ok(Some(end)) if end.position.frame > known => {
+                self.watch.reset();
+                return self.adopt(shared, end).map(|()| true);
+            }
+            Err(error) if !error.is_loss() => return Err(error),
+            _ => {}
+        }
+        self.may_skip = is_behind && !self.has_next_frame(shared)?;
+        if self.may_skip && stalled_ms < WITHOUT_FRAMES * timeout_ms {
+            return Ok(false);
+        }
+        self.take_over(shared).map(|()| true)
+    }
+
+    /// Reads the headers of the chunks that have been added. False if there are none.
+    fn follow(&mut self, shared: &Shared) -> Result<bool> {
+        let Some(known) = self.end else {
+            let end = self.folder.end(self.folder.snapshots()?.pop())?;
+            return end.map_or(Ok(false), |end| self.adopt(shared, end).map(|()| true));
+        };
+        let (committed, mut end) = (shared.engine()?.committed(), known);
+        while end.position.frame < committed.frame {
+            match optional(self.folder.chunk_header(end.position.frame)) {
+                Ok(Some(chunk)) => end = End { run: end.run.max(chunk.run), ..End::after(chunk) },
+                Ok(None) | Err(Error::Damaged { .. }) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        if end != known {
+            self.adopt(shared, end)?;
+        }
+        Ok(end != known)
+    }
+
+    /// Notes the newest snapshot. With `by_parts`, returns whether one is being uploaded.
+    fn follow_snapshots(&mut self, shared: &Shared, by_parts: bool) -> Result<bool> {
+        let snapshot = self.folder.snapshots()?.pop();
+        shared.update(|state| state.snapshot = snapshot);
+        self.watch.listed_ms = shared.steady_ms();
+        let part = if by_parts { self.folder.parts(self.watch.part)?.pop() } else { None };
+        self.watch.part = part.or(self.watch.part);
+        Ok(part.is_some())
+    }
+
+    fn has_next_frame(&self, shared: &Shared) -> Result<bool> {
+        let Some(end) = self.end else { return Ok(true) };
+        match shared.engine()?.read_log(end.position, 1, &mut Vec::new()) {
+            Err(LogError::Io(error)) => Err(error.into()),
+            read => Ok(read.is_ok()),
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! Servers that archive to one bucket, and the states that their logs have had.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{TryRecvError, channel};
+
+use ferric_archive::restore::{Request, Restored, Target, download, histories};
+use ferric_archive::{Archive, Archiver, Settings, Snapshotter, Uploader};
+use ferric_bucket::SimulatedBucket;
+use ferric_engine::history::Timeline;
+use ferric_engine::io::Io;
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::{Clock, Engine, ManualClock, Meta, Options, ReadError, WriteError};
+use parking_lot::Mutex;
+
+pub const START_MS: u64 = 1_800_000_000_000;
+pub const SEGMENT: u64 = 64 << 10;
+pub const RETENTION_MS: u64 = 60_000;
+const KEYS: u8 = 12;
+
+/// Each key's value, as the byte that fills it and its length.
+pub type State = BTreeMap<u8, (u8, usize)>;
+
+/// Collects a leader's frames.
+#[derive(Default)]
+pub struct Sealed(Mutex<Vec<FrameAt>>);
+
+impl Agreement for Sealed {
+    fn sealed(&self, frame: FrameAt) {
+        self.0.lock().push(frame);
+    }
+
+    fn written(&self, _: u64, _: u32) {}
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+}
+
+pub struct Server {
+    pub io: SimIo,
+    pub engine: Arc<Engine>,
+    pub bucket: Arc<SimulatedBucket>,
+    pub archiver: Archiver,
+    pub uploader: Uploader,
+    pub snapshotter: Snapshotter,
+    /// The state from each frame on. A cluster's is with its leader.
+    pub states: BTreeMap<u64, State>,
+}
+
+pub struct World {
+    pub clock: Arc<ManualClock>,
+    pub bucket: Arc<SimulatedBucket>,
+    pub settings: Settings,
+    /// In a cluster the first one leads.
+    pub servers: Vec<Server>,
+    sealed: Option<Arc<Sealed>>,
+    pub compacts: bool,
+}
+
+fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
+    let mut options = Options::new("/store", Arc::new(io.clone()));
+    (options.segment_size, options.spaces, options.clock) = (SEGMENT, 1, Arc::clone(clock) as _);
+    (options.maintenance, options.spare_segments) = (false, false);
+    options.scrub_interval = std::time::Duration::ZERO;
+    options
+}
+
+pub fn put(engine: &Engine, key: u8, value: Option<(u8, usize)>) -> Result<(), WriteError> {
+    let (mut access, name) = (engine.enter(START_MS), [key]);
+    let key = access.key(0, 0, &name);
+    loop {
+        let outcome = match value {
+            Some((byte, len)) => access.lock(&key).put(&key, Meta::default(), &vec![byte; len]),
+            None => access.lock(&key).delete(&key),
+        };
+        match outcome {
+            Err(WriteError::Cold) => access.wait_for_missing(0),
+            Err(WriteError::Busy) => std::thread::yield_now(),
+            outcome => return outcome,
+        }
+    }
+}
+
+fn read_state(engine: &Engine) -> State {
+    let mut access = engine.enter(START_MS);
+    let values = (0..KEYS).filter_map(|name| {
+        let bytes = [name];
+        let key = access.key(0, 0, &bytes);
+        loop {
+            match access.read(&key, false, |it| it.map(|it| (it.value[0], it.value.len()))) {
+                Err(ReadError::Cold) => access.wait_for_missing(0),
+                value => return Some((name, value.expect("an intact value")?)),
+            }
+        }
+    });
+    values.collect()
+}
+
+impl World {
+    pub fn without_servers(seed: u64) -> World {
+        let clock = Arc::new(ManualClock::new(START_MS));
+        let settings = Settings {
+            spaces: 1,
+            chunk_bytes: 40 << 10,
+            snapshot_interval_ms: 15_000,
+            retention_ms: RETENTION_MS,
+            max_backlog: 4 * SEGMENT,
+            clock: Arc::clone(&clock) as _,
+            ..Settings::default()
+        };
+        let bucket = Arc::new(SimulatedBucket::new(seed));
+        World { clock, bucket, settings, servers: Vec::new(), sealed: None, compacts: false }
+    }
+
+    pub fn single(seed: u64) -> World {
+        let mut world = World::without_servers(seed);
+        world.add(SimIo::new(), BTreeMap::new());
+        world
+    }
+
+    pub fn cluster(seed: u64) -> World {
+        let mut world = World { sealed: Some(Arc::default()), ..World::without_servers(seed) };
+        (0..3).for_each(|_| world.add(SimIo::new(), BTreeMap::new()));
+        world.servers[0].engine.lead(2).expect("it leads");
+        world.commit();
+        world
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.sealed.is_some()
+    }
+
+    fn archiver(&self, at: usize) -> (Arc<SimulatedBucket>, Archiver) {
+        let bucket = Arc::new(self.bucket.new_client());
+        let node = self.is_cluster().then(|| format!("node {at}"));
+        let settings = Settings { node, ..self.settings.clone() };
+        (Arc::clone(&bucket), Archiver::new(Archive::new(bucket), settings))
+    }
+
+    /// Starts a server on a disk.
+    pub fn add(&mut self, io: SimIo, states: BTreeMap<u64, State>) {
+        let (bucket, archiver) = self.archiver(self.servers.len());
+        let mut options = options(&io, &self.clock);
+        options.maintenance = self.compacts;
+        if let Some(sealed) = &self.sealed {
+            options.agreement = Some(Arc::clone(sealed) as _);
+            options.identity = Some(Identity::new(7, 8, SEGMENT.ilog2()));
+        }
+        archiver.prepare(&mut options);
+        let engine = Engine::open(options).expect("the store opens");
+        archiver.attach(&engine);
+        let (uploader, snapshotter) = archiver.workers();
+        self.servers.push(Server { io, engine, bucket, archiver, uploader, snapshotter, states });
+    }
+
+    /// Kills a server and starts it again. A cluster node loses only its archiver's memory.
+    pub fn restart(&mut self, at: usize) {
+        if self.is_cluster() {
+            let (bucket, archiver) = self.archiver(at);
+            let server = &mut self.servers[at];
+            archiver.attach(&server.engine);
+            (server.uploader, server.snapshotter) = archiver.workers();
+            (server.bucket, server.archiver) = (bucket, archiver);
+        } else {
+            self.commit();
+            let Server { io, states, .. } = &self.servers[at];
+            self.add(io.snapshot(), states.clone());
+            self.servers.swap_remove(at);
+        }
+    }
+
+    /// Runs a single server for a while without its archive.
+    pub fn run_unarchived(&mut self, key: u8, value: (u8, usize)) {
+        let Server { io, mut states, .. } = self.servers.remove(0);
+        let io = io.snapshot();
+        let engine = Engine::open(options(&io, &self.clock)).expect("the store opens");
+        put(&engine, key, Some(value)).expect("written");
+        engine.close().expect("closed");
+        let mut state = states.last_key_value().map(|(_, it)| it.clone()).unwrap_or_default();
+        state.insert(key, value);
+        states.insert(engine.committed().frame - 1, state);
+        self.add(io, states);
+    }
+
+    /// Replicates a leader's frames and commits them, as far as they have been sealed.
+    fn replicate(&self) {
+        let Some(sealed) = &self.sealed else { return };
+        let frames = std::mem::take(&mut *sealed.0.lock());
+        for frame in frames {
+            let bytes = self.servers[0].engine.read_frame(&frame).expect("a frame");
+            self.servers[1..].iter().for_each(|it| it.engine.receive(&bytes).expect("taken"));
+            self.servers.iter().for_each(|it| it.engine.agree(frame.number));
+        }
+    }
+
+    pub fn commit(&self) {
+        for Server { engine, .. } in &self.servers {
+            while engine.undurable() > 0 {
+                engine.commit();
+                self.replicate();
+                std::thread::yield_now();
+            }
+        }
+    }
+
+    /// Changes the state in one frame. `meanwhile` runs before a cluster has committed that.
+    fn change(
+        &mut self,
+        at: usize,
+        change: impl FnOnce(&Engine, &mut State),
+        meanwhile: impl FnOnce(&mut World),
+    ) {
+        self.commit();
+        let server = &mut self.servers[at];
+        let mut state =
+            server.states.last_key_value().map(|(_, it)| it.clone()).unwrap_or_default();
+        let frame = server.engine.committed().frame;
+        change(&server.engine, &mut state);
+        server.states.insert(frame, state);
+        meanwhile(self);
+        self.commit();
+    }
+
+    pub fn write(&mut self, at: usize, key: u8, value: Option<(u8, usize)>) {
+        self.write_then(at, key, value, |_| {});
+    }
+
+    pub fn write_then(
+        &mut self,
+        at: usize,
+        key: u8,
+        value: Option<(u8, usize)>,
+        meanwhile: impl FnOnce(&mut World),
+    ) {
+        let change = |engine: &Engine, state: &mut State| {
+            put(engine, key % KEYS, value).expect("written");
+            match value {
+                Some(value) => state.insert(key % KEYS, value),
+                None => state.remove(&(key % KEYS)),
+            };
+        };
+        self.change(at, change, meanwhile);
+    }
+
+    pub fn compact(&self, at: usize) {
+        let (sender, done) = channel();
+        self.servers[at].engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+        loop {
+            match done.try_recv() {
+                Err(TryRecvError::Empty) => self.replicate(),
+                outcome => break outcome.expect("an answer").expect("compacted"),
+            }
+            std::thread::yield_now();
+        }
+        self.commit();
+    }
+
+    pub fn pass(&self, ms: u64) {
+        self.clock.set(self.clock.now_ms() + ms);
+    }
+
+    /// Lets a server do all that is due.
+    pub fn work(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        while server.uploader.step() | server.snapshotter.step() {}
+    }
+
+    /// Lets all servers work for some seconds.
+    pub fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.pass(1000);
+            (0..self.servers.len()).for_each(|at| self.work(at));
+            self.bucket.deliver_late_writes();
+            self.commit();
+        }
+    }
+
+    pub fn archive(&self) -> Archive {
+        Archive::new(Arc::clone(&self.bucket) as _)
+    }
+
+    /// Restores to a new disk. `meanwhile` is called again and again.
+    pub fn restore_while(
+        &mut self,
+        target: Target,
+        timeline: Option<Timeline>,
+        mut meanwhile: impl FnMut(&mut World),
+    ) -> Result<(Restored, State, SimIo), String> {
+        let (io, dir, archive) = (SimIo::new(), Path::new("/store"), self.archive());
+        io.create_dir(dir).expect("a directory");
+        let clock = Arc::clone(&self.clock);
+        let restored = {
+            let mut progress = |_| {
+                meanwhile(self);
+                Ok(())
+            };
+            let (io, clock) = (Arc::new(io.clone()), Arc::clone(&clock));
+            let mut request = Request { target, timeline, io, dir, clock, progress: &mut progress };
+            download(&archive, &mut request).map_err(|error| error.to_string())?
+        };
+        let engine = Engine::open(options(&io.snapshot(), &clock)).map_err(|it| it.to_string())?;
+        assert_eq!(engine.committed().frame, restored.frame + 1);
+        Ok((restored, read_state(&engine), io))
+    }
+
+    pub fn restore(&mut self, target: Target) -> Result<State, String> {
+        self.restore_while(target, None, |_| {}).map(|(_, state, _)| state)
+    }
+
+    /// Whether some server's log had this state after this frame.
+    pub fn has_had(&self, frame: u64, state: &State) -> bool {
+        let leaders = &self.servers[..if self.is_cluster() { 1 } else { self.servers.len() }];
+        leaders.iter().any(|server| {
+            let last = server.states.range(..=frame).next_back();
+            last.map_or(state.is_empty(), |(_, had)| had == state)
+        })
+    }
+
+    /// Invariants 1 and 3: frames that the archive advertises restore to the states they had.
+    pub fn check(&mut self, mut choose: impl FnMut(u64, u64) -> u64) {
+        for history in histories(&self.archive()).expect("a listing") {
+            for window in &history.windows {
+                let (first, last) = (window.first_frame, window.last_frame);
+                for frame in [first, choose(first, last), last] {
+                    let restored =
+                        self.restore_while(Target::Frame(frame), Some(history.timeline), |_| {});
+                    let (restored, state, _) =
+                        restored.unwrap_or_else(|why| panic!("frame {frame}: {why}: {history:?}"));
+                    assert!(restored.frame == frame && restored.notes.is_empty(), "{restored:?}");
+                    assert!(self.has_had(frame, &state), "frame {frame}: {state:?}");
+                }
+            }
+        }
+    }
+
+    pub fn state(&self, at: usize) -> State {
+        read_state(&self.servers[at].engine)
+    }
+}

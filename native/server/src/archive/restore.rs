@@ -1,0 +1,131 @@
+//! Turns an archive into a data directory.
+//!
+//! The directory may be a mount point, so nothing is renamed into place. Instead it holds a marker
+//! until it is complete, and no server opens it meanwhile.
+
+use std::fmt::{Display, Formatter};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use ferric_archive::restore::{Request, Restored, Target, download, is_store, remove_store};
+use ferric_archive::{Archive, time};
+use ferric_engine::history::TIMELINE_FILE;
+use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::tools::Progress;
+use ferric_engine::{Engine, Options};
+
+use super::files::stored_files;
+use crate::acl::File;
+use crate::machine::budget;
+use crate::server::Server;
+use crate::sidecars;
+
+/// The marker of a restore that has not finished.
+pub const MARKER: &str = "RESTORING";
+/// Time between two lines in the log of a server that restores itself.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// A finished restore.
+#[derive(Debug)]
+pub struct Summary {
+    /// What was taken from the archive.
+    pub restored: Restored,
+    /// The data directory.
+    pub dir: PathBuf,
+    /// Its keys, including those whose time has run out since.
+    pub keys: u64,
+}
+
+impl Display for Summary {
+    fn fmt(&self, out: &mut Formatter<'_>) -> std::fmt::Result {
+        let Restored { timeline, frame, time_ms, notes, .. } = &self.restored;
+        let (keys, dir, time) = (self.keys, self.dir.display(), time::show(*time_ms));
+        write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
+        notes.iter().try_for_each(|note| write!(out, "\n{note}"))
+    }
+}
+
+pub(super) fn is_interrupted(io: &dyn Io, dir: &Path) -> bool {
+    io.open(&dir.join(MARKER), OpenMode::Read).is_ok()
+}
+
+/// Restores into a directory that has no store, or only an unfinished restore. Files of users and
+/// settings that are there are kept. After an error the directory has no store.
+///
+/// # Errors
+/// A sentence for the operator.
+pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outcome<Summary> {
+    let (io, dir) = (Arc::clone(&request.io), request.dir);
+    let at = |error: std::io::Error| format!("{}: {error}", dir.display());
+    io.create_dir(dir).map_err(at)?;
+    if !is_interrupted(&*io, dir) && is_store(&*io, dir).map_err(at)? {
+        return Err(format!("{} already holds a store", dir.display()).into());
+    }
+    let _lock = io.lock(&dir.join(MARKER)).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => format!("another restore is writing to {}", dir.display()),
+        _ => at(error),
+    })?;
+    remove_store(&*io, dir).map_err(at)?;
+    let outcome = download(archive, &mut request).map_err(Into::into);
+    let outcome = outcome.and_then(|restored| finish(&request, restored, memory));
+    // The marker stays for as long as anything else does.
+    if outcome.is_ok() || remove_store(&*io, dir).is_ok() {
+        io.remove(&dir.join(MARKER)).and_then(|()| io.sync_dir(dir)).map_err(at)?;
+    }
+    outcome
+}
+
+/// Opens the store, which proves that it can be, and makes the first start quick.
+fn finish(request: &Request<'_>, restored: Restored, memory: u64) -> Outcome<Summary> {
+    let (io, dir) = (&request.io, request.dir);
+    let mut options = Server::for_values(Options::new(dir, Arc::clone(io)), restored.spaces);
+    (options.shards, options.max_memory) = (restored.shards, memory.max(budget::MIN));
+    (options.maintenance, options.spare_segments) = (false, false);
+    (options.scrub_interval, options.clock) = (Duration::ZERO, Arc::clone(&request.clock));
+    let engine = Engine::open(options)?;
+    let (keys, recovered) = (engine.stats().keys, engine.committed().frame - 1);
+    let files = stored_files(&engine);
+    let (sender, checkpointed) = mpsc::channel();
+    engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
+    let checkpointed = checkpointed.recv()?;
+    engine.close()?;
+    if recovered < restored.frame {
+        return Err(format!("frame {} does not continue the snapshot", recovered + 1).into());
+    }
+    checkpointed?;
+    for (name, text) in files? {
+        let file = File::new(Arc::clone(io), dir.join(name));
+        if name == sidecars::STARTUP || !file.exists() {
+            file.write(&text)?;
+        }
+    }
+    // Each server that is started on this directory, or on a copy of it, gets its own.
+    match io.remove(&dir.join(TIMELINE_FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(Summary { restored, dir: dir.to_owned(), keys }),
+    }
+}
+
+/// [`restore`] for a server that is about to open its store with `engine`.
+pub(super) fn at_start(archive: &Archive, target: Target, engine: &Options) -> Outcome<Summary> {
+    let mut logged = Instant::now();
+    let mut progress = |Progress { stage, done, total }| {
+        if logged.elapsed() >= LOG_INTERVAL {
+            logged = Instant::now();
+            log::info!("restoring the {stage}: {} %", done.saturating_mul(100) / total.max(1));
+        }
+        match engine.cancelled.load(Ordering::Relaxed) {
+            true => Err(std::io::Error::other("the server is stopping")),
+            false => Ok(()),
+        }
+    };
+    let (io, clock) = (Arc::clone(&engine.io), Arc::clone(&engine.clock));
+    let request =
+        Request { target, timeline: None, io, dir: &engine.dir, clock, progress: &mut progress };
+    restore(archive, request, engine.max_memory)
+}

@@ -1,0 +1,88 @@
+//! Whether the archive can be reached and restored, and how far the running server's lags.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use ferric_archive::restore::histories;
+use ferric_archive::time;
+use ferric_bucket::Location;
+use ferric_config::{Environment, Settings};
+
+use super::finding::Finding;
+use crate::{Outcome, health, restore, variables};
+
+const SUBJECT: &str = "archive";
+/// As the alert rule, in seconds.
+const MAX_LAG: f64 = 60.0;
+
+/// `running` is the environment of a server that runs with these settings.
+pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec<Finding> {
+    let location = settings.get("archive").text().and_then(|text| Location::parse(text).ok());
+    let Some(location) = location else { return Vec::new() };
+    let contents = contents(&location, settings).unwrap_or_else(|error| {
+        Finding::new(SUBJECT, format!("{location}: {error}"))
+            .problem("Nothing is archived. Check the location, its permissions and credentials.")
+    });
+    let mut findings = vec![contents];
+    let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
+    let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
+    if matches!(&location, Location::Directory(dir) if device(dir) == device(data)) {
+        findings.push(
+            Finding::new(SUBJECT, "on the same file system as the data")
+                .advise("It protects against mistakes, but not against the loss of that disk."),
+        );
+    }
+    let metrics = running.zip(settings.get("health-port").integer().filter(|port| *port > 0));
+    let metrics = metrics.and_then(|(env, port)| {
+        health::ask(&variables::own_host(env, &["health-bind", "bind"]).ok()?, port, "/metrics")
+            .ok()
+    });
+    findings.extend(metrics.as_deref().and_then(lag));
+    findings
+}
+
+fn contents(location: &Location, settings: &Settings) -> Outcome<Finding> {
+    if let Location::S3(_) = location {
+        // Not in a directory, where this user's files could lock the server out.
+        ferric_bucket::probe(&*location.open(&settings.s3_options()?)?)?;
+    }
+    let all = histories(&restore::open(location, || Ok(settings.clone()))?)?;
+    let newest = all.iter().filter_map(|history| history.windows.last()).max_by_key(|it| it.to_ms);
+    Ok(match newest {
+        Some(window) => {
+            let (from, to) = (time::show(window.from_ms), time::show(window.to_ms));
+            Finding::new(SUBJECT, format!("{location} can be restored from {from} to {to}"))
+        }
+        None => Finding::new(SUBJECT, format!("{location} has no snapshot yet"))
+            .advise("Nothing can be restored before the server has uploaded one."),
+    })
+}
+
+fn lag(metrics: &str) -> Option<Finding> {
+    let value = |name: &str| {
+        let name = format!("ferricstore_archive_{name} ");
+        metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
+    };
+    let (seconds, is_failing) = (value("lag_seconds")?, value("failing")? > 0.0);
+    let text = format!("{seconds:.1} s behind{}", if is_failing { ", and failing" } else { "" });
+    let finding = Finding::new("archive lag", text);
+    let remedy = "Recent writes are not archived. `archive_error` in INFO says why.";
+    Some(if is_failing || seconds > MAX_LAG { finding.problem(remedy) } else { finding })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Verdict;
+
+    #[test]
+    fn a_long_lag_or_a_failure_is_a_problem() {
+        let verdict = |lag: f64, failing: u8| {
+            let text = format!(
+                "ferricstore_archive_failing {failing}\nferricstore_archive_lag_seconds {lag}\n"
+            );
+            super::lag(&text).map(|finding| finding.verdict)
+        };
+        assert_eq!(verdict(0.4, 0), Some(Verdict::Good));
+        assert_eq!([verdict(61.0, 0), verdict(0.0, 1)], [Some(Verdict::Problem); 2]);
+    }
+}

@@ -1,0 +1,222 @@
+//! `restore`: makes a data directory from an archive, and lists or verifies an archive.
+
+mod listing;
+mod moment;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ferric_archive::Archive;
+use ferric_archive::restore::{Request, Target, histories, verify};
+use ferric_bucket::Location;
+use ferric_config::{Environment, Settings};
+use ferric_engine::history::Timeline;
+use ferric_engine::io::PosixIo;
+use ferric_engine::{Clock, SystemClock, tools};
+use ferric_server::archive::restore::{MARKER, restore};
+use lexopt::{Parser, ValueExt};
+
+use crate::arguments::{Word, next_word, value_of};
+use crate::progress::Display;
+use crate::{DAMAGED, FAILED, Outcome, WELL, print, show};
+
+const HELP: &str = "\
+restore [--to TIME | --frame N | --before-flush] [--verify] ARCHIVE DIR
+restore --list ARCHIVE
+restore --verify ARCHIVE
+
+Makes the data directory DIR, which must be empty or not exist, from an archive. ARCHIVE is a
+directory or s3://bucket/prefix, for which the FERRICSTORE_S3_* variables apply. Without an option
+it restores the latest state. A server may go on archiving meanwhile.
+
+    --to TIME        the state at that time: `2026-11-20 14:30`, `2026-11-20T13:30:00Z`, `14:30`,
+                     `yesterday 18:00`, `10 minutes ago` or Unix time. Without a zone it is local
+    --frame N        the state after that frame of the log
+    --before-flush   the state just before the last FLUSHALL or FLUSHDB that deleted keys
+    --timeline ID    use this timeline, if there are several
+    --list           show the timelines, the times that can be restored, gaps and flushes
+    --verify         download and check every object; with DIR, check the restored store
+    --progress       show progress on the standard error even if it is not a terminal
+
+Exit status: 0 = done, 1 = --verify has found damage, 2 = nothing was restored or checked.
+";
+
+/// The memory budget for opening the restored store. Its index may exceed that.
+const MEMORY: u64 = 512 << 20;
+
+#[derive(Debug, Default, PartialEq)]
+struct Options {
+    archive: String,
+    dir: Option<PathBuf>,
+    target: Option<Target>,
+    timeline: Option<Timeline>,
+    lists: bool,
+    verifies: bool,
+    shows_progress: bool,
+}
+
+/// Runs the command and returns its exit status.
+pub(crate) fn run(words: &[OsString]) -> u8 {
+    let outcome = parse(words, SystemClock.now_ms())
+        .and_then(|options| options.map_or_else(|| Ok(print(HELP, WELL)), |it| execute(&it)));
+    outcome.unwrap_or_else(|error| {
+        eprintln!("ferricstore restore: {error}");
+        FAILED
+    })
+}
+
+/// `None` asks for help.
+fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
+    let (mut options, mut others) = (Options::default(), Vec::new());
+    let mut parser = Parser::from_args(words);
+    while let Some(word) = next_word(&mut parser)? {
+        let option = match word {
+            Word::Other(other) => {
+                others.push(other);
+                continue;
+            }
+            Word::Option(option) => option,
+        };
+        let mut target = None;
+        match &*option {
+            "--help" | "-h" => return Ok(None),
+            "--to" => {
+                let text = parser.value()?.string()?;
+                target = Some(Target::Time(moment::parse(&text, now_ms, &moment::local_offset)?));
+            }
+            "--frame" => target = Some(Target::Frame(value_of(&option, &mut parser)?)),
+            "--before-flush" => target = Some(Target::BeforeFlush),
+            "--timeline" => options.timeline = Some(value_of(&option, &mut parser)?),
+            "--list" => options.lists = true,
+            "--verify" => options.verifies = true,
+            "--progress" => options.shows_progress = true,
+            _ => return Err(format!("unknown option {option}; see --help").into()),
+        }
+        if target.is_some() && std::mem::replace(&mut options.target, target).is_some() {
+            return Err("give only one of --to, --frame and --before-flush".into());
+        }
+    }
+    let only_reads = (options.lists || options.verifies) && options.target.is_none();
+    match &others[..] {
+        [_] if only_reads => {}
+        [_, dir] if !options.lists => options.dir = Some(std::path::absolute(dir)?),
+        _ if options.lists => return Err("--list takes only ARCHIVE; see --help".into()),
+        [_, _, _, ..] => {
+            return Err("expected ARCHIVE DIR; put a time with spaces in quotes".into());
+        }
+        _ => return Err("expected ARCHIVE DIR; see --help".into()),
+    }
+    options.archive = others.swap_remove(0).string()?;
+    Ok(Some(options))
+}
+
+/// Opens an archive that exists.
+pub(crate) fn open(
+    location: &Location,
+    settings: impl FnOnce() -> Outcome<Settings>,
+) -> Outcome<Archive> {
+    let s3 = match location {
+        Location::Directory(_) => Default::default(),
+        Location::S3(_) => settings()?.s3_options()?,
+    };
+    Ok(Archive::new(location.open(&s3)?))
+}
+
+/// Only the S3 settings count: the server's others may be incomplete in this shell.
+fn s3_settings() -> Outcome<Settings> {
+    let env = Environment::of_process();
+    let s3 = env.variables().filter(|(name, _)| name.starts_with("FERRICSTORE_S3_"));
+    Ok(Settings::load(&Environment::new(s3))?)
+}
+
+fn execute(options: &Options) -> Outcome<u8> {
+    let location = Location::parse(&options.archive)?;
+    let archive = open(&location, s3_settings)?;
+    if !archive.is_in_use()? {
+        return Err(format!("there is no archive at {location}").into());
+    }
+    let display = Display::new(options.shows_progress);
+    let mut progress = |progress| {
+        display.show(progress);
+        Ok(())
+    };
+    let Some(dir) = &options.dir else {
+        if options.lists {
+            let mut all = histories(&archive)?;
+            all.retain(|it| options.timeline.is_none_or(|timeline| timeline == it.timeline));
+            print(&listing::show(&all), WELL);
+        }
+        if !options.verifies {
+            return Ok(WELL);
+        }
+        let found = verify(&archive, options.timeline, &mut progress)?;
+        let status = if found.problems.is_empty() { WELL } else { DAMAGED };
+        return Ok(print(&listing::show_verification(&found), status));
+    };
+    let is_new = check_empty(dir)?;
+    let request = Request {
+        target: options.target.unwrap_or(Target::Latest),
+        timeline: options.timeline,
+        io: Arc::new(PosixIo),
+        dir,
+        clock: Arc::new(SystemClock),
+        progress: &mut progress,
+    };
+    let summary = restore(&archive, request, MEMORY).inspect_err(|_| {
+        // The first error says more. A directory that is not empty stays.
+        drop(is_new.then(|| std::fs::remove_dir(dir)));
+    })?;
+    let status = print(&format!("{summary}\n"), WELL);
+    if !options.verifies {
+        return Ok(status);
+    }
+    let mut settings = tools::Settings::new(Arc::new(PosixIo));
+    settings.progress = Box::new(|progress| display.show(progress));
+    let mut report = tools::check(dir, &mut settings)?;
+    crate::companions::verify(&mut report);
+    Ok(print(&show::check(&report), if report.is_intact() { WELL } else { DAMAGED }))
+}
+
+/// Refuses a directory with anything but an unfinished restore. True if it does not exist.
+fn check_empty(dir: &Path) -> Outcome<bool> {
+    let entries = match std::fs::read_dir(dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(true),
+        entries => entries.map_err(|error| format!("{}: {error}", dir.display()))?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    match names.iter().find(|name| !["lost+found", "LOCK"].contains(&name.as_str())) {
+        Some(name) if !names.iter().any(|name| name == MARKER) => Err(format!(
+            "{} is not empty (it has {name}), and a restore never overwrites anything",
+            dir.display()
+        )
+        .into()),
+        _ => Ok(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse_line(line: &str) -> Result<Options, String> {
+        let words: Vec<_> = line.split(' ').map(OsString::from).collect();
+        parse(&words, 2_000_000_000_000).map(Option::unwrap_or_default).map_err(|it| it.to_string())
+    }
+
+    #[test]
+    fn a_restore_has_one_target_and_a_directory() {
+        let options = parse_line("a --to 2026-01-02T03:04:05Z /d").expect("valid");
+        assert_eq!(options.target, Some(Target::Time(1_767_323_045_000)));
+        assert_eq!((&*options.archive, options.dir), ("a", Some("/d".into())));
+        assert!(parse_line("--list a").is_ok() && parse_line("a --verify").is_ok());
+        for line in
+            ["a", "a d e", "--list a d", "--verify --frame 3 a", "--frame 1 --before-flush a d"]
+        {
+            assert!(parse_line(line).is_err(), "{line}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+"""Restores recorded moments of a cluster whose disks are gone. Run by `scripts/check archive`."""
+
+import argparse
+import random
+import shutil
+import signal
+import subprocess
+import time
+
+from servers import Client, Server, free_port, wait_for_archive, wait_until
+
+LIBRARY = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)"
+
+
+def writes(moment):
+    """Every type, with deltas, pages, expiry, renames of large values, and garbage."""
+    chance = random.Random(moment)
+
+    def text(length):
+        return chance.randbytes(length // 2).hex()
+
+    for n in range(150):
+        at = chance.randrange(3000)
+        yield from [
+            ("SET", f"string{at % 50}", text(100)),
+            ("HSET", "hash", at, text(40)),
+            ("SADD", "set", at),
+            ("ZADD", "sorted", n, f"member{at}"),
+            ("RPUSH", "list", text(200)),
+            ("XADD", "stream", "*", "field", text(200)),
+            ("SETBIT", "bits", at * 100, 1),
+            ("PFADD", "visitors", at),
+            ("GEOADD", "places", at / 100, 50, f"place{at}"),
+            ("BF.ADD", "bloom", at),
+            ("CF.ADD", "cuckoo", f"{moment}.{n}"),
+            ("CMS.INCRBY", "sketch", at, 1),
+            ("TOPK.ADD", "top", at % 20),
+            ("TDIGEST.ADD", "digest", at),
+            ("JSON.ARRAPPEND", "json", "$.list", f'"{text(20)}"'),
+        ]
+    yield from [("SET", "garbage", text(300_000)) for _ in range(8)]
+    yield from [("LPOP", "list", 40), ("XTRIM", "stream", "MAXLEN", 1000), ("DEL", "string7")]
+    yield from [("SET", "brief", 1, "PX", 20), ("EXPIRE", "hash", 86_400)]
+    # These are rarely changed, so compaction has moved them in between.
+    yield ("SETRANGE", f"long{moment % 3}", 100_000, text(10))
+    yield from [("COPY", "list", "copy", "REPLACE"), ("RENAME", "copy", f"renamed{moment % 2}")]
+
+
+def prepare(client):
+    client("CONFIG", "SET", "page-size", 4096)
+    client("CMS.INITBYDIM", "sketch", 100, 4)
+    client("TOPK.RESERVE", "top", 5)
+    client("TDIGEST.CREATE", "digest")
+    client("JSON.SET", "json", "$", '{"list":[]}')
+    client.pipeline([("SET", f"long{n}", "x" * 200_000) for n in range(3)])
+    client("FUNCTION", "LOAD", LIBRARY)
+    client("ACL", "SETUSER", "shop", "on", ">secret", "+@all", "~*")
+    client("ACL", "SAVE")
+
+
+def record(client, moment):
+    """Writes, and returns a whole second with the digest that the store had then."""
+    client.pipeline(list(writes(moment)))
+    wait_until("a key has expired", lambda: client("GET", "brief") is None)
+    if moment % 2:
+        client("FERRICSTORE.MERGE", "NOW")
+    digest, second = client("DEBUG", "DIGEST"), int(time.time()) + 1
+    wait_until("that second has begun", lambda: time.time() >= second)
+    return second, digest
+
+
+class Check:
+    def __init__(self, options):
+        self.options, self.count = options, 0
+
+    def server(self, name, **settings):
+        # Little memory makes for small segments.
+        settings = {"max_memory": "32mb", **settings}
+        return Server(self.options.program, f"{self.options.dir}/{name}", **settings)
+
+    def restore(self, *arguments):
+        command = [self.options.program, "restore", *map(str, arguments)]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def restored(self, archive, *arguments):
+        self.count += 1
+        name = f"restored{self.count}"
+        outcome = self.restore(archive, f"{self.options.dir}/{name}", "--verify", *arguments)
+        assert outcome.returncode == 0, (arguments, outcome.stdout, outcome.stderr)
+        return name
+
+    def expect(self, server, digest):
+        client = server.launch().connect()
+        assert client("DEBUG", "DIGEST") == digest, f"{server.directory} has other data"
+        assert client("FCALL", "answer", 0) == "42" and client("AUTH", "shop", "secret") == "OK"
+        return client
+
+    def expect_moments(self, archive, moments):
+        assert self.restore("--verify", archive).returncode == 0
+        for second, digest in moments:
+            time_text = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(second))
+            server = self.server(self.restored(archive, "--to", time_text))
+            self.expect(server, digest)
+            server.stop(signal.SIGKILL)
+            shutil.rmtree(server.directory)
+        print(f"{len(moments)} moments were restored to their digests", flush=True)
+
+    def nodes(self, names, **settings):
+        ports = {f"{name}{free_port()}@127.0.0.1": free_port() for name in names}
+        listed = ",".join(f"{node}:{port}" for node, port in ports.items())
+        return [
+            self.server(name, node_name=node, cluster_port=port, cluster_nodes=listed, **settings)
+            for name, (node, port) in zip(names, ports.items())
+        ]
+
+    def cluster(self):
+        archive = f"{self.options.archive}/cluster"
+        nodes = self.nodes("abc", archive=archive, archive_snapshot_interval=4)
+        client = [node.launch() for node in nodes][0].connect()
+        prepare(client)
+        wait_for_archive(client)
+        moments = []
+        for moment in range(self.options.moments):
+            moments.append(record(client, moment))
+            if moment % 4 == 1:
+                roles = [("ferricstore_cluster_role", "leader"), ("archive_state", "archiving")]
+                field, value = roles[moment // 4 % 2]
+
+                def find():
+                    found = (it for it in nodes if Client(it.port).info()[field] == value)
+                    return next(found, None)
+
+                victim = wait_until(f"a node is {value}", find)
+                victim.stop(signal.SIGKILL)
+                client = nodes[nodes.index(victim) - 1].connect()
+                wait_for_archive(client)
+                victim.launch().connect()
+        wait_for_archive(client)
+        for node in nodes:
+            node.stop(signal.SIGKILL)
+            shutil.rmtree(node.directory)
+        self.expect_moments(archive, moments)
+
+        nodes = self.nodes([self.restored(archive), "e", "f"], archive=archive)
+        for node in nodes[1:]:
+            node.launch()
+        client = self.expect(nodes[0], moments[-1][1])
+        wait_for_archive(client)
+        assert self.restore("--list", archive).stdout.count("timeline ") == 2
+        for node in nodes:
+            node.stop(signal.SIGKILL)
+        print("a restored node has seeded a cluster, which archives again", flush=True)
+
+    def single(self):
+        archive = f"{self.options.archive}/single"
+        server = self.server("single", archive=archive, archive_restore="true")
+        client = server.launch().connect()
+        prepare(client)
+        wait_for_archive(client)
+        moments = [record(client, moment) for moment in range(3)]
+        # The write shares a group commit with the flush unless the server separates them.
+        client.pipeline([("SET", "last", 1), ("FLUSHALL",), ("FLUSHALL",), ("SET", "after", 1)])
+        server.stop()
+        assert "never overwrites" in self.restore(archive, server.directory).stderr
+        shutil.rmtree(server.directory)
+        self.expect_moments(archive, moments[1:2])
+
+        server = self.server(self.restored(archive, "--before-flush"), archive=archive)
+        client = server.launch().connect()
+        assert client("DEL", "last") == "1" and client("DEBUG", "DIGEST") == moments[-1][1]
+        server.stop()
+        print("a FLUSHALL was undone", flush=True)
+
+        assert self.server("empty", archive=archive).launch().process.wait(120) != 0
+        server = self.server("empty", archive=archive, archive_restore="true")
+        self.expect(server, moments[-1][1])
+        server.stop(signal.SIGKILL)
+        print("an empty server has restored itself", flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    for name in ["--program", "--dir", "--archive"]:
+        parser.add_argument(name, required=True)
+    parser.add_argument("--moments", type=int, default=20)
+    check = Check(parser.parse_args())
+    check.single()
+    if check.options.moments:
+        check.cluster()
+
+
+main()
