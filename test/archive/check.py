@@ -69,6 +69,13 @@ def record(client, moment):
     return second, digest
 
 
+def node_with(nodes, field, value):
+    def find():
+        return next((it for it in nodes if Client(it.port).info()[field] == value), None)
+
+    return wait_until(f"a node is {value}", find)
+
+
 class Check:
     def __init__(self, options):
         self.options, self.count = options, 0
@@ -116,7 +123,9 @@ class Check:
     def cluster(self):
         archive = f"{self.options.archive}/cluster"
         nodes = self.nodes("abc", archive=archive, archive_snapshot_interval=4)
-        client = [node.launch() for node in nodes][0].connect()
+        for node in nodes:
+            node.launch()
+        client = nodes[0].connect()
         prepare(client)
         wait_for_archive(client)
         moments = []
@@ -124,13 +133,7 @@ class Check:
             moments.append(record(client, moment))
             if moment % 4 == 1:
                 roles = [("ferricstore_cluster_role", "leader"), ("archive_state", "archiving")]
-                field, value = roles[moment // 4 % 2]
-
-                def find():
-                    found = (it for it in nodes if Client(it.port).info()[field] == value)
-                    return next(found, None)
-
-                victim = wait_until(f"a node is {value}", find)
+                victim = node_with(nodes, *roles[moment // 4 % 2])
                 victim.stop(signal.SIGKILL)
                 client = nodes[nodes.index(victim) - 1].connect()
                 wait_for_archive(client)
