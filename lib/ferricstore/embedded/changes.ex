@@ -79,7 +79,7 @@ defmodule FerricStore.Embedded.Changes do
     * `:match` - a glob pattern for keys
     * `:db` - only the changes of this database. Defaults to all, or to a sandbox's own
     * `:count` - how many changes to read at a time. Defaults to 100
-    * `:timeout` - how many milliseconds to wait for a leader or the archive. Defaults to `:infinity`
+    * `:timeout` - milliseconds to wait for a leader or the archive. Defaults to `:infinity`
     * `:store` - the store's name
 
   The stream continues across a failover. It raises `FerricStore.Error` if it cannot go on, with the

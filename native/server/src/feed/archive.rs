@@ -15,8 +15,6 @@ use crate::job::{Done, Job};
 use crate::server::Server;
 
 const MAX_THREADS: usize = 4;
-/// Bytes of frames that are asked for at a time. A larger frame comes whole.
-const DOWNLOAD_BYTES: usize = 8 << 20;
 /// Downloads are kept up to this size, besides the latest one, and until unused for this long.
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_MS: u64 = 30_000;
@@ -45,9 +43,23 @@ struct State {
     cache: VecDeque<(Arc<Archived>, u64)>,
 }
 
-fn download(_: &Server, _: u64) -> Option<Download> {
-    let _ = DOWNLOAD_BYTES;
-    None
+/// What downloads the chunk with this frame, if there is an archive.
+fn download(server: &Server, frame: u64) -> Option<Download> {
+    let (archive, timeline) = (server.archive()?, server.engine().timeline());
+    // A slow bucket must not keep a closed engine in memory.
+    let engine = Arc::downgrade(server.engine());
+    Some(Box::new(move || {
+        let frames = match archive.read_frames(timeline, frame) {
+            Ok(frames) => frames,
+            Err(error) if error.is_loss() => {
+                log::warn!("change feed: frame {frame} is lost in the archive: {error}");
+                None
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        let engine = engine.upgrade().ok_or("the store was closed")?;
+        Ok(frames.and_then(|frames| engine.archived_frames(frames.bytes)))
+    }))
 }
 
 /// Archived frames that include this one; `None` if there is no archive, or it lacks the frame.
@@ -62,7 +74,9 @@ pub(super) fn frames(
     let fetch = session.running.fetch.as_ref().filter(|fetch| fetch.frame == frame);
     if let Some((fetch, job)) = fetch.zip(session.job()) {
         let outcome = job.outcome().ok_or(Fault::Rerun(Rerun::Waiting))?;
-        outcome.map_err(|why| format!("TRYAGAIN cannot read the archive: {why}"))?;
+        outcome.map_err(|why| {
+            format!("TRYAGAIN cannot read the archive: {}", why.replace(['\r', '\n'], " "))
+        })?;
         return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
     }
     let fetcher = &server.feed().archive;

@@ -72,7 +72,7 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     server.feed().lease(ctx.access, cursor.position.address());
     let (mut page, error) = read(ctx, args, &options, cursor, None)?;
     if let Some(error) = error {
-        // The position may have advanced, but the rerun starts over, and so asks for the same frame.
+        // After the download the command starts over, and so asks for the same frame.
         let frames = archive::frames(ctx, page.cursor.position.next_frame())?;
         let frames = frames.ok_or_else(|| fault_of(error))?;
         let (found, error) = read(ctx, args, &options, page.cursor.clone(), Some(&frames))?;

@@ -1,5 +1,6 @@
 //! Tests of the feed, through its commands.
 
+mod archive;
 mod commands;
 mod cursors;
 mod replicas;

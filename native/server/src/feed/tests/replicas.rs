@@ -109,6 +109,9 @@ impl Group {
 
     /// Cuts the leader's power. It restarts, as a follower if there is one to take over.
     pub(super) fn crash(&mut self, seed: u64) {
+        // Whatever it committed after the image was taken could still reach an archive.
+        self.leader.server.engine().abandon("the power is cut");
+        assert!(self.leader.server.engine().close().is_err());
         let image = crash_image(&self.leader, seed);
         let Some(follower) = &mut self.follower else { return self.leader = (self.reopen)(image) };
         follower.outboxes = [Arc::default(), Arc::clone(&follower.outboxes[0])];
