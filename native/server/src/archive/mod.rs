@@ -3,6 +3,8 @@
 
 mod files;
 pub mod restore;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,0 +1,110 @@
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ferric_archive::restore::Target;
+use ferric_engine::Options;
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::io::{Io, OpenMode};
+
+use super::restore::{MARKER, at_start};
+use crate::options::ServerOptions;
+use crate::server::Server;
+use crate::testing::Fixture;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+const DIR: &str = "/store";
+
+/// A directory for an archive, which is removed when this is dropped.
+struct Place(PathBuf);
+
+impl Place {
+    fn new() -> Place {
+        Place(std::env::temp_dir().join(format!("ferric-archive-{:x}", fastrand::u64(..))))
+    }
+
+    fn options(&self, restores: bool) -> ServerOptions {
+        let pairs =
+            [("archive", self.0.display().to_string()), ("archive-restore", restores.to_string())];
+        let parameters = pairs.map(|(name, value)| (name.to_owned(), value)).into();
+        ServerOptions { parameters, ..ServerOptions::default() }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        drop(std::fs::remove_dir_all(&self.0));
+    }
+}
+
+fn start(disk: SimIo, options: ServerOptions) -> Fixture {
+    Fixture::over_with(disk, options, |engine| {
+        (engine.dir, engine.segment_size) = (DIR.into(), 1 << 16)
+    })
+}
+
+fn restored(fixture: &Fixture, target: Target) -> Fixture {
+    assert!(fixture.server.flush_archive(TIMEOUT), "{:?}", fixture.server.archive_status());
+    let (disk, archive) = (SimIo::new(), fixture.server.archive().expect("an archive"));
+    at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone()))).expect("restored");
+    start(disk, ServerOptions::default())
+}
+
+fn refusal(disk: SimIo, options: ServerOptions) -> String {
+    Server::open(Options::new(DIR, Arc::new(disk)), options).err().expect("refused").to_string()
+}
+
+#[test]
+fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored() {
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    fixture.run(&format!("SET long {}", "x".repeat(20_000)));
+    (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let (sender, done) = mpsc::channel();
+    fixture.server.engine().merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    assert_eq!(done.recv(), Ok(Ok(())));
+    assert!(fixture.server.engine().stats().merged_segments > 0);
+    fixture.run("APPEND long z");
+    assert_eq!(restored(&fixture, Target::Latest).run("GETRANGE long -2 -1"), "$2\r\nxz\r\n");
+}
+
+#[test]
+fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time() {
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    fixture.run("ACL SETUSER shop on >secret +@all ~*");
+    fixture.run("ACL SAVE");
+    let (_, progress) = fixture.feed(b"SET a 1\r\nFLUSHALL\r\nFLUSHALL\r\nSWAPDB 0 1\r\n");
+    fixture.settle(progress.wait);
+    fixture.run("ACL DELUSER shop");
+    fixture.run("ACL SAVE");
+    let mut before = restored(&fixture, Target::BeforeFlush);
+    assert_eq!(
+        (before.run("GET a"), before.run("AUTH shop secret")),
+        ("$1\r\n1\r\n".into(), "+OK\r\n".into())
+    );
+    assert_ne!(before.server.engine().timeline(), fixture.server.engine().timeline());
+    assert!(restored(&fixture, Target::Latest).run("AUTH shop secret").starts_with("-WRONGPASS"));
+}
+
+#[test]
+fn an_empty_directory_never_hides_an_archive() {
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), place.options(true));
+    fixture.run("SET a 1");
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(refusal(SimIo::new(), place.options(false)).contains("has a store"));
+    let unmounted = Place(place.0.join("volume/archive"));
+    assert!(refusal(SimIo::new(), unmounted.options(true)).contains("cannot be read"));
+
+    let disk = SimIo::new();
+    disk.create_dir(Path::new(DIR)).expect("a directory");
+    for name in [MARKER, "segment-000000000000"] {
+        disk.open(&Path::new(DIR).join(name), OpenMode::Create).expect("a file");
+    }
+    assert!(refusal(disk.clone(), ServerOptions::default()).contains("has not finished"));
+    assert_eq!(start(disk, place.options(true)).run("GET a"), "$1\r\n1\r\n");
+}
