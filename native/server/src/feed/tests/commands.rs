@@ -123,7 +123,8 @@ fn resp3_events_are_maps() {
     store.write("SET k v");
     store.run("HELLO 3");
     let event = "%6\r\n$5\r\nevent\r\n$3\r\nset\r\n$2\r\ndb\r\n:0\r\n$3\r\nkey\r\n$1\r\nk\r\n\
-                 $4\r\ntype\r\n$6\r\nstring\r\n$10\r\nexpires_at\r\n_\r\n$5\r\nvalue\r\n$1\r\nv\r\n%2";
+                 $4\r\ntype\r\n$6\r\nstring\r\n$10\r\nexpires_at\r\n_\r\n\
+                 $5\r\nvalue\r\n$1\r\nv\r\n%2";
     assert!(store.run(&format!("FERRICSTORE.CHANGES {cursor}")).contains(event));
 }
 
