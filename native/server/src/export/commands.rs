@@ -32,11 +32,14 @@ const NO_REPLICAS: Fault = Fault::error(
 );
 /// How long to wait for a client to read, where the connection does not do so by itself.
 const POLL_MS: u64 = 2;
+/// A replica of Redis reconnects at once when SYNC fails, so its refusal is delayed.
+const REFUSAL_DELAY_MS: u64 = 1000;
 
 /// A session's part in exports.
 #[derive(Default)]
 pub(crate) struct Exporting {
     /// What REPLCONF has said.
+    is_replica: bool,
     reads_eof_mark: bool,
     is_rdb_only: bool,
     is_functions_only: bool,
@@ -78,8 +81,9 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             b"rdb-filter-only" => {
                 return Err(Fault::error("ERR the only rdb-filter-only option is 'functions'"));
             }
+            b"listening-port" => state.is_replica = true,
             // They only describe the client.
-            b"listening-port" | b"ip-address" | b"version" => {}
+            b"ip-address" | b"version" => {}
             b"ack" | b"getack" => return Err(NO_REPLICAS),
             _ => {
                 let name = option[..option.len().min(128)].escape_ascii();
@@ -96,6 +100,12 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let Exporting { reads_eof_mark, is_rdb_only, is_functions_only, .. } =
         ctx.caller.session.exporting;
     if !is_rdb_only {
+        let session = &mut *ctx.caller.session;
+        let is_delayed = session.exporting.is_replica && session.has_own_thread();
+        if is_delayed && ctx.name == "sync" && !session.toggle_pause() {
+            session.running.control = Some(Control::Sleep(REFUSAL_DELAY_MS));
+            return Err(Fault::Rerun(Rerun::Paused));
+        }
         return Err(NO_REPLICAS);
     }
     let mut head = match ctx.name {

@@ -204,9 +204,11 @@ fn a_replica_is_refused() {
     let mut fixture = Fixture::new();
     fixture.session.set_own_thread(true);
     run_all(&mut fixture, "REPLCONF listening-port 6380; REPLCONF capa eof capa psync2");
-    for command in ["PSYNC ? -1", "SYNC"] {
-        assert!(fixture.run(command).starts_with("-ERR FerricStore cannot be the master"));
-    }
+    let refusal = "-ERR FerricStore cannot be the master";
+    assert!(fixture.run("PSYNC ? -1").starts_with(refusal));
+    // Without a delay, it would reconnect in a tight loop.
+    assert_eq!(fixture.feed(b"SYNC\r\n").1.next, Next::Control(Control::Sleep(1000)));
+    assert!(fixture.feed(b"").0.starts_with(refusal.as_bytes()));
     assert!(fixture.run("FERRICSTORE.EXPORT redis7 FILE /x").starts_with("-ERR FILE is only"));
     assert_eq!(fixture.run("PING"), "+PONG\r\n");
 }

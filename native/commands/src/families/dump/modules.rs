@@ -168,7 +168,7 @@ fn top_k(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
 
 fn t_digest(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let (compression, ends) = (data.double()?, (data.double()?, data.double()?));
-    // How many nodes there may be, those that have been joined, and the others: none are left.
+    // How many nodes there may be, those that have been joined, and the others.
     let (_, count, others) = (data.signed()?, data.signed()?, data.signed()?);
     let compressions = u64::try_from(data.signed()?).map_err(|_| MALFORMED)?;
     data.double()?;
@@ -176,6 +176,11 @@ fn t_digest(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let count = usize::try_from(count).map_err(|_| MALFORMED)?;
     let means = (0..count).map(|_| data.double()).collect::<Result<Vec<_>, _>>()?;
     let weights = (0..count).map(|_| data.double()).collect::<Result<Vec<_>, _>>()?;
+    // RedisBloom does not merge a single number, and saves it only as the minimum and maximum.
+    if (count, others) == (0, 1) && ends.0 == ends.1 && compression.fract() == 0.0 {
+        let only = vec![Node { mean: ends.0, weight: 1 }];
+        return built(TDigest::of_nodes(compression as u64, ends, compressions, only));
+    }
     if others != 0 || compression.fract() != 0.0 || weights.iter().any(|it| it.fract() != 0.0) {
         return Err(MALFORMED);
     }

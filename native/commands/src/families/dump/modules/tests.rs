@@ -252,3 +252,11 @@ fn a_filter_that_no_payload_can_hold_is_refused_before_it_is_expanded() {
     assert_eq!(fixture.run("BF.RESERVE huge 0.01 600000000"), "+OK\r\n");
     assert!(fixture.run("DUMP huge").starts_with("-ERR the filter is too large to dump"));
 }
+
+#[test]
+fn a_digest_of_one_number_keeps_it() {
+    let parts = [D(100.0), D(-4.0), D(-4.0), U(610), U(0), U(1), U(0), D(0.0), D(1.0)];
+    let mut fixture = Fixture::new();
+    assert_eq!(restore(&mut fixture, &sealed("TDIS-TYPE", 0, &parts)), "OK");
+    assert_eq!(fixture.run("TDIGEST.QUANTILE copy 0.5"), "*1\r\n$2\r\n-4\r\n");
+}
