@@ -141,14 +141,14 @@ fn export(options: &Options) -> Result<Summary, Error> {
     let file = file.transpose().map_err(Error::failed)?;
     let sink = file.as_ref().map_or_else(standard_output, OutputFile::writer);
     let progress = Counter::new(options.progress);
-    let sink = Box::new(Metered { sink: sink.map_err(Error::failed)?, bytes: 0, progress });
+    let sink = Metered { sink: sink.map_err(Error::failed)?, bytes: 0, progress };
     let summary = match &options.source {
         Source::Server(endpoint) => download(endpoint, options.request, sink)?,
         Source::Directory(dir) => {
             let mut engine = EngineOptions::new(store_dir(&PosixIo, dir), Arc::new(PosixIo));
             // A server's default. With another number, the index is rebuilt from the hints.
             engine.shards = std::thread::available_parallelism().map_or(1, |it| it.get() as u16);
-            export_directory(engine, options.request, sink)?
+            export_directory(engine, options.request, Box::new(sink))?
         }
     };
     file.map_or(Ok(()), OutputFile::commit).map_err(Error::failed)?;
@@ -162,11 +162,7 @@ fn standard_output() -> io::Result<Box<dyn Write + Send>> {
     Ok(Box::new(File::from(io::stdout().as_fd().try_clone_to_owned()?)))
 }
 
-fn download(
-    endpoint: &Endpoint,
-    request: Request,
-    mut sink: Box<Metered>,
-) -> Result<Summary, Error> {
+fn download(endpoint: &Endpoint, request: Request, mut sink: Metered) -> Result<Summary, Error> {
     let mut words = vec!["FERRICSTORE.EXPORT", request.target.flavor.name()];
     words.extend(request.target.has_modules.then_some("MODULES"));
     words.extend(request.skips_unsupported.then_some("SKIP"));
