@@ -97,7 +97,9 @@ fn any_command_may_follow_a_quick_one() {
         }
         fixture.server.execute(&mut session, b"", &mut out, true);
         assert!(out.starts_with(b":"), "{}", entry.full_name);
-        fixture.server.execute(&mut session, b"DEL 1\r\n", &mut out, true);
+        // REPLICAOF makes the store read-only.
+        let undo = b"FERRICSTORE.FOLLOW STOP FORCE\r\nDEL 1\r\n";
+        fixture.server.execute(&mut session, undo, &mut out, true);
     }
 }
 

@@ -62,7 +62,8 @@ pub(super) fn run(fixture: &Fixture, words: &[Vec<u8>]) {
 
 /// Commands that write files, stop the server or pause it.
 fn is_of_server(entry: &CommandEntry) -> bool {
-    let of_server = entry.has(Flag::NoMulti) || entry.command.name == "config";
+    let of_server = entry.has(Flag::NoMulti)
+        || matches!(entry.command.name, "config" | "replicaof" | "slaveof");
     entry.full_name == "client|pause" || (entry.has(Flag::Admin) && of_server)
 }
 
