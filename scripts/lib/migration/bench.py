@@ -55,7 +55,9 @@ def measure(options, name, memory, ticks):
         wait_until("it has synced", lambda: node.status()["state"] == "streaming")
         sync_s = time.monotonic() - began
 
-        threading.Thread(target=send, args=(source.client(), ticks, is_stopped), daemon=True).start()
+        threading.Thread(
+            target=send, args=(source.client(), ticks, is_stopped), daemon=True
+        ).start()
         processed = lambda: int(client.info("stats")["total_commands_processed"])
         began, before, lags = time.monotonic(), processed(), []
         while time.monotonic() < began + options.seconds:

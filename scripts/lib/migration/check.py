@@ -50,7 +50,10 @@ class Run:
             self.follow = ["--source-user", "mover", "--source-password", "mover"]
             self.follow += ["--source-cacert", cert, "--source-cert", cert, "--source-key", key]
         self.source = Source(directory, program, settings, PASSWORD)
-        self.follow += ["--follow", f"127.0.0.1:{tls_port if variant == 'tls' else self.source.port}"]
+        self.follow += [
+            "--follow",
+            f"127.0.0.1:{tls_port if variant == 'tls' else self.source.port}",
+        ]
         place = (directory, options.server, options.memory)
         self.nodes = cluster(*place) if variant == "cluster" else [Node(*place)]
         self.node, self.writer = self.nodes[0], None
@@ -60,7 +63,7 @@ class Run:
 
     def tool(self, *words):
         command = [self.options.server, *map(str, words)]
-        return subprocess.run(command, capture_output=True, text=True, timeout=900)
+        return subprocess.run(command, capture_output=True, text=True, timeout=900, check=False)
 
     def run(self):
         for server in [*self.nodes, self.source]:
@@ -94,12 +97,16 @@ class Run:
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as tool:
             if self.size > SMALL_BYTES:
                 has_begun = lambda: self.node.status().get("sync_keys", 0) > self.keys // 50
-                wait_until("the full sync has begun", lambda: has_begun() or tool.poll() is not None)
+                wait_until(
+                    "the full sync has begun", lambda: has_begun() or tool.poll() is not None
+                )
                 self.kill_leader()
                 self.say("killed during the full sync")
             output = tool.communicate()[0].decode()
         expect(tool.returncode == 0, f"import has failed: {output}")
-        self.say(f"synced, with at most {max(it.peak_memory_mib() for it in self.nodes)} MiB resident")
+        self.say(
+            f"synced, with at most {max(it.peak_memory_mib() for it in self.nodes)} MiB resident"
+        )
         for node in self.nodes:
             client = node.client()
             client.pipeline([("READONLY",)])
@@ -110,7 +117,9 @@ class Run:
     def await_writes(self):
         """Until further writes have been committed here, as the source sees it."""
         count = self.writer.count + 500
-        wait_until("the writer is further", lambda: self.writer.check() or self.writer.count > count)
+        wait_until(
+            "the writer is further", lambda: self.writer.check() or self.writer.count > count
+        )
         client = self.source.client()
         client("INCR", "marker")
         is_confirmed = lambda: self.node.status() and client("WAIT", 1, 1000) == 1
@@ -131,7 +140,9 @@ class Run:
 
     def leader(self):
         role = lambda node: node.client().info("cluster").get("ferricstore_cluster_role", "leader")
-        return wait_until("a node leads", lambda: [it for it in self.nodes if role(it) == "leader"])[0]
+        return wait_until(
+            "a node leads", lambda: [it for it in self.nodes if role(it) == "leader"]
+        )[0]
 
     def kill_leader(self, meanwhile=lambda: None):
         leader = self.leader()
@@ -209,7 +220,9 @@ def main():
             run.run()
         except BaseException:
             for server in [run.source, *run.nodes]:
-                subprocess.run(["tail", "-v", "-n", "15", server.log], stdout=sys.stderr)
+                subprocess.run(
+                    ["tail", "-v", "-n", "15", server.log], stdout=sys.stderr, check=False
+                )
             raise
         finally:
             for server in [run.source, *run.nodes]:

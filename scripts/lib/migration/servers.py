@@ -7,6 +7,7 @@ import subprocess
 import time
 
 TIMEOUT_S = 600
+TAKEN_PORTS = set()
 
 
 class Refused(Exception):
@@ -50,7 +51,9 @@ class Client:
         return {b"+": str, b"-": Refused, b":": int}[kind](text)
 
     def info(self, section):
-        return dict(line.split(":", 1) for line in self("INFO", section).split("\r\n") if ":" in line)
+        return dict(
+            line.split(":", 1) for line in self("INFO", section).split("\r\n") if ":" in line
+        )
 
 
 def wait_until(what, condition, interval=0.02):
@@ -66,13 +69,13 @@ def wait_until(what, condition, interval=0.02):
     raise SystemExit(f"waited {TIMEOUT_S} s until {what}")
 
 
-def free_port(taken=set()):
+def free_port():
     """Below the range from which the kernel gives ports to clients."""
     while True:
         port = random.SystemRandom().randrange(20000, 32000)
         with socket.socket() as candidate:
-            if port not in taken and candidate.connect_ex(("127.0.0.1", port)) != 0:
-                taken.add(port)
+            if port not in TAKEN_PORTS and candidate.connect_ex(("127.0.0.1", port)) != 0:
+                TAKEN_PORTS.add(port)
                 return port
 
 
@@ -98,7 +101,9 @@ class Process:
     def await_start(self):
         def answers():
             if self.process.poll() is not None:
-                raise SystemExit(f"{self.command[0]} has ended with status {self.process.returncode}")
+                raise SystemExit(
+                    f"{self.command[0]} has ended with status {self.process.returncode}"
+                )
             return self.client()("DBSIZE") >= 0
 
         wait_until(f"{self.command[0]} answers", answers)
@@ -120,8 +125,23 @@ class Source(Process):
     def __init__(self, directory, program, options=(), password=None):
         super().__init__(directory, "source")
         self.password = password
-        self.command = [program, "--port", self.port, "--bind", "127.0.0.1", "--dir", self.directory]
-        self.command += ["--save", "", "--repl-diskless-sync-delay", 0, "--repl-backlog-size", "256mb"]
+        self.command = [
+            program,
+            "--port",
+            self.port,
+            "--bind",
+            "127.0.0.1",
+            "--dir",
+            self.directory,
+        ]
+        self.command += [
+            "--save",
+            "",
+            "--repl-diskless-sync-delay",
+            0,
+            "--repl-backlog-size",
+            "256mb",
+        ]
         self.command += [*options, *(["--requirepass", password] if password else [])]
 
 

@@ -101,7 +101,9 @@ class Writer(threading.Thread):
             return [self.change_of_bulk(number(self.bulk_keys), text)]
         if kind != "other" and number(40) == 0:
             renewal = [("PEXPIRE", key, number(1, MAX_SHORT_TTL_MS)), ("PERSIST", key)]
-            return pick([[("PEXPIRE", key, ttl)], renewal, [("RENAME", key, other)], [("DEL", key)]])
+            return pick(
+                [[("PEXPIRE", key, ttl)], renewal, [("RENAME", key, other)], [("DEL", key)]]
+            )
         choices = {
             "string": [
                 [("SET", key, text, "PX", ttl)],
@@ -122,7 +124,11 @@ class Writer(threading.Thread):
                 [("LMOVE", key, other, "LEFT", "RIGHT")],
                 [("LTRIM", key, -500, -1)],
             ],
-            "set": [[("SADD", key, member, text)], [("SPOP", key)], [("SINTERSTORE", key, key, key)]],
+            "set": [
+                [("SADD", key, member, text)],
+                [("SPOP", key)],
+                [("SINTERSTORE", key, key, key)],
+            ],
             "hash": [
                 [("HSET", key, member, text)],
                 [("HINCRBY", key, "count", 1)],

@@ -114,8 +114,8 @@ fn check_replacement(consent: Consent, own_keys: u64, keys: Option<u64>) -> Resu
         ))),
         (Consent::Similar, Some(keys)) if keys < own_keys.div_ceil(2) => {
             Err(End::stopped(format!(
-                "the source seems to have lost its data: it has a new replication ID and {keys} keys, \
-             and this store has {own_keys}; {REMEDY}"
+                "the source seems to have lost its data: it has a new replication ID and {keys} \
+                 keys, and this store has {own_keys}; {REMEDY}"
             )))
         }
         _ => Ok(()),

@@ -1,8 +1,8 @@
 //! What has been received from the source and not yet applied.
 //!
 //! A source disconnects a replica whose output buffer grows too large, and the next full sync would
-//! end the same way. So its bytes are taken as fast as they come, and what exceeds a small amount of
-//! memory waits in files without a name, which a crash cannot leave behind.
+//! end the same way. So its bytes are taken as fast as they come, and what exceeds a small amount
+//! of memory waits in files without a name, which a crash cannot leave behind.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
