@@ -104,8 +104,8 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
     let cluster_wide =
         |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());
-    let (shared, local): (Vec<(&[u8], &[u8])>, Vec<_>) =
-        pairs.iter().partition(|(name, _)| cluster_wide(name).is_some());
+    let (shared, local): (Vec<_>, Vec<_>) =
+        pairs.iter().copied().partition(|(name, _)| cluster_wide(name).is_some());
     if shared.is_empty() || !server.has_catalog() {
         config.set(pairs)?;
         if !shared.is_empty() {
