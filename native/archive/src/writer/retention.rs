@@ -4,6 +4,7 @@
 //! only then are parts and chunks deleted. So a restore either sees that its manifest is gone or
 //! has its lease seen, and a new writer reuses nothing that an old one is about to delete.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use super::shared::{Claim, Shared};
@@ -86,10 +87,10 @@ impl Survey {
         let mut has_ended = HashMap::from([(claim.epoch.number, true)]);
         let mut parts = Vec::new();
         for part in self.existing.difference(&self.needed) {
-            if !has_ended.contains_key(&part.epoch) {
+            if let Entry::Vacant(entry) = has_ended.entry(part.epoch) {
                 let next = folder.intact_epoch(part.epoch + 1)?;
                 let is_over = next.is_some_and(|it| it.claimed_ms + grace_ms <= shared.now_ms());
-                has_ended.insert(part.epoch, is_over);
+                entry.insert(is_over);
             }
             parts.extend(has_ended[&part.epoch].then_some(*part));
         }
