@@ -233,7 +233,7 @@ impl Server {
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
         let mut feed = input.decoder.feed(bytes, &limits);
         let mut batch = Batch::new(self, session, &permit, out, long, now_us);
-        if lent.is_some() {
+        if lent.is_some() && !batch.measures {
             batch.reply.allow_gap();
         }
         // Before anything else, so that no reply gets ahead of a message that came before it.

@@ -6,7 +6,9 @@ use ferric_commands::table::{CommandEntry, Trait};
 
 use crate::cold::{self, Keyspace};
 use crate::context::{Args, Context, Fault, Invocation, Outcome, Rerun, Surroundings, run};
+use crate::statistics::key_profile::Cost;
 use crate::statistics::monitors::{self, Origin};
+use crate::statistics::observation::request_len;
 
 /// Runs a command whose words have been checked. What is wrong with it is its reply, as for every
 /// command.
@@ -105,6 +107,11 @@ fn notice(
     let (observation, tunables) = (server.observation(), server.config().tunables());
     let took = run + session.take_slept();
     observation.took(session.client(), (entry, args), took, ctx.now_us, tunables);
+    // A script is counted for its own keys.
+    if observation.key_profile.is_on() && outer.is(Trait::RunsTransaction) {
+        let cost = Cost { time: run, bytes: request_len(args) };
+        observation.key_profile.count((entry, args), cost, true, ctx.now_us / 1000);
+    }
     if observation.monitors.any() {
         let (client, db) = (session.client(), session.db());
         let in_script = !outer.is(Trait::RunsTransaction) && !outer.is(Trait::Wraps);

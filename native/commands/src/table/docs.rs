@@ -129,6 +129,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ),
     ("cf.scandump", "key:key iterator:integer"),
     ("client|caching", "mode=<YES | NO>"),
+    ("client|capa", "capability:string+"),
     (
         "client|kill",
         "filter=<ip:port:string!2.8.12 | new-format=<[ID~client-id:integer]@2.8.12 | \
@@ -178,6 +179,9 @@ const SYNOPSES: &[(&str, &str)] = &[
         "destination:key numKeys:integer source:key#1+ [WEIGHTS~weight=(weight:integer+)]",
     ),
     ("cms.query", "key:key item:string+"),
+    ("commandlog|get", "count:integer type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
+    ("commandlog|len", "type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
+    ("commandlog|reset", "type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"),
     ("command|docs", "[command-name:string+]"),
     ("command|info", "[command-name:string+]"),
     (
@@ -338,6 +342,11 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("hlen", "key:key"),
     ("hmget", "key:key field:string+"),
     ("hmset", "key:key field_value=(field:string value:string)+"),
+    (
+        "hotkeys|start",
+        "METRICS~metrics=(count:integer [CPU] [NET]) [COUNT~k:integer] [DURATION~seconds:integer] \
+         [SAMPLE~ratio:integer] [SLOTS~slots=(count:integer slot:integer+)]",
+    ),
     ("hpersist", "key:key fields=(FIELDS~numfields:integer field:string+)"),
     (
         "hpexpire",
@@ -508,6 +517,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("script|exists", "sha1:string+"),
     ("script|flush", "[async=<ASYNC | SYNC>]@6.2.0"),
     ("script|load", "script:string"),
+    ("script|show", "sha1:string"),
     ("sdiff", "key:key+"),
     ("sdiffstore", "destination:key key:key#1+"),
     ("select", "index:integer"),

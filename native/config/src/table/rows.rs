@@ -421,8 +421,21 @@ const MONITORING: &[Setting] = &[
     setting("trace-ratio", Ratio, "0.01")
         .doc("Share of the HTTP requests without a `traceparent` header that are traced."),
     parameter("slowlog-log-slower-than", integer(-1, i64::MAX), "10000")
-        .doc("Microseconds from which a command enters the slow log. -1 disables the slow log."),
-    parameter("slowlog-max-len", COUNT, "128").doc("Maximum number of entries in the slow log."),
+        .doc("Microseconds from which a command enters the slow log. -1 disables the slow log.")
+        .alias("commandlog-execution-slower-than"),
+    parameter("slowlog-max-len", COUNT, "128")
+        .doc("Maximum number of entries in the slow log.")
+        .alias("commandlog-slow-execution-max-len"),
+    parameter("commandlog-request-larger-than", integer(-1, i64::MAX), "-1")
+        .doc("Bytes from which a request enters `COMMANDLOG`. -1 disables that log."),
+    parameter("commandlog-reply-larger-than", integer(-1, i64::MAX), "-1")
+        .doc("Bytes from which a reply enters `COMMANDLOG`. -1 disables that log."),
+    parameter("commandlog-large-request-max-len", COUNT, "128")
+        .doc("Maximum number of entries in the log of large requests."),
+    parameter("commandlog-large-reply-max-len", COUNT, "128")
+        .doc("Maximum number of entries in the log of large replies."),
+    parameter("reported-redis-version", Choice(&["7.4.0", "8.8.0"]), "7.4.0")
+        .doc("The Redis version in `INFO` and `HELLO`, by which some libraries choose commands."),
     parameter("latency-monitor-threshold", COUNT, "0")
         .doc("Milliseconds from which the latency monitor records an event. 0 disables it."),
     parameter("latency-tracking", Bool, "yes").doc("Whether `INFO` shows command latencies."),

@@ -13,7 +13,6 @@ use crate::clients::Client;
 use crate::clock::steady_ms;
 use crate::context::{Args, Context, Outcome, counted_by_others, engine_stats};
 use crate::discovery::{Service, roles};
-use crate::options::REDIS_VERSION;
 use crate::platform::{Os, Platform};
 use crate::pubsub::Topic;
 
@@ -113,7 +112,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let server = ctx.caller.server;
     let uptime = server.started().elapsed().as_secs();
     let executable = std::env::current_exe().unwrap_or_default();
-    text.field("redis_version", REDIS_VERSION);
+    text.field("redis_version", ctx.caller.server.config().tunables().redis_version());
     text.field("ferricstore_version", server.version());
     text.field("redis_git_sha1", "00000000");
     text.field("redis_git_dirty", 0);

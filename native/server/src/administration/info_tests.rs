@@ -80,3 +80,12 @@ fn background_saves_and_rewrites_report_their_outcome() {
     assert_eq!(field(&mut fixture, "aof_last_bgrewrite_status"), "err");
     assert_eq!(number(&mut fixture, "aof_rewrite_in_progress"), 0);
 }
+
+#[test]
+fn the_reported_version_is_a_setting() {
+    let mut fixture = Fixture::new();
+    assert!(fixture.run("INFO server").contains("redis_version:7.4.0"));
+    assert_eq!(fixture.run("CONFIG SET reported-redis-version 8.8.0"), "+OK\r\n");
+    assert!(fixture.run("INFO server").contains("redis_version:8.8.0"));
+    assert!(fixture.run("HELLO 2").contains("8.8.0"));
+}

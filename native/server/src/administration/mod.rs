@@ -13,6 +13,7 @@ mod command_info;
 mod config;
 mod debug;
 mod digest;
+mod hotkeys;
 mod info;
 #[cfg(test)]
 mod info_tests;
@@ -40,6 +41,10 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("command|help", command::print_help),
     ("command|info", command_info::info),
     ("command|list", command::list),
+    ("commandlog|get", slowlog::commandlog_get),
+    ("commandlog|help", slowlog::commandlog_help),
+    ("commandlog|len", slowlog::commandlog_len),
+    ("commandlog|reset", slowlog::commandlog_reset),
     ("config|get", config::get),
     ("config|help", config::print_help),
     ("config|resetstat", config::resetstat),
@@ -47,6 +52,11 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("config|set", config::set),
     ("debug", debug::debug),
     ("failover", replication::failover),
+    ("hotkeys|get", hotkeys::get),
+    ("hotkeys|help", hotkeys::print_help),
+    ("hotkeys|reset", hotkeys::reset),
+    ("hotkeys|start", hotkeys::start),
+    ("hotkeys|stop", hotkeys::stop),
     ("info", info::info),
     ("lastsave", persistence::lastsave),
     ("latency|doctor", latency::doctor),

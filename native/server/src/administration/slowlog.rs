@@ -1,9 +1,14 @@
-//! SLOWLOG.
+//! SLOWLOG, and COMMANDLOG, which has the slow log and those of large requests and replies.
+
+use std::sync::Arc;
 
 use ferric_commands::families::help;
 use ferric_values::numbers::parse_i64;
+use ferric_values::pattern::is_option;
 
 use crate::context::{Args, Context, Fault, Outcome};
+use crate::statistics::observation::Observation;
+use crate::statistics::slowlog::{Slow, SlowLog};
 
 /// Entries that SLOWLOG GET shows unless it is told how many.
 const SHOWN: usize = 10;
@@ -25,18 +30,25 @@ pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
         [] => SHOWN,
-        [word] => match parse_i64(word) {
-            Some(-1) => usize::MAX,
-            Some(count @ 0..) => usize::try_from(count).unwrap_or(usize::MAX),
-            _ => return Err(Fault::error("ERR count should be greater than or equal to -1")),
-        },
+        [word] => parse_count(word)?,
         _ => {
             let text =
                 "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.";
             return Err(Fault::error(text));
         }
     };
-    let entries = ctx.caller.server.observation().slowlog.newest(count);
+    put_entries(ctx, ctx.caller.server.observation().slowlog.newest(count))
+}
+
+fn parse_count(word: &[u8]) -> Result<usize, Fault> {
+    match parse_i64(word) {
+        Some(-1) => Ok(usize::MAX),
+        Some(count @ 0..) => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
+        _ => Err(Fault::error("ERR count should be greater than or equal to -1")),
+    }
+}
+
+fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<Slow>>) -> Outcome {
     ctx.reply.array(entries.len());
     for entry in entries {
         ctx.reply.array(6);
@@ -59,6 +71,45 @@ pub(super) fn len(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 pub(super) fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.observation().slowlog.clear();
+    ctx.reply.ok();
+    Ok(())
+}
+
+const COMMANDLOG_HELP: &[&str] = &[
+    "GET <count> SLOW|LARGE-REQUEST|LARGE-REPLY",
+    "    List the newest entries (-1: all) as SLOWLOG GET does, with bytes in place of",
+    "    microseconds for large requests and replies.",
+    "LEN SLOW|LARGE-REQUEST|LARGE-REPLY",
+    "    Show the number of entries.",
+    "RESET SLOW|LARGE-REQUEST|LARGE-REPLY",
+    "    Clear a log.",
+];
+
+fn log_named<'o>(observation: &'o Observation, name: &[u8]) -> Result<&'o SlowLog, Fault> {
+    let Observation { slowlog, large_requests, large_replies, .. } = observation;
+    let logs =
+        [("SLOW", slowlog), ("LARGE-REQUEST", large_requests), ("LARGE-REPLY", large_replies)];
+    logs.into_iter().find(|log| is_option(name, log.0)).map(|log| log.1).ok_or(Fault::error(
+        "ERR type should be one of the following: slow, large-request, large-reply",
+    ))
+}
+
+pub(super) fn commandlog_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    help(ctx.reply, "COMMANDLOG", COMMANDLOG_HELP)
+}
+
+pub(super) fn commandlog_get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let count = parse_count(args[2])?;
+    put_entries(ctx, log_named(ctx.caller.server.observation(), args[3])?.newest(count))
+}
+
+pub(super) fn commandlog_len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    ctx.reply.integer(log_named(ctx.caller.server.observation(), args[2])?.len() as i64);
+    Ok(())
+}
+
+pub(super) fn commandlog_reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    log_named(ctx.caller.server.observation(), args[2])?.clear();
     ctx.reply.ok();
     Ok(())
 }

@@ -13,7 +13,6 @@ use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::control::Control;
 use crate::discovery::{Service, roles};
-use crate::options::REDIS_VERSION;
 use crate::session::protocol_number;
 
 /// What runs the commands.
@@ -179,7 +178,7 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     reply.bulk_str("server");
     reply.bulk_str("redis");
     reply.bulk_str("version");
-    reply.bulk_str(REDIS_VERSION);
+    reply.bulk_str(ctx.caller.server.config().tunables().redis_version());
     reply.bulk_str("proto");
     reply.integer(protocol);
     reply.bulk_str("id");

@@ -2,6 +2,8 @@
 
 use ferric_values::thresholds::Limit;
 
+use crate::options::REPORTED_VERSIONS;
+
 /// Each is 0 until `Config` applies the defaults of the settings table.
 #[derive(Default)]
 pub struct Tunables {
@@ -9,6 +11,16 @@ pub struct Tunables {
     pub slowlog_slower_than: Limit,
     /// Most entries of the slow log.
     pub slowlog_max_len: Limit,
+    /// Requests and replies of at least so many bytes enter COMMANDLOG's logs; -1 = none.
+    pub request_larger_than: Limit,
+    /// See `request_larger_than`.
+    pub reply_larger_than: Limit,
+    /// Most entries of the log of large requests.
+    pub large_request_max_len: Limit,
+    /// Most entries of the log of large replies.
+    pub large_reply_max_len: Limit,
+    /// Which of [`crate::options::REPORTED_VERSIONS`] INFO and HELLO show.
+    pub reported_version: Limit,
     /// Events that take at least so many milliseconds are kept by the latency monitor; 0 = none.
     pub latency_threshold: Limit,
     /// Whether INFO shows how long commands take. It is counted in any case: the metrics show it, too.
@@ -25,4 +37,11 @@ pub struct Tunables {
     pub feed_retention: Limit,
     /// Whether the connection to a migration's source uses TLS.
     pub tls_replication: Limit,
+}
+
+impl Tunables {
+    /// The version of Redis that INFO and HELLO show.
+    pub fn redis_version(&self) -> &'static str {
+        REPORTED_VERSIONS[self.reported_version.size()]
+    }
 }

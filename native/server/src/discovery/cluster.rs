@@ -32,6 +32,7 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("cluster|links", links),
     ("cluster|meet", refuse_change),
     ("cluster|myid", myid),
+    ("cluster|myshardid", myshardid),
     ("cluster|nodes", nodes),
     ("cluster|replicas", replicas),
     ("cluster|replicate", refuse_change),
@@ -83,6 +84,11 @@ fn links(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn myid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     topology(ctx).map(|topology| ctx.reply.bulk_str(&topology.own().id))
+}
+
+/// All nodes are of the one shard, so its ID needs no coordination and never changes.
+fn myshardid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    check_enabled(ctx).map(|()| ctx.reply.bulk_str(&format!("{:040x}", 1)))
 }
 
 fn info(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
@@ -251,6 +257,8 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         "    Show the slot of a key.",
         "MYID",
         "    Show the ID of this node.",
+        "MYSHARDID",
+        "    Show the ID of the shard, which all nodes belong to.",
         "NODES",
         "    List the nodes as text.",
         "REPLICAS <node-id>",

@@ -55,6 +55,8 @@ pub(super) struct Batch<'c> {
     pub(super) failure: Option<String>,
     /// An auditor wants to know what administrators do.
     pub(super) audited: bool,
+    /// HOTKEYS or COMMANDLOG wants the size of each command and reply.
+    pub(super) measures: bool,
     /// The disk is full: the engine refuses the writes it has no room for.
     pub(super) full: bool,
     /// What runs commands about the server.
@@ -101,12 +103,15 @@ impl<'c> Batch<'c> {
         let start = buffer.len();
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
+        let measures = server.observation().wants_sizes(server.config().tunables());
+        let is_timed = long || wants_quick(server) || server.observation().key_profile.is_on();
         let mut batch = Batch {
+            measures,
             access,
             start,
             clocked: 0,
             reply,
-            meter: Meter::new(server.stats(), slice, long || wants_quick(server)),
+            meter: Meter::new(server.stats(), slice, is_timed),
             events,
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
@@ -419,6 +424,9 @@ impl<'c> Batch<'c> {
                 && self.session.blocked().is_none()
             {
                 self.note_time(entry, args, run);
+            }
+            if self.measures {
+                self.note_size(entry, args, took.unwrap_or_default(), mark);
             }
             self.sample(entry, args);
             if self.server.observation().monitors.any() {

@@ -19,6 +19,20 @@ impl Batch<'_> {
         self.server.observation().took(client, (entry, args), took, self.now_us, tunables);
     }
 
+    /// Has the sizes of a command and of its reply noted, which begins at `mark`.
+    #[cold]
+    pub(super) fn note_size(
+        &self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+        run: Duration,
+        mark: usize,
+    ) {
+        let (client, tunables) = (self.session.client(), self.server.config().tunables());
+        let cost = (run, self.reply.len().saturating_sub(mark));
+        self.server.observation().measured(client, (entry, args), cost, self.now_us, tunables);
+    }
+
     /// Has the keys of some commands counted, while somebody wants to know the hot ones.
     #[inline]
     pub(super) fn sample(&self, entry: &CommandEntry, args: Args<'_>) {

@@ -4,6 +4,7 @@
 //! to the same instant.
 
 pub(crate) mod hot_keys;
+pub(crate) mod key_profile;
 pub(crate) mod latency;
 pub(crate) mod monitors;
 pub(crate) mod observation;

@@ -10,6 +10,7 @@ use crate::clients::Client;
 use crate::config::tunables::Tunables;
 use crate::forward::mesh::Mesh;
 use crate::statistics::hot_keys::HotKeys;
+use crate::statistics::key_profile::{Cost, KeyProfile};
 use crate::statistics::latency::{LatencyMonitor, Sample};
 use crate::statistics::monitors::Monitors;
 use crate::statistics::slowlog::SlowLog;
@@ -21,6 +22,10 @@ pub(crate) struct Observation {
     pub(crate) latency: LatencyMonitor,
     pub(crate) monitors: Monitors,
     pub(crate) hot_keys: HotKeys,
+    pub(crate) key_profile: KeyProfile,
+    /// COMMANDLOG's other logs, whose entries have bytes in place of microseconds.
+    pub(crate) large_requests: SlowLog,
+    pub(crate) large_replies: SlowLog,
 }
 
 impl Observation {
@@ -51,6 +56,54 @@ impl Observation {
         }
     }
 
+    /// Whether commands are to be given to [`Observation::measured`].
+    #[inline]
+    pub(crate) fn wants_sizes(&self, tunables: &Tunables) -> bool {
+        self.key_profile.is_on()
+            || tunables.request_larger_than.get() >= 0
+            || tunables.reply_larger_than.get() >= 0
+    }
+
+    /// A client's command has taken this time and has a reply of this length.
+    #[cold]
+    pub(crate) fn measured(
+        &self,
+        client: &Client,
+        call: (&CommandEntry, Args<'_>),
+        (time, reply): (Duration, usize),
+        now_us: u64,
+        tunables: &Tunables,
+    ) {
+        let (request, reply) = (request_len(call.1), reply as u64);
+        if self.key_profile.is_on() {
+            self.key_profile.count(
+                call,
+                Cost { time, bytes: request + reply },
+                false,
+                now_us / 1000,
+            );
+        }
+        for (log, bytes, threshold, limit) in [
+            (
+                &self.large_requests,
+                request,
+                &tunables.request_larger_than,
+                &tunables.large_request_max_len,
+            ),
+            (
+                &self.large_replies,
+                reply,
+                &tunables.reply_larger_than,
+                &tunables.large_reply_max_len,
+            ),
+        ] {
+            let is_large = u64::try_from(threshold.get()).is_ok_and(|least| bytes >= least);
+            if is_large && limit.size() > 0 && !call.0.has(Flag::SkipSlowlog) {
+                log.add(client, call, bytes, now_us, limit.size());
+            }
+        }
+    }
+
     #[cold]
     fn note_slow(
         &self,
@@ -65,6 +118,12 @@ impl Observation {
             self.slowlog.add(client, call, micros, now_us, limit);
         }
     }
+}
+
+/// The length of a command as an array of bulk strings.
+pub(crate) fn request_len(args: Args<'_>) -> u64 {
+    let header = |len: usize| u64::from(len.checked_ilog10().unwrap_or(0)) + 4;
+    args.iter().fold(header(args.len()), |sum, arg| sum + header(arg.len()) + arg.len() as u64 + 2)
 }
 
 #[cfg(test)]
@@ -122,6 +181,26 @@ mod tests {
             r#"[0 lua] "incr" "n""#,
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn large_requests_and_replies_are_logged_with_their_length() {
+        let mut fixture = Fixture::asynchronous();
+        fixture.run("CONFIG SET commandlog-request-larger-than 53 commandlog-reply-larger-than 31");
+        fixture.run("COMMANDLOG RESET large-request");
+        for command in ["SET abc aaaaaaaaaaaaaaaaaaaaaaaa", "GET abc", "SET abc short", "GET abc"] {
+            fixture.run(command);
+        }
+        let observation = fixture.server.observation();
+        let logged = [&observation.large_requests, &observation.large_replies].map(|log| {
+            log.newest(9)
+                .iter()
+                .map(|it| format!("{} {}", it.command, it.micros))
+                .collect::<String>()
+        });
+        assert_eq!(logged, ["set 53", "get 31"]);
+        assert!(fixture.run("COMMANDLOG GET -1 large-reply").contains(":31\r\n*2\r\n$3\r\nGET"));
+        assert!(fixture.run("COMMANDLOG LEN other").starts_with("-ERR type should be one of"));
     }
 
     #[test]

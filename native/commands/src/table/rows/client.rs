@@ -45,6 +45,15 @@ static SUBCOMMANDS: &[Command] = &[
         ..ROW
     },
     Command {
+        name: "capa",
+        arity: -3,
+        flags: &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::AllowBusy],
+        since: "8.0.0",
+        summary: "Says which optional kinds of replies the client understands.",
+        of_server: true,
+        ..ROW
+    },
+    Command {
         name: "getname",
         arity: 2,
         since: "2.6.9",

@@ -116,6 +116,7 @@ static SUBCOMMANDS: &[Command] = &[
     Command { since: "7.0.0", ..asks("links", 2, VARIES, "The connections between nodes.") },
     changes("meet", -4, "Adds a node to the cluster."),
     asks("myid", 2, &[], "The id of this node."),
+    Command { since: "7.2.0", ..asks("myshardid", 2, VARIES, "The id of this node's shard.") },
     asks("nodes", 2, VARIES, "The nodes and their slots, as text."),
     Command { since: "5.0.0", ..asks_for_admins("replicas", "The replicas of a node.") },
     changes("replicate", 3, "Makes this node a replica of another one."),

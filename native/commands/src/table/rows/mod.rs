@@ -10,6 +10,7 @@ mod feed;
 mod maintenance;
 mod migrate;
 mod once;
+mod profiling;
 mod pubsub;
 mod scripting;
 mod server;
@@ -31,6 +32,7 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     client::COMMANDS,
     acl::COMMANDS,
     server::COMMANDS,
+    profiling::COMMANDS,
     cluster::COMMANDS,
     maintenance::COMMANDS,
 ];

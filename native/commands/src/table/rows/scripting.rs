@@ -197,6 +197,16 @@ const SCRIPT: &[Command] = &[
         of_server: true,
         ..PART
     },
+    Command {
+        name: "show",
+        arity: 3,
+        flags: &[NoScript, Stale],
+        since: "8.0.0",
+        summary: "Returns the text of a script that the server knows.",
+        complexity: "O(N) for N bytes",
+        of_server: true,
+        ..PART
+    },
 ];
 
 const OF_LIBRARIES: Command = Command { since: "7.0.0", ..PART };

@@ -22,6 +22,7 @@ pub(crate) use kill::disconnect;
 /// What runs the commands.
 pub(crate) const FUNCTIONS: Functions = &[
     ("client|caching", tracking::caching),
+    ("client|capa", capa),
     ("client|getname", getname),
     ("client|getredir", tracking::getredir),
     ("client|help", print_help),
@@ -46,6 +47,8 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 const HELP: &[&str] = &[
     "CACHING YES|NO",
     "    Whether the keys that the next command reads will be cached; for TRACKING with OPTIN or OPTOUT.",
+    "CAPA <capability> [<capability> ...]",
+    "    What this client understands. REDIRECT is never needed: any node accepts any command.",
     "GETNAME",
     "    The name of this connection.",
     "GETREDIR",
@@ -164,6 +167,12 @@ fn setinfo(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let value = String::from_utf8_lossy(value).into_owned();
     ctx.caller.session.identify(|identity| *field(identity) = value);
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// A capability only permits a kind of reply, and servers ignore those that they do not use.
+fn capa(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.reply.ok();
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! SCRIPT.
 
+use ferric_commands::stored::MAX_COPY;
 use ferric_lua::Digest;
 use ferric_values::pattern::is_option;
 
@@ -22,6 +23,14 @@ pub(super) fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let known = Digest::parse(name).is_some_and(|digest| scripts.knows(&digest));
         ctx.reply.integer(known.into());
     }
+    Ok(())
+}
+
+pub(super) fn show(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let script = Digest::parse(args[2]).and_then(|it| ctx.caller.server.scripts().find(&it));
+    let script = script.ok_or(Fault::error("NOSCRIPT No matching script."))?;
+    ctx.bound(script.source.len(), MAX_COPY)?;
+    ctx.reply.bulk(&script.source);
     Ok(())
 }
 
@@ -95,6 +104,8 @@ pub(super) fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
             "    Stop the running script.",
             "LOAD <script>",
             "    Add a script to the cache.",
+            "SHOW <sha1>",
+            "    Show the text of a cached script.",
         ],
     )
 }

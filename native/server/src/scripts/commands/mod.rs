@@ -35,4 +35,5 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("script|help", cache::help),
     ("script|kill", cache::kill),
     ("script|load", cache::load),
+    ("script|show", cache::show),
 ];
