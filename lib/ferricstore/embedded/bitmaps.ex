@@ -79,6 +79,9 @@ defmodule FerricStore.Embedded.Bitmaps do
   @doc """
   Stores the result of a bitwise operation and returns its length in bytes. `:not` takes one key.
 
+  `:diff` keeps the bits of the first key that no other has, `:diff1` those of the others that the
+  first lacks, `:andor` those of the first that another has too, and `:one` those of exactly one key.
+
       iex> FerricStore.setbit("a", 0, 1)
       iex> FerricStore.setbit("b", 1, 1)
       iex> FerricStore.bitop(:or, "both", ["a", "b"])
@@ -86,10 +89,15 @@ defmodule FerricStore.Embedded.Bitmaps do
       iex> FerricStore.bitcount("both")
       2
   """
-  @spec bitop(:and | :or | :xor | :not, key(), key() | [key()], options()) ::
+  @spec bitop(
+          :and | :or | :xor | :not | :diff | :diff1 | :andor | :one,
+          key(),
+          key() | [key()],
+          options()
+        ) ::
           non_neg_integer() | error()
   def bitop(operation, destination, keys, options \\ [])
-      when operation in [:and, :or, :xor, :not],
+      when operation in [:and, :or, :xor, :not, :diff, :diff1, :andor, :one],
       do: Embedded.execute(["BITOP", operation, destination | Argument.names(keys)], options)
 
   @doc """

@@ -210,7 +210,8 @@ defmodule FerricStore.Embedded.Hashes do
   @doc """
   Sets fields and their expiry, and returns whether it did. The expiry is `:ex` or `:px` (seconds or
   milliseconds from now), `:exat` or `:pxat` (Unix time), or `keepttl: true` to keep the current
-  one. `fnx: true` requires that none of the fields exist, and `fxx: true` that all do.
+  one. `fnx: true` requires that none of the fields exist, and `fxx: true` that all do. `:nx` and
+  `:xx` require the same of the key.
 
       iex> FerricStore.hsetex("session:7", %{"token" => "x1"}, ex: 60)
       true
@@ -219,7 +220,9 @@ defmodule FerricStore.Embedded.Hashes do
   """
   @spec hsetex(key(), Enumerable.t({field(), value()}), keyword()) :: boolean() | error()
   def hsetex(key, fields, options \\ []) do
-    {words, target} = Argument.options(options, [:ex, :px, :exat, :pxat, :keepttl, :fnx, :fxx])
+    {words, target} =
+      Argument.options(options, [:ex, :px, :exat, :pxat, :keepttl, :fnx, :fxx, :nx, :xx])
+
     pairs = pairs(fields)
     command = ["HSETEX", key] ++ words ++ ["FIELDS", div(length(pairs), 2) | pairs]
     command |> Embedded.execute(target) |> Embedded.truth()

@@ -126,7 +126,8 @@ defmodule FerricStore.Embedded.Keys do
   end
 
   @doc """
-  Moves a key to another database unless it exists there. Returns whether it was moved.
+  Moves a key to another database unless it exists there, or regardless with `replace: true`.
+  Returns whether it was moved.
 
       iex> FerricStore.set("a", 1)
       iex> FerricStore.move("a", 2)
@@ -134,9 +135,11 @@ defmodule FerricStore.Embedded.Keys do
       iex> FerricStore.get("a", db: 2)
       "1"
   """
-  @spec move(key(), non_neg_integer(), options()) :: boolean() | error()
-  def move(key, database, options \\ []),
-    do: ["MOVE", key, database] |> Embedded.execute(options) |> Embedded.truth()
+  @spec move(key(), non_neg_integer(), keyword()) :: boolean() | error()
+  def move(key, database, options \\ []) do
+    {words, target} = Argument.options(options, [:replace])
+    ["MOVE", key, database | words] |> Embedded.execute(target) |> Embedded.truth()
+  end
 
   @doc """
   Returns all keys that match a glob pattern: `*` matches any text, `?` any character and `[ab]` one

@@ -14,6 +14,7 @@ defmodule FerricStore.Embedded.SortedSets do
   @type key :: Argument.t()
   @type member :: Argument.t()
   @type score :: number() | String.t()
+  @type origin :: {number(), number()} | member() | {:polygon, [{number(), number()}]}
   @type error :: Embedded.error()
   @type options :: Embedded.target()
 
@@ -263,14 +264,17 @@ defmodule FerricStore.Embedded.SortedSets do
   @doc """
   Returns the members near a `{longitude, latitude}` or another member, nearest first. The area is a
   `:radius` or a `box: {width, height}`, in meters or in `:unit`. `:count` limits the results.
+  `{:polygon, vertices}` in place of the origin searches within those `{longitude, latitude}`.
 
       iex> FerricStore.geoadd("sicily", [{"Palermo", 13.361389, 38.115556}, {"Catania", 15.087269, 37.502669}])
+      iex> FerricStore.geosearch("sicily", {:polygon, [{12, 36}, {16, 36}, {16, 39}]}, [])
+      ["Catania"]
       iex> FerricStore.geosearch("sicily", {15, 37}, radius: 200, unit: "km")
       ["Catania", "Palermo"]
       iex> FerricStore.geosearch("sicily", "Palermo", radius: 100, unit: "km")
       ["Palermo"]
   """
-  @spec geosearch(key(), {number(), number()} | member(), keyword()) :: [binary()] | error()
+  @spec geosearch(key(), origin(), keyword()) :: [binary()] | error()
   def geosearch(key, origin, options) do
     {words, target} = search(origin, options, [])
     Embedded.execute(["GEOSEARCH", key | words], target)
@@ -286,7 +290,7 @@ defmodule FerricStore.Embedded.SortedSets do
       iex> FerricStore.zrange("near", 0, -1)
       ["Catania"]
   """
-  @spec geosearchstore(key(), key(), {number(), number()} | member(), keyword()) ::
+  @spec geosearchstore(key(), key(), origin(), keyword()) ::
           non_neg_integer() | error()
   def geosearchstore(destination, source, origin, options) do
     {words, target} = search(origin, options, [:storedist])
@@ -303,6 +307,12 @@ defmodule FerricStore.Embedded.SortedSets do
   @spec geohash(key(), member() | [member()], options()) :: [binary() | nil] | error()
   def geohash(key, members, options \\ []),
     do: Embedded.execute_each(["GEOHASH", key], List.wrap(members), [], options)
+
+  defp search({:polygon, vertices}, options, more) do
+    {words, target} = Argument.options(options, [:count | more])
+    coordinates = Enum.flat_map(vertices, fn {longitude, latitude} -> [longitude, latitude] end)
+    {["BYPOLYGON", length(vertices) | coordinates] ++ ["ASC" | words], target}
+  end
 
   defp search(origin, options, more) do
     {shape, options} = Keyword.split(options, [:radius, :box, :unit])

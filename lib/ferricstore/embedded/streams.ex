@@ -22,8 +22,18 @@ defmodule FerricStore.Embedded.Streams do
 
   @typedoc "A pending entry, with its consumer, milliseconds since delivery and delivery count."
   @type pending ::
-          {id :: binary(), consumer :: binary(), idle :: non_neg_integer(),
+          {id :: binary(), consumer :: binary(), idle :: integer(),
            deliveries :: non_neg_integer()}
+
+  @typedoc "An entry read with `:claim`, with its idle time and delivery count before this delivery."
+  @type claimed ::
+          {id :: binary(), fields :: [{binary(), binary()}], idle :: non_neg_integer(),
+           deliveries :: non_neg_integer()}
+
+  @typedoc "What became of an entry. `:referenced` means that a group still needs it."
+  @type deletion :: :deleted | :not_found | :referenced
+
+  @references [:keepref, :delref, :acked]
 
   @doc """
   Appends an entry and returns its ID. Takes the fields as a map or a list of `{name, value}`.
@@ -32,22 +42,29 @@ defmodule FerricStore.Embedded.Streams do
   `:minid` trims the stream as in `xtrim/2`, with `:approximate` and `:limit`. `nomkstream: true`
   returns `nil` instead of creating the stream.
 
+  With `idmp: {producer, name}`, a retry returns the first ID instead of adding the entry again, for
+  as long as `xcfgset/2` says. `idmpauto: producer` recognizes a retry by its fields.
+
       iex> FerricStore.xadd("log", [{"event", "start"}, {"by", "Ada"}], id: "1-1")
       "1-1"
       iex> FerricStore.xadd("log", %{"event" => "stop"}, id: "1-*", maxlen: 1000)
       "1-2"
       iex> FerricStore.xadd("nothing", %{"a" => 1}, nomkstream: true)
       nil
+      iex> id = FerricStore.xadd("log", %{"n" => 1}, idmp: {"shop", "order 7"})
+      iex> FerricStore.xadd("log", %{"n" => 1}, idmp: {"shop", "order 7"}) == id
+      true
   """
   @spec xadd(key(), Enumerable.t({Argument.t(), Argument.t()}), keyword()) ::
           binary() | nil | error()
   def xadd(key, fields, options \\ []) do
     {id, options} = Keyword.pop(options, :id, "*")
-    {create, options} = Keyword.split(options, [:nomkstream])
+    {idmp, options} = Keyword.pop(options, :idmp)
+    {create, options} = Keyword.split(options, [:nomkstream, :idmpauto])
     {trim, target} = trim(options)
-    {create, []} = Argument.options(create, [:nomkstream])
+    {create, []} = Argument.options(create, [:nomkstream, :idmpauto])
     fields = Enum.flat_map(fields, fn {name, value} -> [name, value] end)
-    Embedded.execute(["XADD", key] ++ create ++ trim ++ [id | fields], target)
+    Embedded.execute(["XADD", key] ++ create ++ idmp(idmp) ++ trim ++ [id | fields], target)
   end
 
   @doc """
@@ -55,7 +72,7 @@ defmodule FerricStore.Embedded.Streams do
 
   `:maxlen` is the number of entries to keep, and `:minid` the lowest ID to keep.
   `approximate: true` keeps a few more if that is cheaper, and `:limit` then caps the number
-  removed.
+  removed. `delref: true` and `acked: true` work as in `xdelex/3`.
 
       iex> for n <- 1..5, do: FerricStore.xadd("log", %{"n" => n}, id: "\#{n}-0")
       iex> FerricStore.xtrim("log", maxlen: 3)
@@ -115,9 +132,87 @@ defmodule FerricStore.Embedded.Streams do
     do: Embedded.execute_each(["XDEL", key], Argument.names(ids), 0, options)
 
   @doc """
+  Deletes one or more entries, and returns what became of each.
+
+  By default, a deleted entry stays pending in the groups that have not acknowledged it.
+  `delref: true` removes it from those too. `acked: true` deletes it only if every group has read
+  and acknowledged it.
+
+      iex> FerricStore.xadd("jobs", %{"n" => 1}, id: "1-0")
+      iex> FerricStore.xgroup_create("jobs", "workers", 0)
+      iex> FerricStore.xdelex("jobs", "1-0", acked: true)
+      [:referenced]
+      iex> FerricStore.xdelex("jobs", ["1-0", "2-0"])
+      [:deleted, :not_found]
+  """
+  @spec xdelex(key(), id() | [id()], keyword()) :: [deletion()] | error()
+  def xdelex(key, ids, options \\ []), do: delete(["XDELEX", key], ids, options)
+
+  @doc """
+  Acknowledges entries that are pending in a group and deletes them, as `xdelex/3` does.
+
+      iex> FerricStore.xadd("jobs", %{"n" => 1}, id: "1-0")
+      iex> FerricStore.xgroup_create("jobs", "workers", 0)
+      iex> FerricStore.xreadgroup("workers", "ada", %{"jobs" => ">"})
+      iex> FerricStore.xackdel("jobs", "workers", "1-0", acked: true)
+      [:deleted]
+  """
+  @spec xackdel(key(), Argument.t(), id() | [id()], keyword()) :: [deletion()] | error()
+  def xackdel(key, group, ids, options \\ []), do: delete(["XACKDEL", key, group], ids, options)
+
+  @doc """
+  Releases pending entries, so that any consumer can claim them at once, and returns their number.
+
+  The mode decides their delivery count: `:fail` keeps it, `:silent` takes back the last delivery,
+  and `:fatal` sets it to 2^63 - 1. `:retrycount` sets it directly. `force: true` also releases
+  entries that are not pending.
+
+      iex> FerricStore.xadd("jobs", %{"n" => 1}, id: "1-0")
+      iex> FerricStore.xgroup_create("jobs", "workers", 0)
+      iex> FerricStore.xreadgroup("workers", "ada", %{"jobs" => ">"})
+      iex> FerricStore.xnack("jobs", "workers", :fail, "1-0")
+      1
+      iex> claimed = FerricStore.xreadgroup("workers", "grace", %{"jobs" => ">"}, claim: 60_000)
+      iex> for {id, fields, _idle, deliveries} <- claimed["jobs"], do: {id, fields, deliveries}
+      [{"1-0", [{"n", "1"}], 1}]
+  """
+  @spec xnack(key(), Argument.t(), :silent | :fail | :fatal, id() | [id()], keyword()) ::
+          non_neg_integer() | error()
+  def xnack(key, group, mode, ids, options \\ []) when mode in [:silent, :fail, :fatal] do
+    {words, target} = Argument.options(options, [:retrycount, :force])
+    ids = Argument.names(ids)
+
+    Embedded.execute_each(
+      ["XNACK", key, group, mode | words] ++ ["IDS", length(ids)],
+      ids,
+      0,
+      target
+    )
+  end
+
+  @doc """
+  Sets for how many seconds (`:duration`) a stream recognizes a retried `xadd/3`, and for how many
+  entries of each producer (`:maxsize`). A change makes it forget the entries so far.
+
+      iex> FerricStore.xadd("log", %{"n" => 1})
+      iex> FerricStore.xcfgset("log", duration: 600, maxsize: 1000)
+      :ok
+  """
+  @spec xcfgset(key(), keyword()) :: :ok | error()
+  def xcfgset(key, options) do
+    {words, target} = Argument.options(options, [:duration, :maxsize])
+
+    words =
+      for [name, value] <- Enum.chunk_every(words, 2), word <- ["IDMP-" <> name, value], do: word
+
+    Embedded.execute(["XCFGSET", key | words], target)
+  end
+
+  @doc """
   Reads the entries after an ID from each of several streams, given as a map or a list of
   `{key, id}`. Returns a map of the streams that have such entries. `:count` limits the entries per
-  stream. `:block` waits that many milliseconds for entries, or indefinitely if 0.
+  stream, `:maxcount` those of all streams, and `:maxsize` roughly their bytes. `:block` waits that
+  many milliseconds for entries, or indefinitely if 0.
 
       iex> for n <- 1..3, do: FerricStore.xadd("log", %{"n" => n}, id: "\#{n}-0")
       iex> FerricStore.xread(%{"log" => "1-0", "other" => 0}, count: 1)
@@ -127,7 +222,7 @@ defmodule FerricStore.Embedded.Streams do
   """
   @spec xread(Enumerable.t({key(), id()}), keyword()) :: %{binary() => [entry()]} | error()
   def xread(streams, options \\ []) do
-    {words, target} = Argument.options(options, [:count, :block])
+    {words, target} = Argument.options(options, [:count, :maxcount, :maxsize, :block])
 
     # The entry that ends the wait would be a conflict, and each retry would wait for another one.
     if options[:block] && Enum.any?(streams, &(Argument.to_binary(elem(&1, 1)) == "$")),
@@ -209,7 +304,9 @@ defmodule FerricStore.Embedded.Streams do
   those that have been deleted.
 
   `:count` limits the entries per stream. `:block` waits that many milliseconds for new entries, or
-  indefinitely if 0. `noack: true` does not mark entries as pending.
+  indefinitely if 0. `noack: true` does not mark entries as pending. `:maxcount` and `:maxsize` work
+  as in `xread/2`. With `:claim`, `">"` first delivers pending entries that were released or have
+  been idle for that many milliseconds, and returns every entry as `{id, fields, idle, deliveries}`.
 
       iex> for n <- 1..3, do: FerricStore.xadd("jobs", %{"n" => n}, id: "\#{n}-0")
       iex> FerricStore.xgroup_create("jobs", "workers", 0)
@@ -223,9 +320,11 @@ defmodule FerricStore.Embedded.Streams do
       %{"jobs" => []}
   """
   @spec xreadgroup(Argument.t(), Argument.t(), Enumerable.t({key(), id()}), keyword()) ::
-          %{binary() => [entry() | {binary(), nil}]} | error()
+          %{binary() => [entry() | claimed() | {binary(), nil}]} | error()
   def xreadgroup(group, consumer, streams, options \\ []) do
-    {words, target} = Argument.options(options, [:count, :block, :noack])
+    {words, target} =
+      Argument.options(options, [:count, :maxcount, :maxsize, :block, :claim, :noack])
+
     read(["XREADGROUP", "GROUP", group, consumer | words], streams, target)
   end
 
@@ -384,7 +483,7 @@ defmodule FerricStore.Embedded.Streams do
   defp trim(options) do
     {bound, rest} = Keyword.split(options, [:maxlen, :minid])
     {approximate, rest} = Keyword.pop(rest, :approximate, false)
-    {limit, target} = Argument.options(rest, [:limit])
+    {limit, target} = Argument.options(rest, [:limit | @references])
     sign = if approximate, do: ["~"], else: []
 
     words =
@@ -393,6 +492,19 @@ defmodule FerricStore.Embedded.Streams do
       end)
 
     {words ++ limit, target}
+  end
+
+  defp idmp(nil), do: []
+  defp idmp({producer, name}), do: ["IDMP", producer, name]
+
+  defp delete(command, ids, options) do
+    {words, target} = Argument.options(options, @references)
+    ids = Argument.names(ids)
+
+    with codes when is_list(codes) <-
+           Embedded.execute_each(command ++ words ++ ["IDS", length(ids)], ids, [], target),
+         do:
+           Enum.map(codes, &Map.fetch!(%{1 => :deleted, -1 => :not_found, 2 => :referenced}, &1))
   end
 
   defp range(words, options) do
@@ -418,6 +530,7 @@ defmodule FerricStore.Embedded.Streams do
 
   defp entry([id, nil]), do: {id, nil}
   defp entry([id, fields]), do: {id, pairs(fields)}
+  defp entry([id, fields, idle, deliveries]), do: {id, pairs(fields), idle, deliveries}
   defp entry(id), do: id
 
   defp pairs([name, value | rest]), do: [{name, value} | pairs(rest)]

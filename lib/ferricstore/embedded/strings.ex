@@ -16,6 +16,7 @@ defmodule FerricStore.Embedded.Strings do
   @type options :: Embedded.target()
 
   @set_options [:ex, :px, :exat, :pxat, :keepttl, :nx, :xx, :get]
+  @comparisons [:ifeq, :ifne, :ifdeq, :ifdne]
 
   @doc """
   Sets `key` to `value`, replacing any existing value.
@@ -26,9 +27,11 @@ defmodule FerricStore.Embedded.Strings do
     * `:exat`, `:pxat` - expire at this Unix time in seconds or milliseconds
     * `keepttl: true` - keep the current expiry
     * `nx: true`, `xx: true` - set only if the key does not exist, or only if it does
+    * `:ifeq`, `:ifne` - set only if the current value equals this one, or only if it does not
+    * `:ifdeq`, `:ifdne` - the same, by the value's `digest/2`
     * `get: true` - return the previous value instead of `:ok`
 
-  Returns `nil` if `:nx` or `:xx` prevented the write.
+  Returns `nil` if a condition prevented the write.
 
       iex> FerricStore.set("name", "Ada")
       :ok
@@ -38,12 +41,51 @@ defmodule FerricStore.Embedded.Strings do
       "Ada"
       iex> FerricStore.ttl("name")
       60
+      iex> FerricStore.set("name", "Edsger", ifeq: "Ada")
+      nil
   """
   @spec set(key(), value(), keyword()) :: :ok | nil | binary() | error()
   def set(key, value, options \\ []) do
-    {words, target} = Argument.options(options, @set_options)
+    {words, target} = options |> as_operands() |> Argument.options(@set_options ++ @comparisons)
     Embedded.execute(["SET", key, value | words], target)
   end
+
+  @doc """
+  Deletes `key` if a condition holds, and returns whether it did. Takes one of `:ifeq`, `:ifne`,
+  `:ifdeq` and `:ifdne`, as in `set/3`.
+
+      iex> FerricStore.set("owner", "me")
+      iex> FerricStore.delex("owner", ifeq: "you")
+      false
+      iex> FerricStore.delex("owner", ifdeq: FerricStore.digest("owner"))
+      true
+  """
+  @spec delex(key(), keyword()) :: boolean() | error()
+  def delex(key, options \\ []) do
+    {words, target} = options |> as_operands() |> Argument.options(@comparisons)
+    ["DELEX", key | words] |> Embedded.execute(target) |> Embedded.truth()
+  end
+
+  @doc """
+  Deletes `key` if it holds `value`, and returns whether it did.
+
+      iex> FerricStore.set("owner", "me")
+      iex> FerricStore.delifeq("owner", "me")
+      true
+  """
+  @spec delifeq(key(), value(), options()) :: boolean() | error()
+  def delifeq(key, value, options \\ []),
+    do: ["DELIFEQ", key, value] |> Embedded.execute(options) |> Embedded.truth()
+
+  @doc """
+  Returns the 64-bit XXH3 hash of the value in hexadecimal, or `nil` if the key does not exist.
+
+      iex> FerricStore.set("number", 123)
+      iex> FerricStore.digest("number")
+      "404a763b3f4c8c9a"
+  """
+  @spec digest(key(), options()) :: binary() | nil | error()
+  def digest(key, options \\ []), do: Embedded.execute(["DIGEST", key], options)
 
   @doc """
   Sets `key` unless it exists. Returns whether it was set.
@@ -172,6 +214,29 @@ defmodule FerricStore.Embedded.Strings do
     do: ["MSETNX"] |> Embedded.execute_each(flatten(pairs), 1, options) |> Embedded.truth()
 
   @doc """
+  Sets several keys atomically with one expiry, and returns whether it did. Takes the expiry options
+  of `set/3`. `nx: true` requires that none of the keys exist, and `xx: true` that all do.
+
+      iex> FerricStore.msetex(%{"x" => 1, "y" => 2}, ex: 60)
+      true
+      iex> FerricStore.msetex(%{"y" => 3, "z" => 4}, xx: true)
+      false
+  """
+  @spec msetex(Enumerable.t({key(), value()}), keyword()) :: boolean() | error()
+  def msetex(pairs, options \\ []) do
+    {words, target} = Argument.options(options, @set_options -- [:get])
+
+    case flatten(pairs) do
+      [] ->
+        true
+
+      flat ->
+        Embedded.execute(["MSETEX", div(length(flat), 2) | flat ++ words], target)
+        |> Embedded.truth()
+    end
+  end
+
+  @doc """
   Appends to the value of `key`, and returns its new length in bytes.
 
       iex> FerricStore.append("log", "one")
@@ -275,6 +340,47 @@ defmodule FerricStore.Embedded.Strings do
   end
 
   @doc """
+  Adds to a number within bounds, and returns `{value, increment}`. The increment is what was
+  applied: 0 if the result would have been out of bounds, in which case nothing changes.
+
+  The options are:
+
+    * `:byint` (default 1) or `:byfloat` - the increment. With `:byfloat`, the results are floats
+    * `:lbound`, `:ubound` - the least and the greatest result
+    * `saturate: true` - stop at a bound instead of rejecting the increment
+    * `:ex`, `:px`, `:exat`, `:pxat`, `persist: true` - change the expiry, as in `getex/2`
+    * `enx: true` - set the expiry only if the key has none
+
+  This allows two requests a minute:
+
+      iex> for _ <- 1..3, do: FerricStore.increx("requests", ubound: 2, ex: 60, enx: true)
+      [{1, 1}, {2, 1}, {2, 0}]
+      iex> FerricStore.increx("level", byfloat: 2.5, ubound: 1.5, saturate: true)
+      {1.5, 1.5}
+  """
+  @spec increx(key(), keyword()) :: {number(), number()} | error()
+  def increx(key, options \\ []) do
+    allowed = [
+      :byint,
+      :byfloat,
+      :lbound,
+      :ubound,
+      :saturate,
+      :ex,
+      :px,
+      :exat,
+      :pxat,
+      :persist,
+      :enx
+    ]
+
+    {words, target} = Argument.options(options, allowed)
+
+    with [value, increment] <- Embedded.execute(["INCREX", key | words], target),
+         do: {value, increment}
+  end
+
+  @doc """
   Returns the longest common subsequence of two values.
 
   `len: true` returns only its length. `idx: true` returns a map with the length and the matching
@@ -306,6 +412,15 @@ defmodule FerricStore.Embedded.Strings do
 
   defp lcs_match([[first, last], [other_first, other_last] | length]) do
     List.to_tuple([first..last, other_first..other_last | length])
+  end
+
+  # Here `false` is a value to compare with, and `nil` must raise: dropping either, as other options
+  # do, would make the write unconditional.
+  defp as_operands(options) do
+    Enum.map(options, fn
+      {name, value} when name in @comparisons -> {name, Argument.to_binary(value)}
+      option -> option
+    end)
   end
 
   defp flatten(pairs) do
