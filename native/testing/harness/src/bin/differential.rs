@@ -3,8 +3,10 @@
 //!
 //! ```text
 //! differential [--seed N] [--count N | --seconds N | --forever] [--server PATH|redis]
-//!              [--follower] [--keep-going] [--report FILE]
+//!              [--follower] [--keep-going] [--report FILE] [--redis-8 PATH | --valkey PATH]
 //! ```
+//!
+//! With `--redis-8` or `--valkey`, that program is compared on what it has added to Redis 7.0.
 //!
 //! Sessions have consecutive seeds, so that the seed of a difference runs that session first.
 
@@ -14,6 +16,7 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ferric_harness::differential::generate::newer::{self, Peer};
 use ferric_harness::differential::{Pair, generate, minimise, protocol};
 use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
@@ -47,7 +50,7 @@ fn main() -> ExitCode {
 /// Whether the servers agreed.
 fn run() -> Result<bool, Failure> {
     let options = Options::from_process(
-        &["seed", "count", "seconds", "server", "report"],
+        &["seed", "count", "seconds", "server", "report", "redis-8", "valkey"],
         &["forever", "keep-going", "follower"],
     )?;
     let scratch = Scratch::new("differential")?;
@@ -55,10 +58,17 @@ fn run() -> Result<bool, Failure> {
         Settings::new(options.product("server"), Durability::Soon, scratch.path().join("ours"));
     let ours =
         if options.has("follower") { Server::start_follower(&ours)? } else { Server::start(ours)? };
-    let settings = Settings::new(Product::Redis, Durability::Never, scratch.path().join("redis"));
+    let mut settings =
+        Settings::new(Product::Redis, Durability::Never, scratch.path().join("redis"));
+    let mut peer = None;
+    for (option, kind) in [("redis-8", Peer::Redis), ("valkey", Peer::Valkey)] {
+        if let Some(program) = options.text(option) {
+            (settings.redis_program, peer) = (program.into(), Some(kind));
+        }
+    }
     let pair = Pair::new(ours, Server::start(settings)?)?;
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
-    let mut test = Test { pair, found: BTreeMap::new(), tally: Tally::default(), options };
+    let mut test = Test { pair, peer, found: BTreeMap::new(), tally: Tally::default(), options };
     println!("seed {seed}");
     let result = test.run(seed);
     if result.is_err() {
@@ -85,6 +95,8 @@ impl Tally {
 
 struct Test {
     pair: Pair,
+    /// `None`: Redis 7.0, the only one that also gets malformed input.
+    peer: Option<Peer>,
     /// Differences by kind, in words.
     found: BTreeMap<String, String>,
     tally: Tally,
@@ -118,7 +130,8 @@ impl Test {
     }
 
     fn session(&mut self, seed: u64) -> Result<(), Failure> {
-        let session = generate::session(seed);
+        let session =
+            self.peer.map_or_else(|| generate::session(seed), |it| newer::session(seed, it));
         self.tally.sessions += 1;
         self.tally.commands += session.commands() as u64;
         let found = self.pair.run(&session);
@@ -157,6 +170,9 @@ impl Test {
     }
 
     fn stream(&mut self, seed: u64, case: &protocol::Case) -> Result<(), Failure> {
+        if self.peer.is_some() {
+            return Ok(());
+        }
         self.tally.streams += 1;
         let found = self.pair.run_case(case).map_err(|error| format!("seed {seed}: {error}"))?;
         let Some(found) = found else { return Ok(()) };

@@ -75,8 +75,8 @@ fn rule(command: &[Vec<u8>]) -> Rule {
     let name = lower(0).unwrap_or_default();
     let sub = lower(1).unwrap_or_default();
     match (name.as_slice(), sub.as_slice()) {
-        (b"ttl" | b"expiretime", _) => Rule::Near(5),
-        (b"pttl" | b"pexpiretime", _) => Rule::Near(5000),
+        (b"ttl" | b"expiretime" | b"httl" | b"hexpiretime", _) => Rule::Near(5),
+        (b"pttl" | b"pexpiretime" | b"hpttl" | b"hpexpiretime", _) => Rule::Near(5000),
         // In a transaction Redis counts the queued command, whose word the value is.
         (b"object", b"refcount") => Rule::Near(1),
         (b"keys" | b"hkeys" | b"hvals" | b"smembers" | b"spop", _)
@@ -88,7 +88,7 @@ fn rule(command: &[Vec<u8>]) -> Rule {
         (b"config", b"get") => Rule::UnorderedPairs,
         (b"command", b"info") if command.len() > 2 => Rule::Subcommands,
         (b"hello", _) => Rule::Greeting,
-        (b"xpending", _) | (b"xinfo", b"stream" | b"consumers") => Rule::Deliveries,
+        (b"xpending" | b"xreadgroup", _) | (b"xinfo", b"stream" | b"consumers") => Rule::Deliveries,
         (b"scan", b"all") => Rule::Exact,
         (b"scan" | b"randomkey" | b"time" | b"lastsave" | b"role" | b"info" | b"bgsave", _)
         | (b"client", b"id" | b"list" | b"info")
@@ -207,7 +207,10 @@ fn same_values(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
         Rule::Drawn => drawn(command, a, b),
         Rule::Scanned => scanned(command, a, b),
         Rule::Subcommands => without_subcommands(a) == without_subcommands(b),
-        Rule::Deliveries => same_deliveries(&without_newer_fields(a), b),
+        Rule::Deliveries => {
+            let is_redis_8 = has_field(b, b"iids-added");
+            same_deliveries(&comparable(a, is_redis_8), &comparable(b, is_redis_8))
+        }
         Rule::Greeting => greeting(a) == greeting(b),
         Rule::Shape => true,
     }
@@ -233,7 +236,10 @@ fn is_newer(command: &[Vec<u8>]) -> bool {
 fn near(a: &Value, b: &Value, tolerance: i64) -> bool {
     match (a, b) {
         (Value::Integer(a), Value::Integer(b)) => {
-            *a >= 0 && *b >= 0 && a.abs_diff(*b) <= tolerance.unsigned_abs()
+            a == b || *a >= 0 && *b >= 0 && a.abs_diff(*b) <= tolerance.unsigned_abs()
+        }
+        (Value::Array(a), Value::Array(b)) => {
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| near(a, b, tolerance))
         }
         _ => false,
     }
@@ -264,31 +270,57 @@ fn same_deliveries(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// What Redis 7.0 has of the description of a consumer.
-fn without_newer_fields(value: &Value) -> Value {
-    let is_newer = |name: &Value| matches!(name, Value::Bulk(name) if name == b"inactive" || name == b"active-time");
+fn has_field(value: &Value, name: &[u8]) -> bool {
+    let is_name = |value: &Value| matches!(value, Value::Bulk(text) if text == name);
+    match value {
+        Value::Array(items) => items.iter().any(is_name),
+        Value::Map(pairs) => pairs.iter().any(|(key, _)| is_name(key)),
+        _ => false,
+    }
+}
+
+/// A description of a stream without the fields that Redis 7.0 lacks, those of Redis 8 at their
+/// defaults, which we omit, and against Redis 8 those that we count as Redis 7.0 does.
+fn comparable(value: &Value, is_redis_8: bool) -> Value {
+    let is_omitted = |name: &Value, value: Option<&Value>| {
+        let Value::Bulk(name) = name else { return false };
+        match name.as_slice() {
+            b"inactive" | b"active-time" => true,
+            b"lag" | b"entries-read" => is_redis_8,
+            b"idmp-duration" | b"idmp-maxsize" => value == Some(&Value::Integer(100)),
+            b"pids-tracked" | b"iids-tracked" | b"iids-added" | b"iids-duplicates"
+            | b"nacked-count" => value == Some(&Value::Integer(0)),
+            _ => false,
+        }
+    };
     match value {
         Value::Array(items) => {
-            let kept = items.iter().enumerate().filter(|(index, item)| {
-                !is_newer(item) && (*index == 0 || !is_newer(&items[index - 1]))
-            });
-            Value::Array(kept.map(|(_, item)| without_newer_fields(item)).collect())
+            let omits = |index: usize| is_omitted(&items[index], items.get(index + 1));
+            let kept = (0..items.len())
+                .filter(|&index| !omits(index) && (index == 0 || !omits(index - 1)));
+            Value::Array(kept.map(|index| comparable(&items[index], is_redis_8)).collect())
         }
         Value::Map(pairs) => {
-            let kept = pairs.iter().filter(|(name, _)| !is_newer(name));
-            let kept = kept.map(|(name, value)| (name.clone(), without_newer_fields(value)));
-            Value::Map(kept.collect())
+            let kept = pairs.iter().filter(|(name, value)| !is_omitted(name, Some(value)));
+            Value::Map(
+                kept.map(|(name, value)| (name.clone(), comparable(value, is_redis_8))).collect(),
+            )
         }
         _ => value.clone(),
     }
 }
 
-/// A pending entry: its identifier, maybe its consumer, and two numbers.
+/// A pending entry: its identifier, maybe its consumer or its fields, and two numbers.
 fn is_pending(items: &[Value]) -> bool {
     matches!(
         items,
         [Value::Bulk(_), Value::Integer(_), Value::Integer(_)]
-            | [Value::Bulk(_), Value::Bulk(_), Value::Integer(_), Value::Integer(_)]
+            | [
+                Value::Bulk(_),
+                Value::Bulk(_) | Value::Array(_),
+                Value::Integer(_),
+                Value::Integer(_)
+            ]
     )
 }
 
@@ -355,6 +387,9 @@ fn scanned(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
         return true;
     }
     match command[0].to_ascii_lowercase().as_slice() {
+        b"zscan" if command.iter().any(|word| word.eq_ignore_ascii_case(b"noscores")) => {
+            sorted(&ours) == sorted(&theirs)
+        }
         b"hscan" | b"zscan" => sorted_pairs(&ours) == sorted_pairs(&theirs),
         _ => sorted(&ours) == sorted(&theirs),
     }

@@ -11,6 +11,7 @@ mod hashes;
 mod hyperloglog;
 mod lists;
 mod long_strings;
+pub mod newer;
 mod sets;
 mod sort;
 mod sorted_sets;

@@ -96,7 +96,16 @@ const DAMAGED: u64 = 15;
 
 /// A command of `family`.
 pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
-    let templates = families::templates(family);
+    let mut command = any_of(rng, families::templates(family), Damage::Allowed);
+    if family != Family::Waiting {
+        time::keep_streams_predictable(&mut command);
+        time::keep_waits_short(&mut command);
+    }
+    command
+}
+
+/// A command of one of these templates.
+pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Damage) -> Command {
     let total: u64 = templates.iter().map(|template| u64::from(template.weight)).sum();
     let mut at = rng.below(total);
     let chosen = templates.iter().find(|template| {
@@ -107,14 +116,10 @@ pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
     let mut command = Command::new();
     let Some(template) = chosen else { return command };
     fill(rng, template.args, &mut command);
-    if template.damage == Damage::Allowed && rng.chance(DAMAGED) {
+    if [may, template.damage] == [Damage::Allowed; 2] && rng.chance(DAMAGED) {
         damage(rng, &mut command);
     }
     time::keep_away_from_now(rng, &mut command);
-    if family != Family::Waiting {
-        time::keep_streams_predictable(&mut command);
-        time::keep_waits_short(&mut command);
-    }
     command
 }
 
