@@ -412,7 +412,8 @@ fn greeting(value: &Value) -> Option<Vec<String>> {
     for index in (0..texts.len()).step_by(2) {
         let is =
             |name: &&str| texts[index] == format!("{:?}", Value::Bulk(name.as_bytes().to_vec()));
-        if let Some(personal) = ["version", "id", "modules"].iter().find(|name| is(name)) {
+        if let Some(personal) = ["server", "version", "id", "modules"].iter().find(|name| is(name))
+        {
             texts[index + 1] = (*personal).to_owned();
         }
     }

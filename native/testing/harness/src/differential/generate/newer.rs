@@ -38,7 +38,7 @@ pub fn session(seed: u64, peer: Peer) -> Session {
     for _ in 0..rng.between(10, 60) {
         let connection = rng.below(CONNECTIONS as u64) as usize;
         if peer == Peer::Redis && rng.chance(4) {
-            let key = rng.pick(&["x1", "x2", "idempotent", "h1"]).as_bytes().to_vec();
+            let key = rng.pick(&["x1", "x2", "idempotent"]).as_bytes().to_vec();
             steps.push(Step::Exchange { connection, key });
             continue;
         }
@@ -51,6 +51,11 @@ pub fn session(seed: u64, peer: Peer) -> Session {
         }
         steps.push(pipeline(connection, commands));
     }
+    // The servers differ in whether DEBUG DIGEST, which ends a session, covers the expiry of fields.
+    let last = ["HPEXPIRETIME", "HPERSIST"].into_iter().flat_map(|name| {
+        ["h1", "h2"].map(|key| words::command(&[name, key, "FIELDS", "5", "a", "b", "c", "d", "e"]))
+    });
+    steps.push(pipeline(0, last.collect()));
     Session { password: false, steps }
 }
 
