@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ferric_values::string;
-use ferric_values::thresholds::Thresholds;
+use ferric_values::thresholds::{Limit, Thresholds};
 
 use crate::eviction::Eviction;
 
@@ -16,6 +16,8 @@ pub struct Limits {
     pub thresholds: Thresholds,
     /// What `maxmemory` and its relatives say.
     pub eviction: Arc<Eviction>,
+    /// 1 if the server reports itself as Redis 8, whose clients expect more fields in some replies.
+    pub reports_redis_8: Limit,
     max_bulk: AtomicU64,
 }
 
@@ -26,6 +28,7 @@ impl Limits {
             databases,
             thresholds: Thresholds::default(),
             eviction: Arc::default(),
+            reports_redis_8: Limit::new(0),
             max_bulk: AtomicU64::new(512 << 20),
         }
     }

@@ -8,9 +8,6 @@ use ferric_engine::Durability;
 /// The Redis version whose command set this is; what clients look at to know what they may use.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// The choices of the setting `reported-redis-version`, in its order.
-pub const REPORTED_VERSIONS: [&str; 2] = [REDIS_VERSION, "8.8.0"];
-
 /// What the store was opened with, as far as commands show or need it.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {

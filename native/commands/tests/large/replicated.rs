@@ -139,3 +139,34 @@ fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
     // An error sends a follower's read to the leader.
     assert_eq!(read.expect("a root").map_err(|fault| fault.error), Err(PageError::Deleted));
 }
+
+#[test]
+fn new_stream_state_reaches_a_follower_and_needs_format_5() {
+    let _shared = meter::shared();
+    for is_finalized in [false, true] {
+        let ((mut leader, cluster), (follower, _)) = (node(is_finalized), node(is_finalized));
+        leader.engine().lead(1).expect("an empty log");
+        (1..=3).for_each(|n| drop(leader.run(&format!("XADD s {n} f {}", "x".repeat(900)))));
+        leader.run("XGROUP CREATE s g 0");
+        leader.run("XREADGROUP GROUP g alice STREAMS s >");
+        assert_eq!(leader.run("XACKDEL s g ACKED IDS 1 2"), "*1 :1");
+        for command in [
+            "XNACK s g FAIL IDS 1 1",
+            "XCFGSET s IDMP-MAXSIZE 5",
+            "XADD s IDMP p a * f v",
+            "XIDMPRECORD s p b 1",
+        ] {
+            let is_refused = leader.run(command).contains("until the cluster is finalized");
+            assert_eq!(is_refused, !is_finalized, "{command}");
+        }
+        replicate(&leader, &cluster, &follower);
+        let expected = leader.run("XINFO STREAM s FULL");
+        assert_eq!(
+            expected.contains("nacked-count :1") && expected.contains("iids-added :2"),
+            is_finalized
+        );
+        for mut store in [follower.crashed(), follower] {
+            assert_eq!(store.run("XINFO STREAM s FULL"), expected);
+        }
+    }
+}

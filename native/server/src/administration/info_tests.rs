@@ -88,4 +88,7 @@ fn the_reported_version_is_a_setting() {
     assert_eq!(fixture.run("CONFIG SET reported-redis-version 8.8.0"), "+OK\r\n");
     assert!(fixture.run("INFO server").contains("redis_version:8.8.0"));
     assert!(fixture.run("HELLO 2").contains("8.8.0"));
+    fixture.run("XGROUP CREATE s g 0 MKSTREAM");
+    let info = fixture.run("XINFO STREAM s FULL");
+    assert!(info.contains("idmp-duration\r\n:100") && info.contains("nacked-count\r\n:0"));
 }

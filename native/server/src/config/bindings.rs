@@ -84,7 +84,7 @@ pub(super) fn of(parameter: &str) -> Option<Binding> {
         "commandlog-reply-larger-than" => limit!(tunables.reply_larger_than),
         "commandlog-large-request-max-len" => limit!(tunables.large_request_max_len),
         "commandlog-large-reply-max-len" => limit!(tunables.large_reply_max_len),
-        "reported-redis-version" => limit!(tunables.reported_version),
+        "reported-redis-version" => limit!(limits.reports_redis_8),
         "slowlog-max-len" => limit!(tunables.slowlog_max_len),
         "timeout" => limit!(tunables.timeout_s),
         "tls-replication" => limit!(tunables.tls_replication),

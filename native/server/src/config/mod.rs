@@ -171,6 +171,11 @@ impl Config {
         &self.limits.thresholds
     }
 
+    /// The version of Redis that INFO and HELLO show: the setting `reported-redis-version`.
+    pub fn redis_version(&self) -> &'static str {
+        if self.limits.reports_redis_8.get() == 0 { crate::options::REDIS_VERSION } else { "8.8.0" }
+    }
+
     /// Numbers that can be changed while the server runs.
     #[inline]
     pub fn tunables(&self) -> &Tunables {

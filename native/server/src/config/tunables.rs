@@ -2,8 +2,6 @@
 
 use ferric_values::thresholds::Limit;
 
-use crate::options::REPORTED_VERSIONS;
-
 /// Each is 0 until `Config` applies the defaults of the settings table.
 #[derive(Default)]
 pub struct Tunables {
@@ -19,8 +17,6 @@ pub struct Tunables {
     pub large_request_max_len: Limit,
     /// Most entries of the log of large replies.
     pub large_reply_max_len: Limit,
-    /// Which of [`crate::options::REPORTED_VERSIONS`] INFO and HELLO show.
-    pub reported_version: Limit,
     /// Events that take at least so many milliseconds are kept by the latency monitor; 0 = none.
     pub latency_threshold: Limit,
     /// Whether INFO shows how long commands take. It is counted in any case: the metrics show it, too.
@@ -37,11 +33,4 @@ pub struct Tunables {
     pub feed_retention: Limit,
     /// Whether the connection to a migration's source uses TLS.
     pub tls_replication: Limit,
-}
-
-impl Tunables {
-    /// The version of Redis that INFO and HELLO show.
-    pub fn redis_version(&self) -> &'static str {
-        REPORTED_VERSIONS[self.reported_version.size()]
-    }
 }

@@ -87,7 +87,8 @@ fn hash_of(fields: Args<'_>) -> u128 {
 /// The rules by which a command reads and writes records.
 #[derive(Clone, Copy)]
 pub struct Recorder {
-    defaults: Retention,
+    /// The settings of a stream that has none of its own yet.
+    pub defaults: Retention,
     now_ms: u64,
     is_replaying: bool,
 }

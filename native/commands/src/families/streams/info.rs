@@ -6,6 +6,7 @@ use ferric_values::Collection;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN, View};
 
+use super::idempotence::Recorder;
 use super::lag::Counting;
 use super::pending::since;
 use super::reply::{
@@ -84,32 +85,41 @@ pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, now_ms) = (Lookup::new(ctx), ctx.now_ms());
+    let as_redis_8 = ctx.limits.reports_redis_8.get() != 0;
+    let unused = as_redis_8.then(|| Idempotence::new(Recorder::new(ctx).defaults));
     about(ctx, args, |reply, stream, budget, pages| {
         if stream.footprint().slices > 0 {
             // Counting the nodes of the radix tree visits each of them.
             lookup.bound(stream.view().piece_count(), MAX_KEYS)?;
         }
         // Some clients reject fields that they do not know, so those of Redis 8 appear only when
-        // their feature is in use.
-        let known = stream.idempotence();
+        // their feature is in use, or that version is reported.
+        let known = stream.idempotence().or(unused.as_ref());
         lookup.bound(known.map_or(0, Idempotence::record_count), 16 * MAX_KEYS)?;
         let more = if known.is_some() { 6 } else { 0 };
         let Some(count) = parse_full(args)? else {
             reply.map(10 + more);
-            put_state(reply, stream, now_ms);
+            put_state(reply, stream);
+            known.into_iter().for_each(|known| put_idempotence(reply, known, now_ms));
             return put_ends(reply, stream, pages);
         };
         reply.map(9 + more);
-        put_state(reply, stream, now_ms);
+        put_state(reply, stream);
+        known.into_iter().for_each(|known| put_idempotence(reply, known, now_ms));
         reply.bulk_str("entries");
         put_entries(reply, budget, (stream.view(), pages), Selection::from(Id::MIN, count))?;
         reply.bulk_str("groups");
         reply.array(stream.groups().len());
         let counting = counting(stream.view());
         for (name, group) in stream.groups() {
-            reply.map(7 + usize::from(group.released_count() > 0));
+            let released = Some(group.released_count()).filter(|count| *count > 0 || as_redis_8);
+            reply.map(7 + usize::from(released.is_some()));
             put_name(reply, name);
             put_progress(reply, group, &counting);
+            put_number(reply, "pel-count", group.pending().len() as i64);
+            if let Some(count) = released {
+                put_number(reply, "nacked-count", count as i64);
+            }
             put_group(reply, group, count, budget)?;
         }
         Ok(())
@@ -149,8 +159,8 @@ fn put_named_id(reply: &mut Encoder, name: &str, id: Id) {
     put_id(reply, id);
 }
 
-/// Seven fields of a stream, and six more if it is idempotent.
-fn put_state(reply: &mut Encoder, stream: &Stream, now_ms: u64) {
+/// Seven fields of a stream.
+fn put_state(reply: &mut Encoder, stream: &Stream) {
     let view = stream.view();
     let state = view.state();
     put_number(reply, "length", state.length as i64);
@@ -160,7 +170,10 @@ fn put_state(reply: &mut Encoder, stream: &Stream, now_ms: u64) {
     put_named_id(reply, "max-deleted-entry-id", state.max_deleted);
     put_number(reply, "entries-added", state.added as i64);
     put_named_id(reply, "recorded-first-entry-id", view.first_id().unwrap_or(Id::MIN));
-    let Some(known) = stream.idempotence() else { return };
+}
+
+/// Six fields about its idempotence.
+fn put_idempotence(reply: &mut Encoder, known: &Idempotence, now_ms: u64) {
     let horizon_ms = known.retention.horizon_ms(now_ms);
     let (mut producers, mut records) = (0, 0);
     for (_, producer) in known.producers() {
@@ -202,13 +215,9 @@ fn put_progress(reply: &mut Encoder, group: &Group, counting: &Counting) {
     }
 }
 
-/// The fields of a group that only the full form has.
+/// The pending entries and consumers of a group, which only the full form has.
 fn put_group(reply: &mut Encoder, group: &Group, count: u64, budget: &mut Budget<'_>) -> Outcome {
     let pending = group.pending();
-    put_number(reply, "pel-count", pending.len() as i64);
-    if group.released_count() > 0 {
-        put_number(reply, "nacked-count", group.released_count() as i64);
-    }
     reply.bulk_str("pending");
     reply.array(pending.len().min(limit(count)));
     for entry in pending.iter().take(limit(count)) {

@@ -48,7 +48,7 @@ impl Release {
         while let [word, rest @ ..] = words {
             words = match rest {
                 [number, rest @ ..] if is_option(word, "IDS") => {
-                    let number = parse_i64(number).filter(|number| *number > 0);
+                    let number = parse_i64(number).filter(|it| (1..=i32::MAX.into()).contains(it));
                     let number =
                         number.ok_or(Fault::error("ERR numids must be a positive integer"))?;
                     let (listed, rest) = rest

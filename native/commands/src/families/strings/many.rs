@@ -70,13 +70,7 @@ pub fn msetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (data, options) = args[2..]
         .split_at_checked(2 * count)
         .ok_or(Fault::error("ERR wrong number of key-value pairs"))?;
-    let Options { condition, get, expiry } = match options {
-        // Redis accepts an expiry twice and makes only the second absolute when it logs both.
-        [.., pxat, _] if ctx.caller.is_replaying() && pxat.eq_ignore_ascii_case(b"PXAT") => {
-            Options::parse(&options[options.len() - 2..])?
-        }
-        _ => Options::parse(options)?,
-    };
+    let Options { condition, get, expiry } = Options::parse(options, ctx.caller.is_replaying())?;
     if get || matches!(condition, Condition::Compared(_)) {
         return Err(Fault::error("ERR syntax error"));
     }

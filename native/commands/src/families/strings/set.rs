@@ -55,12 +55,16 @@ pub(super) struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    pub(super) fn parse(mut words: Args<'a>) -> Result<Options<'a>, Fault> {
+    /// Redis accepts a few contradictions, and logs them. The write took place, so in a replay the
+    /// last of such options counts.
+    pub(super) fn parse(mut words: Args<'a>, is_replaying: bool) -> Result<Options<'a>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
         let mut options = Options { condition: Condition::Always, get: false, expiry: None };
         while let Some(&word) = words.first() {
             let length;
-            if let Some((expiry, taken)) = Expiry::read(words, options.expiry) {
+            if let Some((expiry, taken)) =
+                Expiry::read(words, options.expiry.filter(|_| !is_replaying))
+            {
                 if expiry == Expiry::Persist {
                     return Err(SYNTAX);
                 }
@@ -68,7 +72,8 @@ impl<'a> Options<'a> {
             } else if is_option(word, "GET") {
                 (options.get, length) = (true, 1);
             } else {
-                let read = Condition::read(words).filter(|it| it.0.may_follow(options.condition));
+                let read = Condition::read(words)
+                    .filter(|it| is_replaying || it.0.may_follow(options.condition));
                 (options.condition, length) = read.ok_or(SYNTAX)?;
             }
             words = &words[length..];
@@ -80,7 +85,8 @@ impl<'a> Options<'a> {
 /// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
 /// [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`
 pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let options = Options::parse(&args[3..])?;
+    let is_replaying = args.len() > 3 && ctx.caller.is_replaying();
+    let options = Options::parse(&args[3..], is_replaying)?;
     let keep = options.expiry == Some(Expiry::Keep);
     let expiry_ms = match options.expiry {
         Some(Expiry::At(unit, text)) => deadline(unit, text, ctx.now_ms(), ctx.name)?,
@@ -93,9 +99,8 @@ pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     ctx.bound(args[2].len(), MAX_COPY)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
-    let compares = matches!(options.condition, Condition::Compared(_));
     // A logged comparison held on the source, whose bytes may differ: those of a HyperLogLog do.
-    let compares = compares && !ctx.caller.is_replaying();
+    let compares = matches!(options.condition, Condition::Compared(_)) && !is_replaying;
     let mut locked = ctx.access.acquire(&key)?;
     let (old, value) = if options.get {
         lookup.read_string(&mut locked, &key)?.map(|old| (old.meta, old.value)).unzip()
@@ -196,7 +201,7 @@ mod tests {
 
     fn parse(words: &[&'static str]) -> Option<Options<'static>> {
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        Options::parse(words.leak()).ok()
+        Options::parse(words.leak(), false).ok()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The stream state of Redis 8: released entries and idempotence records, over time and restarts.
 
 use super::store::Store;
-use crate::testing::{Fixture, encode};
+use crate::testing::{Fixture, encode, local_peer};
 
 /// Replies with line ends as spaces.
 fn run(store: &mut Store, command: &str) -> String {
@@ -98,8 +98,8 @@ fn a_replay_adds_what_its_source_added_whatever_the_time() {
             ("XLEN s", ":2"),
             ("XGROUP CREATE s g 0", "+OK"),
             (&format!("XCLAIM s g c 0 5-0 TIME {time} FORCE JUSTID"), "*1 $3 5-0"),
-            ("MSETEX 1 k v EX 10 PXAT 7", ":1"),
-            ("SET k w IFEQ other KEEPTTL", "+OK"),
+            ("MSETEX 1 k v EX 10 PXAT 7 NX", ":1"),
+            ("SET k w IFEQ other XX KEEPTTL", "+OK"),
             ("PEXPIRETIME k", ":7"),
         ],
     );
@@ -155,7 +155,7 @@ fn a_client_that_waits_with_claim_gets_a_released_entry() {
     for command in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g a STREAMS s >"] {
         fixture.run(command);
     }
-    let mut waiter = fixture.server.connect(crate::testing::local_peer(7)).expect("accepted");
+    let mut waiter = fixture.server.connect(local_peer(7)).expect("accepted");
     let (mut out, read) =
         (Vec::new(), b"XREADGROUP GROUP g b BLOCK 0 CLAIM 9999999 STREAMS s >\r\n");
     fixture.server.execute(&mut waiter, read, &mut out, true);

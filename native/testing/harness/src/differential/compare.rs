@@ -227,7 +227,10 @@ fn is_newer(command: &[Vec<u8>]) -> bool {
         [name, rest @ ..] if name.eq_ignore_ascii_case(b"xread") => {
             rest.iter().any(|word| word == b"+")
         }
-        [name, rest @ ..] if name.eq_ignore_ascii_case(b"command") => rest.iter().any(ranks),
+        // MOVE takes REPLACE, so it has another arity.
+        [name, rest @ ..] if name.eq_ignore_ascii_case(b"command") => {
+            rest.iter().any(|word| ranks(word) || word.eq_ignore_ascii_case(b"move"))
+        }
         _ => false,
     }
 }

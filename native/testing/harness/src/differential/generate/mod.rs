@@ -237,7 +237,7 @@ fn prepared(command: Command) -> impl Iterator<Item = Command> {
 /// transaction is none.
 fn takes_more_now(command: &Command) -> bool {
     let is = |name: &[u8]| command[0].eq_ignore_ascii_case(name);
-    (is(b"zrank") || is(b"zrevrank")) && command.len() > 3
+    (is(b"zrank") || is(b"zrevrank") || is(b"move")) && command.len() > 3
 }
 
 /// Whether this is a RESET, after which a connection is not authenticated: for the same reason it

@@ -59,8 +59,8 @@ pub fn session(seed: u64, peer: Peer) -> Session {
     Session { password: false, steps }
 }
 
-/// Whether damage has made a command depend on the clock, or on a consumer that Redis 7.0 would not
-/// create and Redis 8 does.
+/// Whether damage has made a command depend on the clock, or given SET a second condition, which
+/// Redis accepts in some orders.
 fn is_unpredictable(command: &Command) -> bool {
     let is = |at: usize, names: &[&str]| {
         command
@@ -69,6 +69,7 @@ fn is_unpredictable(command: &Command) -> bool {
     };
     let has = |name: &str| (0..command.len()).find(|at| is(*at, &[name]));
     is(0, &["XADD"]) && has("*").is_some() && !is(1, &["idempotent"])
+        || is(0, &["SET"]) && has("NX").or(has("XX")).is_some()
         || is(0, &["XREADGROUP"]) && has("CLAIM").is_some_and(|at| !is(at + 1, &["1000000"]))
 }
 
