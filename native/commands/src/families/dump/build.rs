@@ -41,7 +41,7 @@ enum Value {
     Set(set::Builder),
     Hash(hash::Builder),
     SortedSet(Members),
-    Stream(stream::Builder),
+    Stream(Box<stream::Builder>),
 }
 
 /// Members of a sorted set, in any order.
@@ -204,7 +204,7 @@ impl Sink for Builder<'_> {
             Shape::List => Value::List(Vec::new()),
             Shape::Hash => Value::Hash(hash::Builder::new(len as usize)),
             Shape::SortedSet => Value::SortedSet(Members::default()),
-            Shape::Stream => Value::Stream(stream::Builder::default()),
+            Shape::Stream => Value::Stream(Box::default()),
             Shape::Set => Value::Set(set::Builder::new(self.thresholds)),
         };
         Ok(())
