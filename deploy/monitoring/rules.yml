@@ -61,6 +61,16 @@ groups:
             List them with FERRICSTORE.DAMAGED, then overwrite them from a backup or delete them.
             Check the disk for errors.
 
+      - alert: FerricStoreCloudTierUnavailable
+        expr: ferricstore_cloud_tier_healthy == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The cloud tier's bucket cannot be read or written.
+          description: >-
+            Remote values may answer TRYAGAIN, and the local disk is filling. The cause is
+            cloud_tier_error in INFO.
+
       - alert: FerricStoreCorruptFiles
         expr: ferricstore_corrupt_files > 0
         for: 15m

@@ -52,6 +52,7 @@ defmodule FerricStore.Store do
     parameters: [],
     s3: [],
     archive: nil,
+    cloud_tier: nil,
     segment_size: 64 * 1024 * 1024,
     databases: 16,
     max_memory: 0,
@@ -104,6 +105,9 @@ defmodule FerricStore.Store do
       as `tls-port`, this only sets what `CONFIG GET` reports
     * `:archive` - a directory or `s3://bucket/prefix` to which the store is backed up continuously.
       The other settings of an archive, such as `archive-retention`, go into `:parameters`
+    * `:cloud_tier` - keeps the least-read data only in a bucket, such as
+      `[location: "s3://bucket/prefix", local_limit: "100gb"]`. `:timeout` (milliseconds) and
+      `:delete_delay` (seconds) are as in the `FERRICSTORE_CLOUD_TIER_*` settings
     * `:s3` - how to reach `s3://` locations: the `FERRICSTORE_S3_*` settings as a keyword list, such
       as `[region: "eu-west-1", access_key_id: id, secret_access_key: key]`. Needs a build with
       `FERRIC_S3=1`
@@ -575,6 +579,7 @@ defmodule FerricStore.Store do
     if data_dir in ["", []], do: raise(ArgumentError, "data_dir: must not be empty")
     options = options |> Map.new() |> Map.update!(:max_memory, &memory_budget/1)
     options = options |> Map.update!(:s3, &s3_settings/1) |> archive_as_parameter()
+    options = Map.update!(options, :cloud_tier, &FerricStore.Store.CloudTier.options/1)
 
     place =
       if data_dir == :memory,

@@ -32,7 +32,7 @@ defmodule FerricStore.Docs.MetricsTest do
     exported =
       rows(
         IO.iodata_to_binary([
-          Metrics.render(Store.stats(store)),
+          Metrics.render(%{Store.stats(store) | cloud_tier: %{state: "ok", numbers: []}}),
           Metrics.hot_cache(HotCache.figures(store)),
           Metrics.cluster(@leader)
         ])

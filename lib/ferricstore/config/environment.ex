@@ -101,6 +101,17 @@ defmodule FerricStore.Config.Environment do
     ]
   end
 
+  defp cloud_tier(values) do
+    if location = values.cloud_tier || values.archive do
+      [
+        location: location,
+        local_limit: values.cloud_tier_local_limit,
+        timeout: values.cloud_tier_timeout,
+        delete_delay: values.cloud_tier_delete_delay
+      ]
+    end
+  end
+
   defp s3(values) do
     for {key, value} <- Enum.sort(values),
         "s3_" <> name <- [Atom.to_string(key)],
@@ -126,6 +137,7 @@ defmodule FerricStore.Config.Environment do
         merge_rate: values.merge_rate,
         scrub_interval: values.scrub_interval,
         s3: s3(values),
+        cloud_tier: cloud_tier(values),
         password: values.password,
         acl_file: values.acl_file,
         disabled_commands: values.disabled_commands || [],

@@ -128,6 +128,7 @@ defmodule FerricStore.HTTP.Metrics do
         do: metric(name, type, help, [{"", "", Map.fetch!(stats, key)}])
       ),
       segments(stats),
+      cloud_tier(stats.cloud_tier),
       merge_state(stats.merge_state),
       recovery(stats),
       migration(Map.new(stats.migration)),
@@ -261,6 +262,11 @@ defmodule FerricStore.HTTP.Metrics do
     metric("build_info", :gauge, "Always 1. The labels describe the running server.", [
       {"", labels, 1}
     ])
+  end
+
+  defp cloud_tier(tier) do
+    for {name, type, help, value} <- FerricStore.Store.CloudTier.metrics(tier),
+        do: metric(name, type, help, [{"", "", value}])
   end
 
   defp segments(stats) do

@@ -67,7 +67,7 @@ defmodule FerricStore.REST.Client do
     case message |> String.split(" ", parts: 2) |> hd() do
       code when code in ["NOAUTH", "WRONGPASS"] -> 401
       code when code in ["NOPERM", "DENIED"] -> 403
-      code when code in ["MISCONF", "LOADING", "CLUSTERDOWN", "BUSY", "OOM", "READONLY"] -> 503
+      code when code in ~w(MISCONF LOADING CLUSTERDOWN BUSY OOM READONLY TRYAGAIN) -> 503
       _other -> 400
     end
   end

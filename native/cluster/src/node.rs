@@ -107,6 +107,11 @@ impl Node {
         Arc::clone(&self.shared) as _
     }
 
+    /// Lets the node receive snapshots that are larger than its local limit.
+    pub fn use_cloud_tier(&self, tier: &Arc<ferric_engine::CloudTier>) {
+        self.shared.snapshots.offload.set_tier(tier);
+    }
+
     /// The store is open: the node takes part from now on.
     pub fn attach(&self, engine: Arc<Engine>) {
         self.shared.send(Input::Attached(engine));

@@ -12,8 +12,17 @@ use crate::ownership::MANIFEST;
 const LOG_PREFIX: &str = "segment-";
 const MERGED_PREFIX: &str = "merged-";
 /// How the names of a store's other files begin; see the engine's FORMAT.md.
-const OTHER_PREFIXES: [&str; 8] =
-    ["checkpoint", "segment.", "merged.", "SEGMENTS", "STORE.", "spare", "reserve-", "TIMELINE"];
+const OTHER_PREFIXES: [&str; 9] = [
+    "checkpoint",
+    "segment.",
+    "merged.",
+    "SEGMENTS",
+    "STORE.",
+    "spare",
+    "reserve-",
+    "TIMELINE",
+    "TIER",
+];
 /// Bytes that are read at once.
 const PIECE: u64 = 1 << 20;
 

@@ -9,6 +9,11 @@ use ferric_values::page::PageFault;
 /// The reply to a command whose key cannot be read from disk.
 const DAMAGED: &str = "ERR the key's record on disk is damaged; FERRICSTORE.DAMAGED says where";
 
+/// The reply to a command whose value cannot be downloaded. A transaction or script that contains
+/// the command is discarded whole, so that it can be sent again.
+const UNAVAILABLE: Fault =
+    Fault::Ended("TRYAGAIN the value is in the cloud tier, which is unavailable");
+
 /// The reply to a command for one kind of value that meets another.
 pub const WRONG_TYPE: Fault =
     Fault::error("WRONGTYPE Operation against a key holding the wrong kind of value");
@@ -99,6 +104,7 @@ impl From<ReadError> for Fault {
         match error {
             ReadError::Cold => Fault::Rerun(Rerun::Cold),
             ReadError::Damaged => Fault::error(DAMAGED),
+            ReadError::Unavailable => UNAVAILABLE,
             ReadError::Closed => Fault::Failed,
             ReadError::Contended => Fault::Rerun(Rerun::Contended),
         }
@@ -113,6 +119,7 @@ impl From<PageFault> for Fault {
             PageError::Deleted => {
                 Fault::error("TRYAGAIN the leader changed the value while this node was reading it")
             }
+            PageError::Unavailable => UNAVAILABLE,
             PageError::Closed => Fault::Failed,
             PageError::Damaged => {
                 format!("ERR the page with {part} is damaged or lost; trim them to go on").into()
@@ -127,6 +134,7 @@ impl From<WriteError> for Fault {
             WriteError::Busy => Fault::Rerun(Rerun::Busy),
             WriteError::Cold => Fault::Rerun(Rerun::Cold),
             WriteError::Damaged => Fault::error(DAMAGED),
+            WriteError::Unavailable => UNAVAILABLE,
             WriteError::Full => Fault::Full,
             WriteError::Following => {
                 Fault::error("READONLY You can't write against a read only replica.")

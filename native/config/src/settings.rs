@@ -1,6 +1,6 @@
 //! The validated settings of one server.
 
-use ferric_bucket::S3Options;
+use ferric_bucket::{Location, S3Options};
 
 use crate::announcement::Announcement;
 use crate::cluster::{Cluster, PUBLIC_COOKIE};
@@ -50,6 +50,7 @@ impl Settings {
         if let Some(Err(why)) = settings.get("archive").text().map(ferric_bucket::Location::parse) {
             return Err(format!("{}: {why}", env.source("archive")));
         }
+        settings.cloud_tier()?;
         settings.parameters = settings.collect_parameters(env);
         settings.warnings = settings.collect_warnings(env);
         Ok(settings)
@@ -91,6 +92,27 @@ impl Settings {
             .filter_map(|(it, value)| Some((it.name.strip_prefix("s3-")?, it.kind.show(value))))
             .collect();
         S3Options::from_pairs(pairs.iter().map(|(name, value)| (*name, value.as_str())))
+    }
+
+    /// The cloud tier's bucket: its own, or else the archive's.
+    ///
+    /// # Errors
+    /// A sentence about an invalid or missing one, which [`Settings::load`] refuses.
+    pub fn cloud_tier(&self) -> Result<Option<Location>, String> {
+        let given = |name| self.values.iter().find(|(it, _)| it.name == name)?.1.text();
+        if let Some(text) = given("cloud-tier") {
+            let location = Location::parse(text).map(Some);
+            return location.map_err(|why| format!("FERRICSTORE_CLOUD_TIER: {why}"));
+        }
+        let has_limit =
+            self.get("cloud-tier-local-limit").integer::<u64>().is_some_and(|it| it > 0);
+        match given("archive") {
+            None if has_limit => Err("FERRICSTORE_CLOUD_TIER_LOCAL_LIMIT needs a bucket: set \
+                                      FERRICSTORE_CLOUD_TIER or FERRICSTORE_ARCHIVE"
+                .into()),
+            // The archive's own check names what is wrong with it.
+            archive => Ok(archive.and_then(|text| Location::parse(text).ok())),
+        }
     }
 
     fn is_distributed(&self) -> bool {

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::Lsn;
+use crate::cloud::{RemoteFile, RemoteSegments, whole_file};
 use crate::core::Core;
 use crate::io::{File, Io, OpenMode};
 use crate::log::files::{CHECKPOINT_PREFIX, LIST};
@@ -48,6 +49,8 @@ pub struct BackupSummary {
     pub unreadable_bytes: u64,
     /// Keys whose values are known to be damaged, in the backup as in the store.
     pub damaged_keys: u64,
+    /// Segments of which it has only the stubs. None, except for [`crate::Engine::backup_committed`].
+    pub remote: RemoteSegments,
     /// How long it took.
     pub elapsed: Duration,
 }
@@ -89,6 +92,8 @@ pub(crate) struct Backup {
     pub(crate) attachments: Vec<Attachment>,
     /// It is for this process only, so it may be anywhere and is not announced.
     pub(crate) is_temporary: bool,
+    /// Whether stubs may stand for remote segments. Else these are downloaded.
+    pub(crate) links_remote: bool,
     /// Files made so far.
     names: Vec<PathBuf>,
     /// The directory was made for it.
@@ -123,6 +128,7 @@ impl Backup {
             companions,
             attachments,
             is_temporary,
+            links_remote: false,
             names,
             made: false,
             summary,
@@ -226,6 +232,8 @@ impl Backup {
                 let len = file.len()?.min(covered);
                 let bytes = position.saturating_sub(start).clamp(BLOCK, len.max(BLOCK));
                 copies.push(Copy { file, to, bytes, len, may_have_gaps: false });
+            } else if state.is_remote {
+                self.add_remote(&from, file, &mut copies)?;
             } else {
                 // A hint is complete once there is a summary.
                 let complete = state.summary.map_or(covered, |_| u64::MAX);
@@ -301,6 +309,26 @@ impl Backup {
         }
         names.push(MANIFEST_FILE.to_owned());
         Ok(names)
+    }
+
+    /// A remote segment may have no gaps: an outage must fail the backup, not damage it.
+    fn add_remote(
+        &mut self,
+        from: &Path,
+        file: Arc<dyn File>,
+        copies: &mut Vec<Copy>,
+    ) -> IoResult<()> {
+        let to = self.path.join(from.file_name().unwrap_or_default());
+        if let Some((cloud, remote)) = self.core.cloud.as_ref().zip(RemoteFile::of(&*file))
+            && self.links_remote
+        {
+            self.summary.remote.add(&cloud.tier, remote);
+            return self.link_or_copy(from, remote.stub(), u64::MAX, copies);
+        }
+        let file = whole_file(file);
+        let len = file.len()?;
+        copies.push(Copy { file, to, bytes: len, len, may_have_gaps: false });
+        Ok(())
     }
 
     fn link_or_copy(

@@ -70,6 +70,9 @@ pub enum ReadError {
     /// The key's record cannot be read, or fails its checksum.
     #[error("the key's record on disk is damaged")]
     Damaged,
+    /// The key's value is in the cloud tier, which cannot be read now.
+    #[error("the value is in the cloud tier, which is unavailable")]
+    Unavailable,
     /// The key is not in memory, and the store is closed.
     #[error("the store is closed")]
     Closed,
@@ -87,6 +90,9 @@ pub enum WriteError {
     /// What the write replaces cannot be read.
     #[error("the key's record on disk is damaged")]
     Damaged,
+    /// The write needs a value in the cloud tier, which cannot be read now.
+    #[error("the value is in the cloud tier, which is unavailable")]
+    Unavailable,
     /// The disk has no space for this write, and compaction cannot free any.
     #[error("the disk is full")]
     Full,
@@ -116,6 +122,7 @@ impl From<ReadError> for WriteError {
         match error {
             ReadError::Cold => WriteError::Cold,
             ReadError::Damaged => WriteError::Damaged,
+            ReadError::Unavailable => WriteError::Unavailable,
             ReadError::Closed => WriteError::Closed,
             // Writers hold the lock already.
             ReadError::Contended => WriteError::Busy,

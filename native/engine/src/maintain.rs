@@ -4,6 +4,7 @@
 //! The store is whole without it, and writers wait for it only when the disk is nearly full. What
 //! fails here is counted in the metrics and tried again later, less and less often.
 
+mod demote;
 mod gather;
 mod reclaim;
 mod yielding;
@@ -319,6 +320,7 @@ impl Worker {
                 let all = round.requests.into_iter().chain(round.merges).chain(begun);
                 all.for_each(|done| done(Err("the log has failed".into())));
                 self.more_to_merge = false;
+                self.inform_cloud(false);
                 if round.ending {
                     return;
                 }
@@ -372,6 +374,7 @@ impl Worker {
             // A failure has been noted.
             drop(self.checkpoint());
         }
+        self.inform_cloud(self.more_to_merge);
         if self.background && !ending {
             self.disk.hold_reserve(must_work && self.more_to_merge);
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::agreement::Agreement;
 use crate::clock::{Clock, SystemClock};
+use crate::cloud::CloudTier;
 use crate::error::OpenError;
 use crate::history::PinOptions;
 use crate::io::Io;
@@ -98,6 +99,8 @@ pub struct Options {
     pub replayable: bool,
     /// Takes no writes and does no maintenance. Set by [`crate::ReadOnlyStore::open`].
     pub is_read_only: bool,
+    /// The bucket for segments beyond a local limit. A store with remote segments needs it.
+    pub cloud: Option<Arc<CloudTier>>,
     /// Where the files are.
     pub io: Arc<dyn Io>,
     /// What time it is.
@@ -139,6 +142,7 @@ impl Options {
             pins: Vec::new(),
             replayable: false,
             is_read_only: false,
+            cloud: None,
             io,
             clock: Arc::new(SystemClock),
             cancelled: Arc::default(),

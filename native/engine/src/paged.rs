@@ -24,6 +24,9 @@ pub enum PageError {
     /// It is missing, unreadable or malformed.
     #[error("the page is damaged")]
     Damaged,
+    /// It is in the cloud tier, which cannot be read now.
+    #[error("the page is in the cloud tier, which is unavailable")]
+    Unavailable,
     /// Another node, as the leader, has deleted it since the read began.
     #[error("the page was deleted during the read")]
     Deleted,

@@ -172,6 +172,7 @@ impl ClusterNode {
     pub(crate) fn join(&self, options: &mut Options) -> Result<(), String> {
         let place = self.node.wait_for_cluster(Duration::ZERO)?;
         options.dir = place.dir;
+        options.cloud.iter().for_each(|tier| self.node.use_cloud_tier(tier));
         options.agreement = Some(self.node.agreement());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
         Ok(())

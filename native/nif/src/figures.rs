@@ -6,6 +6,7 @@ use ferric_server::statistics::CommandFigures;
 use rustler::{Atom, Encoder, Env, NifMap, ResourceArc, Term};
 
 use crate::atoms;
+use crate::cloud_tier::CloudTierMetrics;
 use crate::store::Store;
 
 #[derive(NifMap)]
@@ -45,6 +46,7 @@ struct Figures<'a> {
     disk_usable_bytes: u64,
     disk_delayed_writes: u64,
     disk_refused_writes: u64,
+    cloud_tier: Option<CloudTierMetrics>,
     memory_bytes: u64,
     max_memory: u64,
     index_bytes: u64,
@@ -181,6 +183,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         disk_usable_bytes: stats.disk_usable_bytes,
         disk_delayed_writes: stats.disk_delayed_writes,
         disk_refused_writes: stats.disk_refused_writes,
+        cloud_tier: stats.cloud.as_ref().map(CloudTierMetrics::of),
         memory_bytes: stats.memory_bytes(),
         max_memory: stats.max_memory,
         index_bytes: stats.index_bytes,

@@ -6,6 +6,7 @@
 
 mod atoms;
 mod catalog;
+mod cloud_tier;
 mod cluster;
 mod execute;
 mod figures;

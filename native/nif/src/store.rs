@@ -112,6 +112,7 @@ struct OpenOptions {
     unix_socket: Option<String>,
     parameters: Vec<(String, String)>,
     s3: Vec<(String, String)>,
+    cloud_tier: Option<crate::cloud_tier::CloudTierTerm>,
     segment_size: u64,
     max_memory: u64,
     compression: Atom,
@@ -291,6 +292,8 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let s3 = options.s3.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let s3 = ferric_bucket::S3Options::from_pairs(s3).map_err(|why| (atoms::config(), why))?;
     let mut engine = Options::new(&options.data_dir, disk(options.io)?);
+    let cloud = options.cloud_tier.map(|tier| tier.open(&engine, &s3)).transpose();
+    engine.cloud = cloud.map_err(|why| (atoms::config(), why))?;
     engine.shards = shards(options.shards);
     engine.durability = durability;
     engine.segment_size = options.segment_size;

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use ferric_bucket::Location;
 use lexopt::{Parser, ValueExt};
 
 use crate::{Outcome, import};
@@ -30,7 +31,7 @@ Run `ferricstore COMMAND --help` for details.
 ";
 
 const CHECK: &str = "\
-check [--json] [--progress] [--memory SIZE] DIR
+check [--json] [--progress] [--memory SIZE] [--bucket URL] DIR
 
 Verifies every checksum in the store in DIR, and that its manifest, segment list, checkpoints,
 segments and hint blocks are consistent. Reports the file, offset and impact of any damage. Writes
@@ -39,12 +40,13 @@ nothing. Fails if a server has the store open.
     --json          print one JSON object
     --progress      show progress on the standard error even if it is not a terminal
     --memory SIZE   memory for counting keys, such as 512mb (default 1gb)
+    --bucket URL    download and verify the segments in this cloud tier too
 
 Exit status: 0 = intact, 1 = damaged, 2 = the check could not run.
 ";
 
 const SALVAGE: &str = "\
-salvage [--json] [--progress] [--memory SIZE] DIR OUT
+salvage [--json] [--progress] [--memory SIZE] [--bucket URL] DIR OUT
 
 Copies the newest intact value of each key, with its type and expiry, from the damaged store in DIR
 to a new store in OUT, which must be empty or not exist. DIR is not changed. A key whose newest
@@ -54,6 +56,7 @@ server has the store open.
     --json          print one JSON object
     --progress      show progress on the standard error even if it is not a terminal
     --memory SIZE   memory to use, such as 4gb (default 1gb); less memory takes more passes
+    --bucket URL    the cloud tier, if the store has one; each pass downloads all of it
 
 Exit status: 0 = nothing was lost, 1 = some data was lost, 2 = no store was written.
 ";
@@ -83,6 +86,8 @@ pub(crate) struct Command {
     pub progress: bool,
     /// Bytes.
     pub memory: u64,
+    /// The cloud tier to download from.
+    pub bucket: Option<Location>,
 }
 
 /// What the command line asks for.
@@ -123,6 +128,7 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
         json: false,
         progress: false,
         memory: 1 << 30,
+        bucket: None,
     };
     let mut paths = Vec::new();
     let mut parser = Parser::from_args(rest);
@@ -135,6 +141,9 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
                 "--progress" => command.progress = true,
                 "--memory" if name != "stat" => {
                     command.memory = parse_size(&parser.value()?.string()?)?;
+                }
+                "--bucket" if name != "stat" => {
+                    command.bucket = Some(Location::parse(&parser.value()?.string()?)?);
                 }
                 _ => return Err(format!("unknown option {option}; see --help").into()),
             },

@@ -6,6 +6,7 @@ mod arguments;
 mod bench;
 mod cli;
 mod client;
+mod cloud_tier;
 mod companions;
 mod control;
 mod distribution;
@@ -97,6 +98,9 @@ fn run(command: &Command) -> Result<u8, OpenError> {
     settings.memory = command.memory;
     settings.companions = ferric_server::sidecars::NAMES;
     settings.progress = Box::new(move |progress| display.show(progress));
+    if let Some(location) = &command.bucket {
+        settings.cloud = Some(cloud_tier::open(location, &command.dir).map_err(OpenError::Config)?);
+    }
     // A node of a cluster has its store one level down.
     let dir = store_dir(&PosixIo, &command.dir);
     match command.name {

@@ -70,6 +70,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :lz4,
              merge_rate: 134_217_728,
              scrub_interval: 86_400,
+             cloud_tier: nil,
              s3: [
                addressing: :auto,
                encryption: :bucket,
@@ -181,6 +182,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :zstd,
              merge_rate: 5_000_000,
              scrub_interval: 3600,
+             cloud_tier: nil,
              s3: [
                addressing: :auto,
                encryption: :bucket,

@@ -6,6 +6,7 @@
 mod error;
 mod legacy;
 mod node;
+mod offload;
 mod partial;
 mod protocol;
 mod receive;
@@ -33,6 +34,7 @@ use crate::platform::now_ms;
 use crate::stream::Stream;
 use error::{Error, Result};
 pub(crate) use node::{clean_up_periodically, receive, send};
+use offload::Offload;
 use partial::Partial;
 use protocol::{Channel, Kind, decode_frame, encode_frame};
 use source::Source;
@@ -77,6 +79,7 @@ pub(crate) struct Snapshots {
     incoming: Mutex<u64>,
     /// The connection of the latest incoming transfer.
     receiving: Mutex<Weak<TcpStream>>,
+    pub(crate) offload: Offload,
 }
 
 impl Snapshots {
@@ -87,6 +90,7 @@ impl Snapshots {
             outgoing: Mutex::default(),
             incoming: Mutex::new(now_ms()),
             receiving: Mutex::default(),
+            offload: Offload::default(),
         }
     }
 
@@ -159,7 +163,7 @@ impl Snapshots {
             let header = channel.expect(Kind::Header)?.split_first_chunk();
             let (last, header) = header.ok_or(Error::Malformed)?;
             let snapshot = Snapshot { last: decode_frame(*last), store, header: header.to_vec() };
-            receive::receive(&mut channel, partial)?;
+            receive::receive(&mut channel, partial, &self.offload)?;
             channel.working(0, || install(snapshot).then_some(()).ok_or(Error::NotInstalled))
         });
         received.inspect_err(|error| channel.report(error))?;
@@ -203,6 +207,7 @@ impl Snapshots {
         } else if received.as_ref().is_err_and(Error::is_disk_full) {
             // The node's own store needs the space. `clean_up` tries again.
             let _ = partial.remove();
+            self.offload.release();
         }
         *ended_at = now_ms();
         received
@@ -226,7 +231,11 @@ impl Snapshots {
         // A transfer that holds the lock for longer removes it too.
         let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
         let (unused, name) = self.unused(node)?;
-        if name == opened || unused.exists()? { Ok(()) } else { unused.remove() }
+        if name == opened || unused.exists()? {
+            return Ok(());
+        }
+        self.offload.release();
+        unused.remove()
     }
 
     /// Removes what interrupted transfers have left: the outgoing backup, and a partial snapshot
@@ -241,6 +250,7 @@ impl Snapshots {
         if (is_full || now >= *ended_at + KEEP_PARTIAL_MS) && partial.exists()? {
             log::info!("removing a partial snapshot");
             partial.remove()?;
+            self.offload.release();
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ferric_engine::CloudTier;
 use ferric_engine::io::{File, Io, OpenMode};
 use ferric_engine::tools::{self, Meaning};
 
@@ -34,6 +35,10 @@ impl Partial {
         Partial { io: Arc::clone(io), dir }
     }
 
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     /// False if the directory is missing or holds a former store.
     pub(super) fn exists(&self) -> Result<bool> {
         Ok(self.len_of(&self.dir.join(MARKER))?.is_some())
@@ -54,8 +59,8 @@ impl Partial {
     }
 
     /// Removes all but `files`, and checks that the rest of them fits on the disk. Says for each
-    /// whether it has its full length already.
-    pub(super) fn prepare(&self, files: &[(String, u64)]) -> Result<Vec<bool>> {
+    /// whether it has its full length already. If it `offloads`, merged segments take no space.
+    pub(super) fn prepare(&self, files: &[(String, u64)], offloads: bool) -> Result<Vec<bool>> {
         let paths = files.iter().map(|(name, _)| self.path(name)).collect::<Result<Vec<_>>>()?;
         if !self.exists()? {
             self.reset()?;
@@ -67,9 +72,10 @@ impl Partial {
             }
         }
         let (mut present, mut needed, mut used) = (Vec::new(), 0u64, 0);
-        for (path, (_, len)) in paths.iter().zip(files) {
+        for (path, (name, len)) in paths.iter().zip(files) {
             let kept = self.len_of(path)?.unwrap_or(0);
             present.push(kept == *len);
+            let len = if offloads && CloudTier::can_offload(name) { 0 } else { *len };
             needed = needed.saturating_add(len.saturating_add(FILE_OVERHEAD));
             used += kept;
         }

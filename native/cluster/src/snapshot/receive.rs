@@ -2,17 +2,23 @@
 
 use std::collections::HashMap;
 
+use super::offload::Offload;
 use super::partial::Partial;
 use super::protocol::{Channel, Kind, chunks, digest};
 use super::{Error, Result};
 
 /// Completes `partial` and verifies it.
-pub(super) fn receive(channel: &mut Channel<'_>, partial: &Partial) -> Result<()> {
+pub(super) fn receive(
+    channel: &mut Channel<'_>,
+    partial: &Partial,
+    offload: &Offload,
+) -> Result<()> {
     let files: Vec<(String, u64)> =
         serde_json::from_slice(channel.expect(Kind::Files)?).map_err(|_| Error::Malformed)?;
     let total = files.iter().try_fold(0u64, |sum, (_, len)| sum.checked_add(*len));
     let total = total.ok_or(Error::Malformed)?;
-    let present = channel.working(total, || partial.prepare(&files))?;
+    let offloads = offload.begin(partial.dir(), total);
+    let present = channel.working(total, || partial.prepare(&files, offloads))?;
     channel.send(Kind::Present, &present.into_iter().map(u8::from).collect::<Vec<_>>())?;
 
     let mut awaited: HashMap<String, u64> = files.into_iter().collect();
@@ -23,6 +29,9 @@ pub(super) fn receive(channel: &mut Channel<'_>, partial: &Partial) -> Result<()
             return Err(Error::Malformed);
         }
         receive_file(channel, partial, &name, len)?;
+        if offloads {
+            channel.working(len, || offload.take(&partial.dir().join(&name)))?;
+        }
     }
     if !awaited.is_empty() {
         return Err(Error::Malformed);

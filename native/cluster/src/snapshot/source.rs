@@ -5,7 +5,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Weak};
 
 use ferric_engine::io::{File, Io, OpenMode};
-use ferric_engine::{Engine, Verifier, VerifyError};
+use ferric_engine::{BackupSummary, Engine, Verifier, VerifyError};
 
 use super::{Error, Result, file_name, remove_dir};
 
@@ -55,7 +55,9 @@ impl Source {
         let (sender, done) = sync_channel(1);
         engine.backup_committed(&dir, Box::new(move |outcome| drop(sender.send(outcome))));
         let summary = done.recv().unwrap_or_else(|error| Err(error.to_string()));
-        let position = summary.map_err(Error::Backup)?.position;
+        let BackupSummary { position, remote, .. } = summary.map_err(Error::Backup)?;
+        // The receiver gets remote segments whole, straight from the bucket.
+        let io = &remote.view(Arc::clone(io));
         let backup = Backup { io: Arc::clone(io), dir, engine: Arc::downgrade(&engine) };
         drop(engine);
         let mut files = Vec::new();

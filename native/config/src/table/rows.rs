@@ -11,6 +11,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Clients", settings: CLIENTS },
     Section { title: "Storage", settings: STORAGE },
     Section { title: "Archive", settings: ARCHIVE },
+    Section { title: "Cloud tier", settings: CLOUD_TIER },
     Section { title: "S3", settings: S3 },
     Section { title: "Memory and eviction", settings: MEMORY },
     Section { title: "Security", settings: SECURITY },
@@ -207,6 +208,22 @@ const ARCHIVE: &[Setting] = &[
     setting("archive-restore", Bool, "false")
         .doc("Whether a single server with an empty data directory restores the archive at start.")
         .config("archive-restore", Immutable),
+];
+
+const CLOUD_TIER: &[Setting] = &[
+    setting("cloud-tier-local-limit", SizeOrZero { min: 16 * MB }, "0").doc(
+        "Disk space for the store, beyond which the least-read data lives only in the bucket. 0 \
+         keeps everything local, and brings back what is in the bucket.",
+    ),
+    setting("cloud-tier", Text, "").doc(
+        "The cloud tier's bucket: `s3://bucket/prefix` or a directory. Unset, it is the archive's.",
+    ),
+    setting("cloud-tier-timeout", integer(100, 600_000), "3000")
+        .doc("Milliseconds that a command waits for the bucket before it answers `TRYAGAIN`."),
+    setting("cloud-tier-delete-delay", integer(1, I32_MAX), "60").doc(
+        "Seconds for which an unused object is kept. A copy of the data directory, such as a \
+         volume snapshot, is complete for this long.",
+    ),
 ];
 
 const S3: &[Setting] = &[

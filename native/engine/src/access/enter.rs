@@ -4,6 +4,7 @@
 //! of others is only followed where this store does not know a value's records.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
@@ -21,6 +22,7 @@ use crate::spaces::{PAGES, SpaceTable};
 
 /// Records that are looked at behind one that has to wait for the disk.
 const LOOKAHEAD: usize = 256;
+const CLOUD_PAUSE: Duration = Duration::from_millis(100);
 
 /// The records of a value cannot be followed: the store lacks something that it should have.
 #[derive(Debug, thiserror::Error)]
@@ -76,10 +78,20 @@ impl Access<'_> {
                     }
                     self.wait_for_missing(attempts);
                 }
+                Err(ReadError::Unavailable) => {
+                    drop(locked);
+                    self.await_cloud();
+                }
                 Err(error) => return Err(Inconsistent(error.to_string())),
             }
         }
         self.enter_followed(address, record)
+    }
+
+    /// A name needs the bucket only if a stub is corrupt. The store is not inconsistent for that.
+    fn await_cloud(&mut self) {
+        self.release_kept();
+        self.guard.repin_after(|| std::thread::sleep(CLOUD_PAUSE));
     }
 
     /// Notes as missing what these records replace that is on disk only.
@@ -118,6 +130,10 @@ impl Access<'_> {
                 Err(ReadError::Cold) => {
                     drop(locked);
                     self.wait_for_missing(0);
+                }
+                Err(ReadError::Unavailable) => {
+                    drop(locked);
+                    self.await_cloud();
                 }
                 Err(error) => return Err(Inconsistent(error.to_string())),
             }

@@ -286,6 +286,12 @@ impl Access<'_> {
         if self.core.stopped.load(Ordering::Relaxed) {
             return ReadError::Closed;
         }
+        // A download costs too much for a value that may not be needed.
+        let is_guess = self.missing.max_len.is_some() && self.core.is_remote(slot.address());
+        let part = if is_guess { Part::Name } else { part };
+        if self.core.is_unavailable(slot.address(), part) {
+            return ReadError::Unavailable;
+        }
         match ChainPlace::of(slot.address()) {
             None => self.missing.add(number, space, slot, part),
             Some(_) => self.note_value(number, space, slot, 0, slot.size_bound()),

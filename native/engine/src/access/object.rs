@@ -59,6 +59,9 @@ impl Access<'_> {
                     Some(_) => return Ok(Need::Nothing),
                     None if chain.damaged => return Err(ReadError::Damaged),
                     None if stopped => return Err(ReadError::Closed),
+                    None if self.core.is_base_unavailable(chain) => {
+                        return Err(ReadError::Unavailable);
+                    }
                     None => (chain.stamp(), chain.records.value_len()),
                 }
             }
@@ -201,6 +204,9 @@ impl Locked<'_, '_> {
         let put = chain.records.single_put().map(Member::address);
         if put.is_none_or(|address| core.may_be_named(address)) {
             return Ok(());
+        }
+        if core.is_base_unavailable(chain) {
+            return Err(WriteError::Unavailable);
         }
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
             return Err(WriteError::Full);

@@ -273,6 +273,7 @@ impl<'e> Locked<'_, 'e> {
             paged.merge(request, &mut reader).map_err(|error| match error {
                 PageError::Cold => WriteError::Cold,
                 PageError::Long | PageError::Damaged | PageError::Deleted => WriteError::Damaged,
+                PageError::Unavailable => WriteError::Unavailable,
                 PageError::Closed => WriteError::Closed,
             })
         });

@@ -5,6 +5,7 @@
 //! addresses, neighbours together.
 
 use super::Records;
+use crate::cloud::RemoteFile;
 use crate::log::Place;
 use crate::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
 use crate::record::{HEADER, Header, Kind, View, u32_at};
@@ -90,8 +91,12 @@ pub(crate) fn missing(
     let is_there = |member: &Member, kind: Kind| {
         let place = locate(member.address()).ok_or("no segment at this address")?;
         let mut bytes = vec![0; HEADER + key.len()];
-        let read = place.file.read_exact_at(&mut bytes, place.offset);
-        read.map_err(|error| error.to_string())?;
+        match remote_head(&place, 0) {
+            Some(head) => bytes.iter_mut().zip(head).for_each(|(to, byte)| *to = byte),
+            None => {
+                place.file.read_exact_at(&mut bytes, place.offset).map_err(|it| it.to_string())?
+            }
+        }
         let head = bytes.first_chunk::<HEADER>().and_then(Header::decode);
         let header = head.ok_or("no record at this address")?;
         let of_key = header.space == followed.header.space && bytes[HEADER..] == *key;
@@ -109,6 +114,12 @@ pub(crate) fn missing(
         let outcome: Result<(), String> = is_there(member, kind);
         outcome.err().map(|what| (member.address(), what))
     })
+}
+
+/// The beginning of the record that is `ahead` of `place`, if the segment is remote. Such a record
+/// is an image, of which the stub says enough.
+fn remote_head(place: &Place, ahead: u64) -> Option<Vec<u8>> {
+    RemoteFile::of(&*place.file)?.head_bytes(place.offset + ahead)
 }
 
 /// How many bytes of an image's record are needed: header, key, and what a compressed value begins
@@ -142,6 +153,11 @@ fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
 /// Reads what some walks want, the first of which begins at `place`, and has them go on.
 fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
     let start = wanted[0].at;
+    let heads: Option<Vec<_>> =
+        wanted.iter().map(|one| remote_head(place, one.at - start)).collect();
+    if let Some(heads) = heads {
+        return wanted.iter().zip(heads).for_each(|(one, head)| walks[one.walk].feed(&head));
+    }
     let end = wanted.iter().map(|one| one.at + one.len).max().unwrap_or(start);
     // A file may end before the range of its addresses does.
     let limit = place.file.len().map_or(place.end, |len| place.end.min(len));

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -27,6 +27,7 @@ pub(crate) struct Load {
     len: u64,
     /// The first record that cannot be read, and why.
     unreadable: Mutex<Option<Unreadable>>,
+    is_abandoned: AtomicBool,
 }
 
 struct Unreadable {
@@ -65,6 +66,7 @@ impl Load {
             source,
             len: chain.records.value_len(),
             unreadable: Mutex::default(),
+            is_abandoned: AtomicBool::new(false),
         }
     }
 
@@ -81,6 +83,7 @@ impl Load {
             source: Source::Record(image.to_vec()),
             len: u64::from(header.value_len),
             unreadable: Mutex::default(),
+            is_abandoned: AtomicBool::new(false),
         }
     }
 
@@ -100,6 +103,15 @@ impl Load {
     /// The record at `address` cannot be read.
     pub(crate) fn fail(&self, address: u64, what: &str) {
         self.note(address, what, false);
+    }
+
+    /// A record is not to be had now, which is no damage.
+    pub(crate) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::Acquire)
     }
 
     fn note(&self, record: u64, what: &str, is_lasting: bool) {

@@ -323,6 +323,8 @@ mod tests {
             released: 0,
             summary: None,
             damaged: false,
+            is_remote: false,
+            reads: 0,
         };
         let next = |log: &[SegmentState]| log_next(log.iter());
         assert_eq!(next(&[]), None);

@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::address::{ChainPlace, Region, region};
 use crate::cache::chunks::Chunks;
 use crate::chains::{Chains, HeapGauge, Objects};
+use crate::cloud::Cloud;
 use crate::expiry_mark::MarkWriter;
 use crate::fetch::Fetcher;
 use crate::history::{Pins, Snapshots};
@@ -85,6 +86,7 @@ pub(crate) struct Core {
     pub chunks: Arc<Chunks>,
     pub fetcher: Arc<Fetcher>,
     pub naming: Naming,
+    pub cloud: Option<Cloud>,
     pub objects: Objects,
     pub pages: Pages,
     pub codec: Arc<dyn Codec>,
@@ -119,6 +121,7 @@ impl Core {
         let waiters_called = || Arc::clone(&options.waiters_called);
         Core {
             log,
+            cloud: options.cloud.clone().map(|tier| Cloud::new(tier, 1 << manifest.shift)),
             naming: Naming::new(shards.len()),
             views: shards.iter_mut().map(Shard::publish).collect(),
             sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),

@@ -179,6 +179,10 @@ impl Attendant {
             let Some(number) = new.next() else { return };
             new.for_each(|number| core.notices.suspect(number));
             self.inspected.insert(number);
+            if core.is_remote(core.log.segments.start(number)) {
+                // It would take a request for each record. Damaged keys are found when read.
+                return;
+            }
             self.inspection = Inspection::begin(core, number);
             if self.inspection.is_none() {
                 let file = self.files.path_of(number).display().to_string();

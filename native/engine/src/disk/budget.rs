@@ -198,6 +198,26 @@ impl Budget {
         self.spare_slack() >= self.comfortable + bytes
     }
 
+    /// What the cloud tier should free so that space does not get tight.
+    pub(crate) fn shortfall(&self) -> u64 {
+        (self.comfortable / 2 * 3).saturating_sub(self.spare_slack())
+    }
+
+    /// Whether a remote segment of `bytes` can come back without having to leave again soon.
+    pub(crate) fn affords_return(&self, bytes: u64) -> bool {
+        self.affords(self.comfortable + bytes)
+    }
+
+    /// The space that the store has or could have.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.measured.pool + self.measured.stored
+    }
+
+    /// What the largest waiting write needs.
+    pub(crate) fn largest_write(&self) -> u64 {
+        self.measured.wanted
+    }
+
     /// Whether `bytes` are certainly free, and not held in files.
     pub(super) fn has_free(&self, bytes: u64) -> bool {
         self.affords(bytes + self.measured.runway.saturating_sub(self.unit))

@@ -135,7 +135,12 @@ impl Disk {
         self.fit_runway(&mut state);
         let mut budget = self.measure(&mut state);
         let now_ms = self.core.time.steady_ms();
+        let cloud = self.core.cloud.as_ref().filter(|_| self.holds_reserve);
+        let (is_offloading, headroom) =
+            cloud.map_or((false, None), |it| it.pace(&self.core, &budget));
         log.admission.grant(&Grant {
+            is_offloading,
+            headroom,
             position: budget.measured.position,
             ends: budget.ends(state.floors),
             tight: budget.is_tight(),
@@ -260,7 +265,7 @@ impl Disk {
 
     /// Bytes of the files that hold space and have no contents.
     fn held(&self) -> u64 {
-        (self.files.reserve_files() + u64::from(self.files.has_spare())) << self.files.shift
+        self.files.held_bytes()
     }
 
     /// Whether to fill the next segment with zeros ahead of need. Where blocks are never
@@ -426,6 +431,7 @@ impl Disk {
     pub(crate) fn add_to(&self, stats: &mut Stats, garbage: u64) {
         let (budget, volume) = *self.last.lock();
         let admission = &self.core.log.admission;
+        stats.cloud = self.core.cloud.as_ref().and_then(|cloud| cloud.stats(&self.core, &budget));
         stats.disk_bytes = budget.measured.stored;
         stats.disk_free_bytes = volume.free.min(budget.measured.pool);
         stats.disk_reserve_bytes = budget.reserve();

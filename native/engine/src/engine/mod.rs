@@ -13,6 +13,7 @@ use crate::Lsn;
 use crate::access::{Access, Loan};
 use crate::agreement::LogEnd;
 use crate::backup::{Attachment, Backup, BackupDone, Companion};
+use crate::cloud::{self, CloudTier, Mover};
 use crate::core::Core;
 use crate::damage::DamagedKey;
 use crate::disk::Disk;
@@ -83,7 +84,7 @@ impl Engine {
         let disk = Disk::new(shared(), Arc::clone(&files), &options);
         let engine = Arc::new(Engine {
             sweeper: Arc::new(Sweeper::new(shared(), segments, Arc::clone(&disk), &options, trash)),
-            maintainer: Maintainer::new(shared(), disk),
+            maintainer: Maintainer::new(shared(), Arc::clone(&disk)),
             pages: Arc::new(pages::Worker::new(shared())),
             core: shared(),
             committer: OnceLock::new(),
@@ -102,6 +103,9 @@ impl Engine {
         // If not all can be started, dropping the engine stops the others.
         engine.start_threads(committer, start, &options)?;
         engine.find_source();
+        if options.cloud.is_some() && options.maintenance && !options.is_read_only {
+            engine.start_cloud(disk).map_err(OpenError::io("start thread", &options.dir))?;
+        }
         if options.agreement.is_some() {
             engine.core.read_lasting().map_err(OpenError::Config)?;
         }
@@ -174,6 +178,18 @@ impl Engine {
         self.threads.start("ferric-maintain", move || worker.run()).map_err(no_thread())
     }
 
+    fn start_cloud(&self, disk: Arc<Disk>) -> std::io::Result<()> {
+        let (core, watched) = (Arc::clone(&self.core), Arc::clone(&disk));
+        self.threads.start("ferric-claim", move || cloud::watch(&core, &watched))?;
+        let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
+        self.threads.start("ferric-tier", move || Mover::run(&core, &files, &disk))
+    }
+
+    /// See [`Options::cloud`].
+    pub fn cloud(&self) -> Option<Arc<CloudTier>> {
+        self.core.cloud.as_ref().map(|cloud| Arc::clone(&cloud.tier))
+    }
+
     /// Takes no more writes, makes everything durable, takes a checkpoint if there is anything new,
     /// stops the threads and releases the directory. Closing again does nothing.
     ///
@@ -201,6 +217,7 @@ impl Engine {
     fn stop(&self) {
         self.core.stopped.store(true, Ordering::Relaxed);
         self.core.fetcher.stop();
+        self.core.cloud.as_ref().inspect(|cloud| cloud.stop());
         self.core.objects.stop();
         self.core.pages.wake();
         self.core.scrub.stop();
@@ -339,13 +356,20 @@ impl Engine {
         attachments: Vec<Attachment>,
         done: BackupDone,
     ) {
-        self.start_backup(path, companions, attachments, self.core.log.written(), done);
+        let mut backup = self.new_backup(path, companions);
+        backup.attachments = attachments;
+        self.start_backup(backup, self.core.log.written(), done);
     }
 
     /// [`Engine::backup`] of what is durable now, without waiting for other writes. Those of a
     /// leader may not be committed until another node has received this backup.
+    ///
+    /// Remote segments are not downloaded: read the files through
+    /// [`BackupSummary::remote`](crate::BackupSummary::remote).
     pub fn backup_committed(&self, path: &Path, done: BackupDone) {
-        self.start_backup(path, Vec::new(), Vec::new(), 0, done);
+        let mut backup = self.new_backup(path, Vec::new());
+        backup.links_remote = true;
+        self.start_backup(backup, 0, done);
     }
 
     /// The directory's lock, which a backup keeps while it reads the store's files.
@@ -360,14 +384,7 @@ impl Engine {
     }
 
     /// The backup is taken once the log is durable up to `awaited`.
-    fn start_backup(
-        &self,
-        path: &Path,
-        companions: Vec<Companion>,
-        attachments: Vec<Attachment>,
-        awaited: Lsn,
-        done: BackupDone,
-    ) {
+    fn start_backup(&self, backup: Backup, awaited: Lsn, done: BackupDone) {
         let lock = match self.lock_for_backup() {
             Ok(lock) => lock,
             Err(why) => return done(Err(why)),
@@ -375,8 +392,6 @@ impl Engine {
         if self.backing_up.swap(true, Ordering::AcqRel) {
             return done(Err("a backup is already in progress".into()));
         }
-        let mut backup = self.new_backup(path, companions);
-        backup.attachments = attachments;
         // Taken by the thread, or below if that cannot be started.
         let done = Arc::new(Mutex::new(Some(done)));
         let (running, last) = (Arc::clone(&self.backing_up), Arc::clone(&done));
@@ -403,7 +418,9 @@ impl Engine {
 
     /// New messages for operators; each is returned once.
     pub fn notices(&self) -> Vec<Notice> {
-        self.core.notices.take()
+        let mut notices = self.core.notices.take();
+        notices.extend(self.core.cloud.iter().flat_map(|cloud| cloud.tier.notices.take()));
+        notices
     }
 
     /// Why the log takes no more writes, if it does not.

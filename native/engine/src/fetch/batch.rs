@@ -17,10 +17,10 @@ const MAX_NAME_GAP: u64 = 256;
 const MAX_MERGED: u64 = 512 << 10;
 
 /// One read and the records it brings.
-pub(super) struct Job {
-    pub(super) file: Arc<dyn File>,
+pub(crate) struct Job {
+    pub(crate) file: Arc<dyn File>,
     /// Range in the file, bytes.
-    pub(super) start: u64,
+    pub(crate) start: u64,
     pub(super) end: u64,
     pub(super) cached: bool,
     pub(super) parts: Vec<Part>,
@@ -51,7 +51,7 @@ impl Job {
     }
 
     /// Bytes to read.
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.end - self.start
     }
 

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::io::Error;
 use std::mem;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,6 +22,7 @@ mod requests;
 mod tests;
 mod worker;
 
+pub(crate) use batch::Job;
 pub(crate) use requests::{Flights, Waiter, after_all};
 use worker::Worker;
 
@@ -93,6 +95,11 @@ pub(crate) trait Landing: Send + Sync {
     /// What to read: the record, unless less will do.
     fn extent(&self, cold: &ColdRef) -> Option<Extent> {
         Some(Extent::of_record(self.locate(cold.address)?, cold.len))
+    }
+
+    /// Takes over a read that may be slow, and ends it with [`Fetcher::finish`]; or gives it back.
+    fn divert(&self, job: Job) -> Option<Job> {
+        Some(job)
     }
 
     /// Takes the bytes of the extent, or fewer where the file's data end before. Nobody has looked
@@ -195,6 +202,25 @@ impl Fetcher {
         if let Some(mut worker) = Worker::start(self, landing, reader.waker()) {
             worker.work(&mut *reader);
         }
+    }
+
+    /// Ends a read that the landing has [diverted](Landing::divert), and calls its waiters.
+    pub(crate) fn finish(
+        &self,
+        job: &Job,
+        landing: &dyn Landing,
+        outcome: &Result<Vec<u8>, Error>,
+    ) {
+        let landed = catch_unwind(AssertUnwindSafe(|| {
+            job.parts.iter().for_each(|part| match outcome {
+                Ok(bytes) => landing.land(&part.cold, job.slice(part, bytes)),
+                Err(error) => landing.failed(&part.cold, error),
+            });
+        }));
+        let flights = job.parts.iter().map(|part| part.cold.flight());
+        let waiters = self.state.lock().flights.finish(flights);
+        self.call(waiters);
+        landed.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
     /// Ends the threads once the reads in flight have landed, and has the waiters of everything

@@ -58,9 +58,10 @@ impl<'a> Worker<'a> {
     /// Works until the fetcher stops.
     pub(super) fn work(&mut self, reader: &mut dyn BatchReader) {
         while self.take(reader.depth() - reader.in_flight()) {
-            self.plan();
+            let has_diverted = self.plan();
             self.submit(reader);
-            if self.finished.is_empty() {
+            // Diverted reads leave room for more, and their end wakes nobody here.
+            if self.finished.is_empty() && !has_diverted {
                 reader.wait(&mut |token, bytes| self.complete(token, bytes));
             }
         }
@@ -113,10 +114,10 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Makes reads of the records taken.
-    fn plan(&mut self) {
+    /// Makes reads of the records taken. True if the landing has taken over some of them.
+    fn plan(&mut self) -> bool {
         if self.taken.is_empty() {
-            return;
+            return false;
         }
         let (mut jobs, mut failed) = (Vec::with_capacity(self.taken.len()), Vec::new());
         for cold in &self.taken {
@@ -133,9 +134,14 @@ impl<'a> Worker<'a> {
         self.finished.extend(failed);
         let records = jobs.len();
         let merged = merge(jobs);
-        count(&self.fetcher.counters.merged, (records - merged.len()) as u64);
+        let reads = merged.len();
+        count(&self.fetcher.counters.merged, (records - reads) as u64);
+        let local: Vec<Job> =
+            merged.into_iter().filter_map(|job| self.landing.divert(job)).collect();
+        let has_diverted = local.len() < reads;
         // Taken from the end, so that addresses ascend.
-        self.backlog.extend(merged.into_iter().rev());
+        self.backlog.extend(local.into_iter().rev());
+        has_diverted
     }
 
     /// Gives the reader as much as it takes.

@@ -2,7 +2,8 @@
 //!
 //! Unlike a backup, a snapshot writes nothing. It keeps its files open, so the space of those that
 //! compaction removes does not come back until they are released. The disk budget takes them away
-//! when writes wait for that space.
+//! when writes wait for that space. A remote segment reads as the local file that it was: its
+//! frames are downloaded, once, and its fingerprint needs no download.
 
 use std::collections::HashSet;
 use std::io::{Error, ErrorKind, Result};
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 use super::LogPosition;
 use crate::Lsn;
 use crate::address::is_in_log;
+use crate::cloud::{RemoteFile, whole_file};
 use crate::core::Core;
 use crate::engine::Engine;
 use crate::io::{File, OpenMode};
@@ -126,6 +128,7 @@ impl Engine {
                 continue;
             };
             let path = files.path_of(state.number);
+            let file = if RemoteFile::of(&*file).is_some() { whole_file(file) } else { file };
             let file = core.snapshots.hold(path.clone(), file);
             let covered = u64::from(state.span) * segments.size();
             if is_in_log(start) && mark.position <= start + covered {

@@ -4,6 +4,7 @@
 //! merge run on the kernel (`posix`, `uring`) and on a simulated disk (`sim`) which drops, tears
 //! and reorders what was not synced and can fail the n-th call.
 
+use std::any::Any;
 use std::io::Result;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
@@ -123,7 +124,7 @@ pub trait LockGuard: Send + Sync {}
 
 /// One open file. All offsets and lengths are bytes. Short transfers and `EINTR` are dealt with
 /// below this trait: an `Ok` means the whole transfer happened.
-pub trait File: Send + Sync {
+pub trait File: Any + Send + Sync {
     /// Current length.
     fn len(&self) -> Result<u64>;
 
@@ -199,6 +200,40 @@ pub trait File: Send + Sync {
         Ok(())
     }
 }
+
+/// The rest of [`File`] for one that has only a length and bytes to read.
+macro_rules! read_only_file {
+    () => {
+        fn write_all_at(&self, _: &[u8], _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn write_durable(&self, _: &[u8], _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn sync_data(&self) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn fill_zero(&self, _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn allocate(&self, _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn map(&self, _: u64) -> std::io::Result<$crate::io::Mapping> {
+            Err(std::io::Error::from_raw_os_error(libc::ENODEV))
+        }
+
+        fn descriptors(&self) -> Option<$crate::io::Descriptors<'_>> {
+            None
+        }
+    };
+}
+pub(crate) use read_only_file;
 
 /// An open file's descriptors, both of which can be read.
 #[derive(Clone, Copy, Debug)]

@@ -47,6 +47,10 @@ pub(crate) struct Grant {
     pub tight: bool,
     /// Compaction is catching up, so ordinary writes get their space a part at a time.
     pub paced: bool,
+    /// Uploads to the cloud tier are freeing space, so waiting for it does not time out.
+    pub is_offloading: bool,
+    /// Bytes that ordinary writes may add before they wait for the cloud tier.
+    pub headroom: Option<u64>,
     /// So little is left that refusing one ordinary write means refusing all.
     pub nearly_full: bool,
     /// No amount of compaction makes room for more bytes than this.
@@ -227,7 +231,7 @@ impl Admission {
             let slot = &mut state.demands[tier as usize];
             slot.take_if(|demand| !was_stalled && demand.asked_at.elapsed() > DEMAND_LIFETIME);
             let Some(demand) = slot else { continue };
-            if is_blocked {
+            if is_blocked && !grant.is_offloading {
                 let since_ms = *demand.blocked_since_ms.get_or_insert(grant.now_ms);
                 demand.timed_out = grant.now_ms.saturating_sub(since_ms) >= self.timeout_ms;
             } else {
@@ -239,6 +243,9 @@ impl Admission {
             let need = state.demands[write].map_or(0, |demand| demand.need);
             let part = limits[write].saturating_sub(grant.position) / PACED_PART;
             limits[write] = limits[write].min(grant.position + part.max(need));
+        }
+        if let Some(headroom) = grant.headroom {
+            limits[write] = limits[write].min(grant.position + headroom);
         }
         self.limits.iter().zip(limits).for_each(|(to, limit)| to.store(limit, Ordering::Relaxed));
     }
@@ -334,6 +341,8 @@ mod tests {
             nearly_full,
             obtainable: 1 << 20,
             now_ms,
+            is_offloading: false,
+            headroom: None,
         }
     }
 

@@ -10,6 +10,7 @@ use memmap2::MmapMut;
 use parking_lot::Mutex;
 
 use crate::address::{MERGED, Region, position, region};
+use crate::cloud::{CloudTier, NEW_CACHE, NEW_STUB};
 use crate::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
 use crate::platform::{Os, Platform};
 use crate::record::segment_header::SegmentHeader;
@@ -87,6 +88,8 @@ pub(crate) struct Files {
     pub dir: PathBuf,
     pub log_id: u64,
     pub shift: u32,
+    /// Where remote segments are.
+    pub cloud: Option<Arc<CloudTier>>,
     /// Segments that are not written to any more.
     open: Arc<OpenFiles>,
     spare: AtomicU8,
@@ -123,6 +126,7 @@ impl Files {
             dir,
             log_id,
             shift,
+            cloud: None,
             open,
             spare,
             unfinished,
@@ -173,7 +177,7 @@ impl Files {
 
     /// Removes what an earlier run left unfinished.
     pub(crate) fn remove_leftovers(&self) -> Result<()> {
-        [SPARE, UNFINISHED, NEW_SEGMENT, NEW_MERGED, NEW_CHECKPOINT, NEW_LIST]
+        [SPARE, UNFINISHED, NEW_SEGMENT, NEW_MERGED, NEW_CHECKPOINT, NEW_LIST, NEW_STUB, NEW_CACHE]
             .iter()
             .try_for_each(|name| self.remove_if_there(&self.dir.join(name)))
     }
@@ -233,6 +237,11 @@ impl Files {
 
     pub(crate) fn has_spare(&self) -> bool {
         self.spare.load(Ordering::Acquire) == READY
+    }
+
+    /// Bytes of the files that hold space and have no contents.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        (self.reserve_files() + u64::from(self.has_spare())) << self.shift
     }
 
     /// Removes the spare file for the sake of its space; false if there is none.

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::buffer::{Buffer, page_size};
 use crate::address::{Region, position, region};
+use crate::cloud::{RemoteFile, stored_len};
 use crate::io::{File, Mapping};
 use crate::record::summary::Summary;
 use crate::trash::Trash;
@@ -89,6 +90,8 @@ struct Segment {
     summary: Option<Summary>,
     /// Not all of it is intact: its records are fetched, and verified, one by one.
     damaged: bool,
+    /// Records that were recently fetched from it; counted only for the cloud tier.
+    reads: u64,
 }
 
 impl Segment {
@@ -102,6 +105,8 @@ impl Segment {
             has_file: self.file.is_some(),
             summary: self.summary,
             damaged: self.damaged,
+            is_remote: self.file.as_deref().and_then(RemoteFile::of).is_some(),
+            reads: self.reads,
         }
     }
 }
@@ -119,6 +124,9 @@ pub(crate) struct SegmentState {
     pub has_file: bool,
     pub summary: Option<Summary>,
     pub damaged: bool,
+    /// Its frames are only in the cloud tier.
+    pub is_remote: bool,
+    pub reads: u64,
 }
 
 impl SegmentState {
@@ -209,7 +217,8 @@ impl Segments {
         let guard = epoch::pin();
         self.reserve(self.start(number + u64::from(span)), &guard);
         let memory = memory.map(Arc::new);
-        let segment = Segment { span, memory, released: 0, file, summary: None, damaged: false };
+        let segment =
+            Segment { span, memory, released: 0, file, summary: None, damaged: false, reads: 0 };
         self.publish(number, &segment, &guard);
         list.insert(number, segment);
     }
@@ -281,11 +290,30 @@ impl Segments {
         self.list.lock().range(from..).next().map(|(&number, segment)| segment.state(number))
     }
 
-    /// Size of all segment files.
+    /// The segments that have files, with these.
+    pub(crate) fn with_files(&self) -> Vec<(SegmentState, Arc<dyn File>)> {
+        let list = self.list.lock();
+        list.iter().filter_map(|(&at, it)| Some((it.state(at), it.file.clone()?))).collect()
+    }
+
+    /// Counts a read from the segment with this address.
+    pub(crate) fn count_read(&self, address: u64) {
+        if let Some((_, segment)) = self.list.lock().range_mut(..=address >> self.shift).next_back()
+        {
+            segment.reads += 1;
+        }
+    }
+
+    /// Ages these counts.
+    pub(crate) fn halve_reads(&self) {
+        self.list.lock().values_mut().for_each(|segment| segment.reads /= 2);
+    }
+
+    /// Size of all segment files on the local disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let files: Vec<Arc<dyn File>> =
             self.list.lock().values().filter_map(|segment| segment.file.clone()).collect();
-        files.iter().filter_map(|file| file.len().ok()).sum()
+        files.iter().filter_map(|file| stored_len(&**file).ok()).sum()
     }
 
     /// The memory of a segment, kept alive by the result.

@@ -142,7 +142,8 @@ impl Worker {
         // Asked before the survey, which misses what becomes garbage while it is taken.
         let is_pending =
             (budget.blocked().is_some() || self.is_gathering()) && self.expects_space();
-        if budget.is_tight() && !self.merger.retired().is_empty() {
+        let demand = self.cloud_demand(budget);
+        if (budget.is_tight() || demand.wants_release) && !self.merger.retired().is_empty() {
             return self.release().map_or(Progress::Prevented, |()| Progress::Worked);
         }
         if is_prevented {
@@ -152,6 +153,7 @@ impl Worker {
         let frees_memory =
             self.is_idle() && self.shared.core.memory.all_fits.load(Ordering::Relaxed);
         let effort = match budget.blocked() {
+            _ if !budget.is_tight() && demand.is_over_limit => Effort::Usual,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
             _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
             _ if !budget.is_tight() => Effort::Usual,
@@ -163,14 +165,19 @@ impl Worker {
         };
         let (copy, costly) = (budget.copy_limits(), &self.costly_segments(budget));
         let goal = Goal { effort, copy, only: None, costly };
-        match self.merger.plan(&goal) {
+        let planned = match self.merger.plan(&goal) {
+            Planned::Nothing => self.plan_demotion(demand, budget, costly),
+            planned => planned,
+        };
+        match planned {
             Planned::Round(plan) => {
                 self.disk.set_paced(budget.is_tight());
                 match self.run_round(*plan, budget) {
                     // Those inputs are left alone for a while; others may do.
-                    Ok(()) | Err(MergeError::NoSpace | MergeError::Damaged { .. }) => {
-                        Progress::Worked
-                    }
+                    Ok(())
+                    | Err(
+                        MergeError::NoSpace | MergeError::Unavailable | MergeError::Damaged { .. },
+                    ) => Progress::Worked,
                     Err(MergeError::Io(error)) if is_full(&error) => Progress::Worked,
                     Err(_) => Progress::Prevented,
                 }
@@ -219,7 +226,8 @@ impl Worker {
             || self.reclaim.awaited.is_some()
             || core.spaces.uncounted.load(Ordering::Relaxed) > 0
             || core.objects.folding_from() != u64::MAX
-            || self.merger.retired_bytes() > 0;
+            || self.merger.retired_bytes() > 0
+            || self.expects_uploads();
         is_expected && !log.admission.is_stuck()
     }
 
@@ -282,6 +290,7 @@ impl Worker {
         self.disk.begin_round(budget.with_hints(plan.copy_bytes));
         self.shared.in_round.store(true, Ordering::Relaxed);
         self.reclaim.has_compacted = true;
+        self.inform_cloud(true);
         let outcome = self.merger.run(plan, &self.checkpointer, budget.is_tight());
         self.shared.in_round.store(false, Ordering::Relaxed);
         self.shared.retired_bytes.store(self.merger.retired_bytes(), Ordering::Relaxed);
@@ -291,7 +300,7 @@ impl Worker {
         }
         self.disk.end_round();
         match &outcome {
-            Ok(()) | Err(MergeError::Halted | MergeError::NoSpace) => {}
+            Ok(()) | Err(MergeError::Halted | MergeError::NoSpace | MergeError::Unavailable) => {}
             Err(error) => {
                 if matches!(error, MergeError::Io(error) if is_full(error)) {
                     self.disk.note_out_of_space();

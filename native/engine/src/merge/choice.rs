@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 
 use super::estimate::Estimate;
+use super::remote::coldest_of_log;
 use super::survey::{Known, Survey};
 use crate::address::Region;
 use crate::disk::USUAL_GARBAGE;
@@ -36,6 +37,8 @@ pub(crate) enum Effort {
     Idle,
     /// Any garbage that can go.
     Everything,
+    /// So many bytes of the log are to become merged segments, which the cloud tier can take.
+    Demote(u64),
     /// Disk space is tight.
     Tight {
         /// Share of a segment that must be garbage, in thousandths.
@@ -74,6 +77,7 @@ pub(super) fn choose(survey: &Survey, goal: &Goal<'_>, left_alone: &HashSet<u64>
         Effort::Tight { min_garbage, is_blocked, .. } => {
             (by_garbage(survey, &usable, min_garbage, is_blocked), is_blocked)
         }
+        Effort::Demote(bytes) => return round(coldest_of_log(survey, &usable, bytes)),
         effort => (by_benefit(survey, &usable, effort), false),
     };
     if !chosen.is_empty() {

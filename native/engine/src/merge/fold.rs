@@ -43,6 +43,9 @@ pub(super) fn fold_while(
 ) -> Result<bool, MergeError> {
     let mut tries = 0;
     while let Some(needed) = needed(core, value, &needs) {
+        if needed.is_unavailable {
+            return Err(MergeError::Unavailable);
+        }
         // The segments of a value that has turned out to be damaged are left alone from the next
         // round on.
         if needed.damaged || core.log.follows() || tries >= TRIES || core.log.failure().is_some() {
@@ -150,6 +153,8 @@ struct Needed {
     len: u64,
     /// It cannot be: the value is damaged.
     damaged: bool,
+    /// It cannot be now: the old one is in the cloud tier.
+    is_unavailable: bool,
 }
 
 /// What has to be written if the value still has a chain that `needs` a base.
@@ -158,5 +163,10 @@ fn needed(core: &Core, value: &ColdValue, needs: impl Fn(&Chain) -> bool) -> Opt
     let space = shard.spaces.iter_mut().find(|space| space.id == value.space)?;
     let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
     let chain = space.chains.with_stamp(handle, value.stamp)?;
-    needs(chain).then_some(Needed { len: chain.image_len(), damaged: chain.damaged })
+    let is_unavailable = core.is_base_unavailable(chain);
+    needs(chain).then_some(Needed {
+        len: chain.image_len(),
+        damaged: chain.damaged,
+        is_unavailable,
+    })
 }

@@ -20,6 +20,7 @@ mod found;
 mod hinted;
 mod output;
 mod reader;
+mod remote;
 mod repoint;
 mod round;
 mod scatter;
@@ -34,12 +35,14 @@ use std::time::{Duration, Instant};
 
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
+pub(crate) use remote::is_mostly_dead;
 pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 
 use crate::access::Access;
 use crate::address::is_in_log;
 use crate::checkpoint::Checkpointer;
+use crate::cloud::{RemoteFile, is_unavailable, stored_len};
 use crate::core::Core;
 use crate::io::lacks_descriptors;
 use crate::log::Files;
@@ -86,6 +89,9 @@ pub(crate) enum MergeError {
     /// A value that has records in a segment could not be written anew.
     #[error("compaction: a value could not be rewritten")]
     Unwritten,
+    /// A remote segment could not be downloaded.
+    #[error("compaction needs the cloud tier, which is unavailable")]
+    Unavailable,
     /// The live data of a segment, or a value that has records in it, does not fit on the disk.
     #[error("compaction needs more disk space: delete data or enlarge the disk")]
     NoSpace,
@@ -215,6 +221,10 @@ impl Merger {
         let mut left_alone = self.left_alone();
         if goal.effort == Effort::Patient {
             left_alone.extend(self.decay.worth_waiting_for(&survey.known, Instant::now()));
+        }
+        left_alone.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
+        if matches!(goal.effort, Effort::Demote(_)) {
+            left_alone.extend(remote::bound_to_log(&self.core));
         }
         let must_stay = |known: &&Known| {
             !self.may_go(known, folding_from)
@@ -375,6 +385,9 @@ impl Merger {
     fn unreadable(&mut self, number: u64, failure: ReadFailure) -> MergeError {
         let file = self.files.path_of(number).display().to_string();
         match failure {
+            ReadFailure::Io(error) if self.core.cloud.is_some() && is_unavailable(&error) => {
+                MergeError::Unavailable
+            }
             ReadFailure::Io(error) => {
                 if !lacks_descriptors(&error) {
                     self.leave_alone(number);
@@ -398,9 +411,20 @@ impl Merger {
         if in_use { &[] } else { &self.retired }
     }
 
-    /// Size of the files of the retired segments.
+    /// All segments that await removal, also those that an entry still points to.
+    pub(crate) fn all_retired(&self) -> &[u64] {
+        &self.retired
+    }
+
+    /// Size of the objects of the retired segments that are remote.
+    pub(crate) fn retired_remote_bytes(&self) -> u64 {
+        let files = self.retired.iter().filter_map(|&number| self.core.log.segments.file(number));
+        files.filter_map(|file| RemoteFile::of(&*file).map(RemoteFile::object_len)).sum()
+    }
+
+    /// Size of the local files of the retired segments.
     pub(crate) fn retired_bytes(&self) -> u64 {
-        let len = |&number: &u64| self.core.log.segments.file(number)?.len().ok();
+        let len = |&number: &u64| stored_len(&*self.core.log.segments.file(number)?).ok();
         self.retired.iter().filter_map(len).sum()
     }
 

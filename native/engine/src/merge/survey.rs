@@ -1,8 +1,9 @@
 //! What there is to merge: every segment, and how much of it is needed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::address::{Region, region};
+use crate::cloud::heat;
 use crate::core::Core;
 use crate::live::Share;
 use crate::log::SegmentState;
@@ -51,6 +52,9 @@ pub(super) struct Survey {
     pub known: Vec<Known>,
     /// The exact bytes of records in segments of the log, as far as they have been counted.
     pub record_bytes: HashMap<u64, u64>,
+    /// For the cloud tier: the remote segments, and how much the others are read.
+    pub remote: HashSet<u64>,
+    pub heat: HashMap<u64, u64>,
     /// Whether there is a sealed segment whose contents are not known.
     unknown: bool,
     /// By sequence.
@@ -85,7 +89,12 @@ impl Survey {
                 _ => unknown = true,
             }
         }
-        Survey::of(segments.size(), known, unknown)
+        let tiered = states.iter().filter(|_| core.cloud.is_some());
+        Survey {
+            remote: tiered.clone().filter(|it| it.is_remote).map(|it| it.number).collect(),
+            heat: tiered.map(|it| (it.number, heat(it))).collect(),
+            ..Survey::of(segments.size(), known, unknown)
+        }
     }
 
     pub(super) fn of(segment_size: u64, known: Vec<Known>, unknown: bool) -> Survey {
@@ -94,7 +103,8 @@ impl Survey {
             |known: &Known| Pin { number: known.number, min_sequence: known.summary.min_sequence };
         let mut pins: Vec<Pin> = pinning.map(pin).collect();
         pins.sort_unstable_by_key(|pin| pin.min_sequence);
-        Survey { segment_size, known, record_bytes: HashMap::new(), unknown, pins }
+        let (record_bytes, remote, heat) = Default::default();
+        Survey { segment_size, known, record_bytes, remote, heat, unknown, pins }
     }
 
     /// The sequence number from which on tombstones have to stay when the segments `going` go:

@@ -53,6 +53,8 @@ impl Totals {
         let dead = weight.saturating_sub(known.live.bytes) as f64 * by_live;
         self.live += live;
         self.dead += (dead as u64).min(size - live);
-        self.reclaimable += Estimate::of(survey, known).gain;
+        if !survey.remote.contains(&known.number) {
+            self.reclaimable += Estimate::of(survey, known).gain;
+        }
     }
 }

@@ -152,6 +152,9 @@ pub(super) struct Fold {
     part: Vec<u8>,
     is_last: bool,
     parts: Vec<Member>,
+    /// The image is gathered into one part. It becomes a `Put` if the value has not changed
+    /// meanwhile, so that compaction can move it out of the log and into the cloud tier.
+    is_single: bool,
     /// Deltas that were there when the image was frozen.
     folded: usize,
     folded_bytes: u64,
@@ -188,7 +191,12 @@ impl Fold {
         (chain.folding, chain.is_being_written, chain.open) = (true, true, false);
         // Set before the log grows: merging leaves alone what is behind this position.
         core.objects.set_folding_from(core.log.submitted());
+        let len = object.image_len() as u64;
+        let is_single = asked
+            && len <= core.max_single_image()
+            && core.log.has_space_for_image(len + 2 * core.log.segments.size());
         Ok(Fold {
+            is_single,
             value,
             key: chain.key.clone(),
             tag: image_tag(chain.meta, &**object),
@@ -207,19 +215,30 @@ impl Fold {
         let mut shard = core.shards[usize::from(self.value.shard)].write();
         let Some((number, handle)) = place_of(&mut shard, self.value) else { return Folded::Gone };
         let budget = part_len(core.log.segments.size());
+        let mut more_of_part = Vec::new();
+        let is_due = self.part.is_empty() || self.is_single;
+        let part = if self.part.is_empty() { &mut self.part } else { &mut more_of_part };
         match &mut self.image {
-            _ if !self.part.is_empty() || self.is_last => drop(shard),
+            _ if !is_due || self.is_last => drop(shard),
             Parts::Frozen(image) => {
                 drop(shard);
-                self.is_last = !image.write(&mut self.part, budget);
+                self.is_last = !image.write(part, budget);
             }
             Parts::Live(image) => {
                 let object = shard.spaces[number].chains.object(handle);
-                let more = object.map(|object| image.write(object, &mut self.part, budget));
+                let more = object.map(|object| image.write(object, part, budget));
                 let Some(Ok(more)) = more else { return Folded::Refused };
                 self.is_last = !more;
                 // The next step would otherwise come before commands that wait for the lock.
                 RwLockWriteGuard::unlock_fair(shard);
+            }
+        }
+        self.part.append(&mut more_of_part);
+        if self.is_single {
+            let outcome = if self.is_last { self.put(core) } else { Some(Folded::NotYet) };
+            match outcome {
+                Some(outcome) => return outcome,
+                None => self.is_single = false,
             }
         }
         if !self.part.is_empty() {
@@ -238,6 +257,31 @@ impl Fold {
             self.part.clear();
         }
         if self.is_last { self.end(core) } else { Folded::NotYet }
+    }
+
+    /// Writes the whole image as a `Put`. `None` if the value has changed since it was frozen.
+    fn put(&self, core: &Core) -> Option<Folded> {
+        let shard = &mut *core.shards[usize::from(self.value.shard)].write();
+        let Some((number, handle)) = place_of(shard, self.value) else { return Some(Folded::Gone) };
+        let Shard { spaces, live, .. } = shard;
+        let Space { chains, id, .. } = &mut spaces[number];
+        let chain = chains.get(handle).filter(|chain| chain.folding)?;
+        if chain.records.deltas().len() != self.folded {
+            return None;
+        }
+        let (key, value, expiry_ms) = (&*self.key, &*self.part, chain.meta.end_ms());
+        let write =
+            Write { kind: Kind::Put, space: *id, tag: self.tag, expiry_ms, key, lead: &[], value };
+        let (mut address, len) = (0, write.total_len());
+        match core.log.append(&[write], &epoch::pin(), |_, at| address = at) {
+            Ok(()) => {}
+            Err(WriteError::Busy) => return Some(Folded::Busy),
+            Err(_) => return Some(Folded::Refused),
+        }
+        chains.rebase(handle, Records::put(Member::new(address, len), value.len() as u64), live);
+        core.log.kick();
+        Counters::add(&core.log.counters.folds, 1);
+        Some(Folded::Done)
     }
 
     /// Writes the base, if the chain is still there and has not been given another one.

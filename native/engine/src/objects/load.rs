@@ -97,6 +97,9 @@ pub(super) fn read_window(core: &Core, load: &Load, number: u64) -> Vec<ColdRef>
 
 /// Decodes what has been read, and gives the object to its chain. False if there is more to read.
 pub(super) fn go_on(core: &Core, load: &Load) -> bool {
+    if load.is_abandoned() {
+        return true;
+    }
     core.trim_objects(load.len());
     let object = match load.unreadable().is_some() {
         // A panic of the codec must not end this thread, on which all commands depend.

@@ -1,14 +1,17 @@
 //! Reading pages. They never change, so this needs no lock, whichever shard they belong to.
 
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
 use super::keys::{self, PageKey};
 use crate::address::{Region, region};
+use crate::cloud::{RemoteFile, is_unavailable};
 use crate::core::Core;
 use crate::fetch::{ColdRef, Landing};
 use crate::index::Slot;
+use crate::missing::Part;
 use crate::paged::{PageError, PageId, PageSource};
 use crate::record::compressed::decompress;
 use crate::record::in_memory::RecordRef;
@@ -129,7 +132,7 @@ impl<'e> PageReader<'e> {
                 return Err(self.miss(shard, cold));
             }
             for address in cold.into_iter().map(Slot::address) {
-                if let Some(bytes) = self.load(address, &key) {
+                if let Some(bytes) = self.load(address, &key)? {
                     self.core.pages.suspects.lock().remove(&address);
                     self.loaded = Some(LoadedPage { id, bytes });
                     return Ok(());
@@ -142,6 +145,9 @@ impl<'e> PageReader<'e> {
     }
 
     fn miss(&mut self, shard: u16, cold: Vec<Slot>) -> PageError {
+        if cold.iter().any(|slot| self.core.is_unavailable(slot.address(), Part::Value)) {
+            return PageError::Unavailable;
+        }
         let suspects = self.core.pages.suspects.lock();
         if cold.iter().any(|slot| suspects.contains(&slot.address())) {
             // Fetching it again might never end. A reader that blocks finds out what is wrong.
@@ -152,25 +158,44 @@ impl<'e> PageReader<'e> {
     }
 
     /// The value of the record at `address`, if that is intact and has this key.
-    fn load(&self, address: u64, key: &PageKey) -> Option<Vec<u8>> {
-        let place = self.core.locate(address)?;
-        let mut head = [0; HEADER];
-        place.file.read_exact_at(&mut head, place.offset).ok()?;
-        let header = Header::decode(&head)?;
-        let start = HEADER + header.key_len as usize;
-        let len = start + header.value_len as usize;
-        if place.offset + len as u64 > place.end {
-            return None;
-        }
-        let mut bytes = vec![0; len];
-        place.file.read_exact_at(&mut bytes, place.offset).ok()?;
-        let view = View::read(&bytes, address).ok().filter(|view| view.key == key)?;
-        if view.header.kind == Kind::PutCompressed {
-            return decompress(view.value, MAX_VALUE).ok();
-        }
-        bytes.drain(..start);
-        Some(bytes)
+    fn load(&self, address: u64, key: &PageKey) -> Result<Option<Vec<u8>>, PageError> {
+        let Some(place) = self.core.locate(address) else { return Ok(None) };
+        let remote = self.core.cloud.as_ref().zip(RemoteFile::of(&*place.file));
+        let read = |len: usize| {
+            let mut bytes = vec![0; len];
+            let outcome = match remote {
+                Some((cloud, file)) => {
+                    cloud.read(self.core, file, &mut bytes, (place.offset, Instant::now()))
+                }
+                None => place.file.read_exact_at(&mut bytes, place.offset),
+            };
+            match outcome {
+                Err(error) if remote.is_some() && is_unavailable(&error) => {
+                    Err(PageError::Unavailable)
+                }
+                outcome => Ok(outcome.ok().map(|()| bytes)),
+            }
+        };
+        let header = match remote.and_then(|(_, file)| file.head(place.offset)) {
+            Some((header, _)) => Some(header),
+            None => read(HEADER)?.and_then(|head| Header::decode(head.first_chunk()?)),
+        };
+        let len = header.map(|it| HEADER + it.key_len as usize + it.value_len as usize);
+        let Some(len) = len.filter(|len| place.offset + *len as u64 <= place.end) else {
+            return Ok(None);
+        };
+        Ok(read(len)?.and_then(|bytes| value_of(bytes, address, key)))
     }
+}
+
+/// The value of the record in `bytes`, if that is intact and has this key.
+fn value_of(mut bytes: Vec<u8>, address: u64, key: &PageKey) -> Option<Vec<u8>> {
+    let view = View::read(&bytes, address).ok().filter(|view| view.key == key)?;
+    if view.header.kind == Kind::PutCompressed {
+        return decompress(view.value, MAX_VALUE).ok();
+    }
+    bytes.drain(..HEADER + view.key.len());
+    Some(bytes)
 }
 
 impl PageSource for PageReader<'_> {

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::io::Io;
-use crate::{Engine, Options};
+use crate::{Engine, Options, RemoteSegments};
 
 /// The files of a store at one position of its log. They are removed when this is dropped.
 pub struct TemporaryCopy {
     io: Arc<dyn Io>,
     dir: PathBuf,
     options: Options,
+    /// Keeps the objects of its stubs.
+    _remote: RemoteSegments,
 }
 
 impl Engine {
@@ -25,12 +27,13 @@ impl Engine {
         TemporaryCopy::remove(&*io, dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let awaited = if self.follows() { 0 } else { self.written() };
         let (_lock, mut backup) = (self.lock_for_backup()?, self.new_backup(dir, Vec::new()));
-        backup.is_temporary = true;
-        backup.run(awaited)?;
+        (backup.is_temporary, backup.links_remote) = (true, true);
+        let summary = backup.run(awaited)?;
         let mut options = Options::new(dir, Arc::clone(&io));
         // Only then can the checkpoint be used.
         options.shards = self.shards() as u16;
-        Ok(TemporaryCopy { io, dir: dir.to_owned(), options })
+        options.cloud = self.cloud();
+        Ok(TemporaryCopy { io, dir: dir.to_owned(), options, _remote: summary.remote })
     }
 }
 

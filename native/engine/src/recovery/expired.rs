@@ -3,6 +3,7 @@
 
 use super::state::State;
 use crate::address::lasting_record;
+use crate::cloud::RemoteFile;
 use crate::expiry_mark::Marks;
 use crate::index::{EXPIRY_UNIT_S, Slot};
 use crate::log::Segments;
@@ -50,6 +51,11 @@ fn has_expired(slot: Slot, marks: &Marks, segments: &Segments) -> bool {
 
 fn header_at(segments: &Segments, address: u64) -> Option<Header> {
     let place = segments.on_disk(address)?;
+    if let Some(remote) = RemoteFile::of(&*place.file) {
+        // The highest sequence is the one to which the fewest marks apply.
+        let sequence = segments.state(segments.number_of(address)?)?.summary?.max_sequence;
+        return remote.head(place.offset).map(|(header, _)| Header { sequence, ..header });
+    }
     let mut bytes = [0; HEADER];
     place.file.read_exact_at(&mut bytes, place.offset).ok()?;
     Header::decode(&bytes)

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use crate::address::{MERGED, Region};
+use crate::cloud::{RemoteFile, is_stub};
 use crate::error::OpenError;
 use crate::io::{File, Mapping, OpenMode, Unreadable};
 use crate::log::Files;
@@ -168,10 +169,27 @@ fn open_segment(
         offset,
         what: what.to_owned(),
     };
-    let file = files.sealed(number, None);
-    let len = file.len().map_err(OpenError::io("open", &path))?;
+    let mut file = files.sealed(number, None);
+    let mut len = file.len().map_err(OpenError::io("open", &path))?;
     let mut block = vec![0u8; len.min(BLOCK) as usize];
     file.read_exact_at(&mut block, 0).map_err(OpenError::reading(&path))?;
+    if is_stub(&block) {
+        let remote = RemoteFile::open(file, &block, files.cloud.as_ref());
+        let remote = remote.map_err(|what| corrupt(0, &what))?;
+        if files.cloud.is_none() {
+            return Err(OpenError::Config(format!(
+                "{} has segments in the cloud tier, under {}, but no bucket is set. Set \
+                 FERRICSTORE_CLOUD_TIER to that bucket. Without a local limit, they then come back \
+                 to this disk",
+                files.dir.display(),
+                remote.prefix(),
+            )));
+        }
+        file = Arc::new(remote);
+        len = file.len().map_err(OpenError::io("open", &path))?;
+        block.resize(BLOCK as usize, 0);
+        file.read_exact_at(&mut block, 0).map_err(OpenError::reading(&path))?;
+    }
     let header = SegmentHeader::decode(&block).map_err(|what| corrupt(0, &what))?;
     let ours = (header.log_id, header.shift) == (files.log_id, files.shift);
     let region = if start < MERGED { Region::Log } else { Region::Merged };

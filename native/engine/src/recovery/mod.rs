@@ -48,6 +48,8 @@ use state::{Finished, State};
 
 /// The part of the memory budget that a segment takes at most, as one in so many.
 const SEGMENT_PART: u64 = 16;
+/// The same for the cloud tier's local limit.
+const LOCAL_LIMIT_PART: u64 = 64;
 
 pub(crate) const LOCK_FILE: &str = "LOCK";
 pub(crate) const MANIFEST_FILE: &str = "STORE";
@@ -137,6 +139,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         core.notices.push(true, text);
     }
     let files = Arc::new(files);
+    core.cloud.as_ref().inspect(|cloud| cloud.attach(&core, &files));
     let mut start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);
     // They are sealed when their frames are durable.
     start.unsealed.retain(|number| !unfinished.contains(number));
@@ -185,7 +188,8 @@ impl Found {
 /// The store's files, without those that were left unfinished.
 fn open_files(options: &Options, manifest: &Manifest) -> Result<Files, OpenError> {
     let (io, dir) = (Arc::clone(&options.io), options.dir.clone());
-    let files = Files::new(io, dir, manifest.log_id, manifest.shift);
+    let mut files = Files::new(io, dir, manifest.log_id, manifest.shift);
+    files.cloud.clone_from(&options.cloud);
     files.remove_leftovers().map_err(OpenError::io("clean up in", &options.dir))?;
     Ok(files)
 }
@@ -391,6 +395,8 @@ fn segment_shift(options: &Options) -> u32 {
     let most = (options.max_memory / SEGMENT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2();
     let volume = options.io.volume(&options.dir);
     let most = volume.map_or(most, |volume| most.min(largest_segment(&volume).ilog2()));
+    let limit = options.cloud.as_ref().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
+    let most = most.min((limit / LOCAL_LIMIT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2());
     options.segment_size.trailing_zeros().min(most)
 }
 
@@ -450,7 +456,7 @@ fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenEr
 
 /// A number nobody can guess: the standard library seeds its hash maps from the system's random
 /// source.
-fn random_u64() -> u64 {
+pub(crate) fn random_u64() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
 

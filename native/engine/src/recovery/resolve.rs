@@ -4,6 +4,7 @@
 use std::io::Error;
 use std::path::Path;
 
+use crate::cloud::RemoteFile;
 use crate::error::OpenError;
 use crate::io::is_unreadable;
 use crate::log::Segments;
@@ -88,6 +89,11 @@ fn answer_part<'k>(
         let failed = |offset| move |error| Unread { address: first.address, offset, error };
         let missing = || Error::other("there is no segment at this address");
         let place = segments.on_disk(first.address).ok_or_else(missing).map_err(failed(0))?;
+        if let Some((_, key)) = RemoteFile::of(&*place.file).and_then(|it| it.head(place.offset)) {
+            yes.extend((key == key_of(first.winner)).then_some(*first));
+            questions = &questions[1..];
+            continue;
+        }
         let limit = first.address - place.offset + place.end;
         let mut end = end_of(first);
         let mut count = 1;

@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 
 use crate::address::{Region, region};
+use crate::cloud::RemoteFile;
 use crate::index::Slot;
 use crate::io::{BatchReader, Io, Read};
 use crate::log::Segments;
@@ -105,6 +106,14 @@ fn read_lengths(
     for batch in samples.chunks(reader.depth()) {
         for (sample, token) in batch.iter().zip(0..) {
             let Some(place) = segments.on_disk(sample.slot.address()) else { continue };
+            if let Some(remote) = RemoteFile::of(&*place.file) {
+                let state = segments.state(sample.slot.address() / segments.size());
+                if let Some(weight) = state.and_then(|it| it.summary).map(|it| it.bytes.max(1)) {
+                    let ratio = remote.raw_bytes() as f64 / weight as f64;
+                    found(*sample, (sample.slot.weight() as f64 * ratio) as u64);
+                }
+                continue;
+            }
             let left = place.file.len().unwrap_or(0).saturating_sub(place.offset);
             let len = PREFIX.min(left) as usize;
             let read = Read { file: place.file, offset: place.offset, len, cached: false, token };

@@ -25,6 +25,7 @@ pub(crate) use verify::{is_loss, verify_checkpoint, verify_segment};
 pub(crate) use worker::Worker;
 
 use crate::Lsn;
+use crate::cloud::RemoteFile;
 use crate::core::Core;
 use crate::engine::Engine;
 use crate::log::Files;
@@ -89,6 +90,8 @@ impl Core {
     /// Something could not be read at this address: its segment is verified at once.
     pub(crate) fn suspect(&self, address: Lsn) {
         if let Some(number) = self.log.segments.number_of(address) {
+            let file = self.log.segments.file(number);
+            file.as_deref().and_then(RemoteFile::of).inspect(|remote| remote.forget_cached());
             self.scrub.tell(|state| state.suspects.insert(number));
         }
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::Lsn;
 use crate::address::{MERGED, Region, is_in_log, position};
 use crate::checkpoint::{SectionReader, read_footer};
-use crate::io::{Descriptors, File, Io, Mapping, OpenMode, is_unreadable};
+use crate::io::{File, Io, OpenMode, is_unreadable, read_only_file};
 use crate::log::files::{CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, PREFIX, path_at};
 use crate::record::frame::BLOCK;
 use crate::record::hint::{Hint, LEN as HINT_HEADER};
@@ -166,10 +166,6 @@ impl Subject {
     }
 }
 
-fn read_only<T>() -> IoResult<T> {
-    Err(ErrorKind::Unsupported.into())
-}
-
 impl File for Subject {
     fn len(&self) -> IoResult<u64> {
         self.note(self.file.len())
@@ -180,33 +176,7 @@ impl File for Subject {
         self.note(paced.and_then(|()| self.file.read_uncached(buf, offset)))
     }
 
-    fn write_all_at(&self, _: &[u8], _: u64) -> IoResult<()> {
-        read_only()
-    }
-
-    fn write_durable(&self, _: &[u8], _: u64) -> IoResult<()> {
-        read_only()
-    }
-
-    fn sync_data(&self) -> IoResult<()> {
-        read_only()
-    }
-
-    fn fill_zero(&self, _: u64) -> IoResult<()> {
-        read_only()
-    }
-
-    fn allocate(&self, _: u64) -> IoResult<()> {
-        read_only()
-    }
-
-    fn map(&self, _: u64) -> IoResult<Mapping> {
-        read_only()
-    }
-
-    fn descriptors(&self) -> Option<Descriptors<'_>> {
-        None
-    }
+    read_only_file!();
 }
 
 /// The first address of the segment whose file this is, going by its name.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::progress::{MAX_REMEMBERED, Progress};
 use super::verify::{Corruption, Pace, Subject, VerifyError};
 use crate::clock::Clock;
+use crate::cloud::{RemoteFile, whole_file};
 use crate::core::Core;
 use crate::io::{File, OpenMode};
 use crate::log::{Files, SegmentState};
@@ -218,7 +219,7 @@ impl Worker {
 
     /// Verifies a segment, if it still exists, and records the result.
     fn check_segment(&self, number: u64, rate: u64, is_news: bool) -> Result<(), VerifyError> {
-        let outcome = self.verify_segment(number, rate);
+        let outcome = self.verify_segment(number, rate, !is_news);
         let is_gone = self.core.log.segments.state(number).is_none();
         match outcome {
             Ok(false) if !is_gone => {}
@@ -233,12 +234,33 @@ impl Worker {
     }
 
     /// False if it is not known yet where the segment's frames end.
-    fn verify_segment(&self, number: u64, rate: u64) -> Result<bool, VerifyError> {
+    fn verify_segment(
+        &self,
+        number: u64,
+        rate: u64,
+        is_suspect: bool,
+    ) -> Result<bool, VerifyError> {
         let (segments, log_id) = (&self.core.log.segments, self.files.log_id);
         let Some(state) = segments.state(number).filter(|it| it.has_file) else { return Ok(false) };
         let (start, covered) = (segments.start(number), self.size(state.span));
         let durable = self.core.log.durable();
-        let file = self.open(self.files.path_of(number), self.pace(rate, Some(number)))?;
+        let (path, pace) = (self.files.path_of(number), self.pace(rate, Some(number)));
+        // The cloud tier replaces files under this lock.
+        let layout = self.core.layout.lock();
+        let remote = segments.file(number).filter(|file| RemoteFile::of(&**file).is_some());
+        let file = match &remote {
+            Some(remote) => Subject::new(path, Ok(whole_file(Arc::clone(remote))), pace)?,
+            None => self.open(path, pace)?,
+        };
+        drop(layout);
+        if let Some(remote) = remote.as_deref().and_then(RemoteFile::of) {
+            self.verify_stub(number, remote)?;
+            // An object is downloaded only if there is a reason to doubt it.
+            if is_suspect || self.core.is_corrupt_at(start) {
+                file.frames(log_id, start, Some(start + remote.object_len()))?;
+            }
+            return Ok(true);
+        }
         file.header(log_id, start)?;
         let end = match state.summary {
             Some(summary) => Some(summary.end),
@@ -258,6 +280,18 @@ impl Worker {
             self.note_rewritten(&format!("the hint block of {} was corrupt", file.display()));
         }
         Ok(true)
+    }
+
+    /// Has a corrupt stub rebuilt from its object.
+    fn verify_stub(&self, number: u64, remote: &RemoteFile) -> IoResult<()> {
+        if let Some(cloud) = &self.core.cloud
+            && !remote.is_stub_intact()?
+        {
+            cloud.repair(number);
+            let file = self.files.path_of(number);
+            self.note_rewritten(&format!("the stub {} was corrupt", file.display()));
+        }
+        Ok(())
     }
 
     /// Verifies the manifest, the list of segments and the checkpoints.

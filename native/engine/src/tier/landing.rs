@@ -7,13 +7,15 @@ use std::time::Duration;
 use crossbeam_epoch as epoch;
 
 use crate::cache::{Candidate, Moved};
+use crate::cloud::{RemoteFile, is_unavailable};
 use crate::core::Core;
-use crate::fetch::{ColdRef, Destination, Extent, Landing, after_all};
+use crate::fetch::{ColdRef, Destination, Extent, Job, Landing, after_all};
 use crate::log::Place;
 use crate::missing::Missing;
 use crate::record::compressed::decompress;
 use crate::record::{Header, Kind, MAX_VALUE, View};
 use crate::shard::{Damage, Shard, Space};
+use crate::spaces::RESERVED;
 
 /// Tries to insert a record into a cache that has to make much room for it, or whose old memory is
 /// still being read. Then the record is fetched again when it is asked for again.
@@ -24,6 +26,8 @@ const PROMPT_TRIES: u32 = 8;
 /// machine: those behind it would else fetch in vain, again and again. The last tries take more memory.
 const PATIENT_TRIES: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(1);
+/// Beyond this bound on its length, a remote record's exact length is looked up before it is read.
+const LONG_REMOTE_RECORD: u32 = 64 << 10;
 
 impl Landing for Core {
     fn locate(&self, address: u64) -> Option<Place> {
@@ -38,7 +42,27 @@ impl Landing for Core {
         if cold.to == Destination::Name {
             return self.name_extent(cold);
         }
-        Some(Extent::of_record(self.locate(cold.address)?, cold.len))
+        let place = self.locate(cold.address)?;
+        if self.cloud.is_some() {
+            self.log.segments.count_read(cold.address);
+        }
+        let Some(remote) = RemoteFile::of(&*place.file) else {
+            return Some(Extent::of_record(place, cold.len));
+        };
+        let is_kept = cold.space == RESERVED;
+        let head = (is_kept || cold.len > LONG_REMOTE_RECORD).then(|| remote.head(place.offset));
+        let len = head.flatten().map_or(cold.len, |(header, _)| header.total_len() as u32);
+        let kept = is_kept.then(|| remote.place_of_kept(place.offset)).flatten();
+        let end = place.end.min(remote.object_len());
+        Some(Extent::of_record(kept.unwrap_or(Place { end, ..place }), len))
+    }
+
+    fn divert(&self, job: Job) -> Option<Job> {
+        match &self.cloud {
+            Some(cloud) if RemoteFile::of(&*job.file).is_some() => cloud.download(self, job),
+            _ => return Some(job),
+        }
+        None
     }
 
     fn land(&self, cold: &ColdRef, bytes: &[u8]) {
@@ -72,6 +96,9 @@ impl Landing for Core {
     }
 
     fn failed(&self, cold: &ColdRef, error: &Error) {
+        if self.note_if_unavailable(cold, error) {
+            return;
+        }
         if cold.to == Destination::Name {
             // A hint that cannot be read says nothing about the record.
             return self.land_name(cold, &[]);
@@ -113,6 +140,18 @@ impl Core {
             self.fetcher.fetch(records, one);
             self.objects.load(values, other);
         }
+    }
+
+    /// True if the error is one of the cloud tier, which says nothing about the record.
+    pub(super) fn note_if_unavailable(&self, cold: &ColdRef, error: &Error) -> bool {
+        let Some(cloud) = self.cloud.as_ref().filter(|_| is_unavailable(error)) else {
+            return false;
+        };
+        cloud.note_unavailable(cold.address, cold.to == Destination::Name);
+        if let Destination::Object(number) = cold.to {
+            self.objects.reading(number).inspect(|load| load.abandon());
+        }
+        true
     }
 
     /// Notes the record as damaged, if something still points to it.

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::landing::find;
+use crate::cloud::RemoteFile;
 use crate::core::{Core, HintState};
 use crate::fetch::{ColdRef, Extent, Landing};
 use crate::index::Slot;
@@ -58,10 +59,28 @@ impl Core {
 
     fn extent_in_hint(&self, address: u64) -> Option<Extent> {
         let Place { file, offset, end: hint_at } = self.log.segments.on_disk(address)?;
-        let range =
-            self.blocks_for_lookup(self.log.segments.number_of(address)?)?.range_of(offset)?;
-        let place = Place { file, offset: hint_at + range.start, end: hint_at + range.end };
-        Some(Extent { place, len: u32::try_from(range.end - range.start).ok()?, cached: true })
+        let (number, remote) = (self.log.segments.number_of(address)?, RemoteFile::of(&*file));
+        let blocks = match remote {
+            Some(remote) => self.blocks_of_stub(number, remote),
+            None => self.blocks_for_lookup(number),
+        };
+        let range = blocks?.range_of(offset)?;
+        let len = u32::try_from(range.end - range.start).ok()?;
+        let place = match remote {
+            Some(remote) => remote.place_in_hint(range),
+            None => Place { file, offset: hint_at + range.start, end: hint_at + range.end },
+        };
+        Some(Extent { place, len, cached: true })
+    }
+
+    /// The blocks of a remote segment's hint. However long that is, the record is farther away.
+    fn blocks_of_stub(&self, number: u64, remote: &RemoteFile) -> Option<Arc<HintBlocks>> {
+        let Some(blocks) = remote.hint_blocks() else {
+            self.cloud.as_ref().inspect(|cloud| cloud.repair(number));
+            return None;
+        };
+        self.naming.hints.lock().insert(number, HintState::Loaded(Arc::clone(&blocks)));
+        Some(blocks)
     }
 
     /// The blocks of a segment's hint, if they are loaded or quick to load.
@@ -118,12 +137,18 @@ impl Core {
         if found.is_some_and(|(header, key)| self.keep_name(cold, &header, key, true)) {
             return;
         }
+        // The segment may have become remote since the read began.
+        let place = self.locate(cold.address);
+        let head = place.and_then(|place| RemoteFile::of(&*place.file)?.head(place.offset));
+        if head.is_some_and(|(header, key)| self.keep_name(cold, &header, &key, true)) {
+            return;
+        }
         // Damage, or a very long key: rare enough to be read by itself.
         match self.read_record(cold).as_deref().map(|bytes| View::read(bytes, cold.address)) {
             Ok(Ok(view)) => _ = self.keep_name(cold, &view.header, view.key, false),
             Ok(Err(what)) => self.note_damaged(cold, what, false),
             // Nothing is wrong with the record; its command asks again.
-            Err(error) if lacks_descriptors(error) => {}
+            Err(error) if lacks_descriptors(error) || self.note_if_unavailable(cold, error) => {}
             Err(error) => self.note_damaged(cold, &error.to_string(), false),
         }
     }

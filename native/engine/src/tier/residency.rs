@@ -9,6 +9,7 @@ use crossbeam_epoch as epoch;
 
 use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
 use crate::address::is_in_log;
+use crate::cloud::RemoteFile;
 use crate::core::{Core, open_segment_window};
 use crate::io::is_unreadable;
 use crate::live::Share;
@@ -59,7 +60,7 @@ impl Core {
         }
         let left = self.memory.max().saturating_sub(index + open + OVERHEAD);
         let shares = self.shares(&sealed);
-        let read = sealed.iter().zip(&shares).filter(|(_, share)| is_read(share));
+        let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
         let stored = candidates.iter().map(|segment| segment.bytes).sum();
         uses.note(object_uses, self.chunks.hits() + fetched);
@@ -73,7 +74,8 @@ impl Core {
         let count = candidates.len();
         let Plan { warm, cache } = plan(left, candidates);
         let warm: HashSet<u64> = warm.into_iter().collect();
-        self.memory.all_fits.store(warm.len() == count, Ordering::Relaxed);
+        let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
+        self.memory.all_fits.store(all_fits, Ordering::Relaxed);
         self.put_out(&sealed, &warm);
         self.maintain_names();
         self.limit_cache(cache, stopping);
@@ -172,6 +174,10 @@ impl Core {
     /// that cannot be read the whole process.
     fn bytes_of(&self, segment: &SegmentState) -> std::io::Result<Memory> {
         let file = self.log.segments.file(segment.number).ok_or(ErrorKind::NotFound)?;
+        if RemoteFile::of(&*file).is_some() {
+            // It has left since it was chosen.
+            return Err(ErrorKind::NotFound.into());
+        }
         let range = u64::from(segment.span) * self.log.segments.size();
         let len = file.len()?.min(range);
         let buffer = Buffer::new(range as usize)?;

@@ -14,9 +14,10 @@ use crate::error::OpenError;
 /// # Errors
 /// The store is in use, there is none, or the directory cannot be read. Damage is no error.
 pub fn check(dir: &Path, settings: &mut Settings<'_>) -> Result<CheckReport, OpenError> {
-    let io = &settings.io;
+    let io = &settings.source();
     expect_store(&**io, dir)?;
     let _lock = lock(&**io, dir)?;
     let meter = Meter::new(&mut *settings.progress);
-    Ok(inspect(io, dir, settings.memory, settings.clock.now_ms(), &meter)?.report)
+    let report = inspect(io, dir, settings.memory, settings.clock.now_ms(), &meter)?.report;
+    settings.expect_no_outage().map(|()| report)
 }

@@ -17,6 +17,7 @@ use super::report::{CheckReport, Meaning};
 use super::segment::{Chain, Reader, Run, Seen, Visit, Walked, key_hash};
 use super::window::Window;
 use crate::chains::follow::Start;
+use crate::cloud::RemoteFile;
 use crate::error::OpenError;
 use crate::io::Io;
 use crate::log::files::LIST;
@@ -82,6 +83,12 @@ pub(super) fn inspect(
             verify_all(&**io, layout, &mut inspector.report).map_or(0, |newest| newest.end);
         inspector.segments(layout, meter);
         inspector.chains(layout, now_ms);
+        if let remote @ 1.. = inspector.report.totals.remote_segments {
+            inspector.report.note(format!(
+                "{remote} segments are in the cloud tier: their stubs were verified, and --bucket \
+                 downloads and verifies their values"
+            ));
+        }
     }
     let live = inspector.live_keys();
     let Inspector { mut report, seed, key_records, table, runs, spaces, .. } = inspector;
@@ -150,6 +157,10 @@ impl Inspector {
             true => self.report.totals.merged_segments += 1,
             false => self.report.totals.log_segments += 1,
         }
+        if let Some(remote) = segment.remote() {
+            self.stub(layout, segment, remote);
+            return Walked::default();
+        }
         let start = segment.start(layout.shift);
         let len = segment.file_len.min(segment.covered(layout.shift));
         let hint = self.hint(layout, segment);
@@ -190,6 +201,29 @@ impl Inspector {
             }
         }
         walked
+    }
+
+    /// Verifies the stub of a remote segment, and counts the records that it lists.
+    fn stub(&mut self, layout: &Layout, segment: &SegmentFile, remote: &RemoteFile) {
+        self.report.totals.remote_segments += 1;
+        let hint = remote.hint().filter(|_| remote.is_stub_intact().unwrap_or(false));
+        let Some(hint) = hint else {
+            let what = "the stub of this remote segment is damaged";
+            self.keys = None;
+            return self.report.damage(&segment.path, (0, 0), what, Meaning::Harmless);
+        };
+        self.report.totals.hints += 1;
+        self.compare_list(layout, segment, &hint.header.summary);
+        let (start, seed) = (segment.start(layout.shift), self.seed);
+        // The entries have just been verified.
+        let _ = hint.each(|entry| {
+            let hash = key_hash(seed, entry.header.space, entry.key);
+            let table = (entry.header.kind == Kind::Spaces).then(|| entry.value.to_vec());
+            self.count(
+                start + entry.offset,
+                &Seen { header: entry.header, checksum: 0, hash, table },
+            );
+        });
     }
 
     /// An intact hint knows how many records there were.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::report::{CheckReport, Meaning};
 use crate::address::{MERGED, Region};
+use crate::cloud::{NEW_CACHE, NEW_STUB, OWNERSHIP_FILES, RemoteFile, is_stub};
 use crate::error::OpenError;
 use crate::io::{File, Io, OpenFiles, OpenMode};
 use crate::log::files::{self, merged_path, segment_path};
@@ -17,7 +18,9 @@ use crate::record::segments_file::{Listed, SegmentsFile};
 use crate::recovery::{LOCK_FILE, MANIFEST_FILE, NEW_MANIFEST_FILE};
 
 /// Files that are being made, or wait to be used, and mean nothing.
-const MEANINGLESS: [&str; 7] = [
+const MEANINGLESS: [&str; 9] = [
+    NEW_STUB,
+    NEW_CACHE,
     files::SPARE,
     files::UNFINISHED,
     files::NEW_SEGMENT,
@@ -47,6 +50,11 @@ impl SegmentFile {
     pub(super) fn start(&self, shift: u32) -> u64 {
         let position = self.id << shift;
         if self.merged { MERGED | position } else { position }
+    }
+
+    /// The segment, if it is remote and the bucket is not being read.
+    pub(super) fn remote(&self) -> Option<&RemoteFile> {
+        RemoteFile::of(&*self.file)
     }
 
     /// First id behind it.
@@ -124,6 +132,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
         } else if name != LOCK_FILE
             && name != crate::replica::OWNER_FILE
             && name != crate::history::TIMELINE_FILE
+            && !OWNERSHIP_FILES.contains(&name.as_str())
             && name != crate::scrub::PROGRESS_FILE
             && !name.starts_with(crate::log::reserve::RESERVE_PREFIX)
         {
@@ -336,8 +345,8 @@ fn open_segment(
     merged: bool,
     report: &mut CheckReport,
 ) -> Option<SegmentFile> {
-    let file = open.file(path, None);
-    let file_len = match file.len() {
+    let mut file = open.file(path, None);
+    let mut file_len = match file.len() {
         Ok(len) => len,
         Err(error) => {
             let what = format!("it cannot be opened: {error}");
@@ -348,6 +357,12 @@ fn open_segment(
     };
     let mut block = vec![0; file_len.min(BLOCK) as usize];
     let header = match file.read_exact_at(&mut block, 0) {
+        Ok(()) if is_stub(&block) => RemoteFile::open(Arc::clone(&file), &block, None).map(|it| {
+            let header = it.segment_header();
+            file_len = it.len().unwrap_or(file_len);
+            file = Arc::new(it);
+            header
+        }),
         Ok(()) => SegmentHeader::decode(&block),
         Err(error) => Err(format!("the segment header cannot be read: {error}")),
     };

@@ -20,6 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::clock::{Clock, SystemClock};
+use crate::cloud::CloudTier;
 use crate::error::OpenError;
 use crate::io::{Io, LockGuard};
 use crate::recovery::LOCK_FILE;
@@ -43,6 +44,8 @@ pub struct Settings<'s> {
     pub clock: Arc<dyn Clock>,
     /// Names of files that are no part of a store and yet go with it, to a salvaged one too.
     pub companions: &'static [&'static str],
+    /// With a bucket, remote segments are downloaded and read like any other.
+    pub cloud: Option<Arc<CloudTier>>,
 }
 
 impl<'s> Settings<'s> {
@@ -54,6 +57,23 @@ impl<'s> Settings<'s> {
             progress: Box::new(|_| {}),
             clock: Arc::new(SystemClock),
             companions: &[],
+            cloud: None,
+        }
+    }
+
+    /// The disk as the store is read from it.
+    fn source(&self) -> Arc<dyn Io> {
+        let io = Arc::clone(&self.io);
+        self.cloud.as_ref().map_or_else(|| Arc::clone(&self.io), |tier| tier.view(io))
+    }
+
+    /// What could not be downloaded must not pass for damaged.
+    fn expect_no_outage(&self) -> Result<(), OpenError> {
+        match self.cloud.as_ref().and_then(|tier| tier.read_failure()) {
+            Some(cause) => {
+                Err(OpenError::Config(format!("the cloud tier is unavailable: {cause}")))
+            }
+            None => Ok(()),
         }
     }
 }

@@ -58,6 +58,8 @@ pub struct Totals {
     pub log_segments: u64,
     /// Merged segments.
     pub merged_segments: u64,
+    /// Of these, remote ones whose values were not read.
+    pub remote_segments: u64,
     /// Hint blocks.
     pub hints: u64,
     /// Checkpoints.

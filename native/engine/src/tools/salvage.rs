@@ -54,15 +54,24 @@ pub fn salvage(
     expect_store(&*io, dir)?;
     let _lock = lock(&*io, dir)?;
     let target = Target::prepare(Arc::clone(&io), out)?;
+    let source = settings.source();
     let meter = Meter::new(&mut *settings.progress);
-    let mut inspection = inspect(&io, dir, settings.memory, settings.clock.now_ms(), &meter)?;
+    let mut inspection = inspect(&source, dir, settings.memory, settings.clock.now_ms(), &meter)?;
     let Some(layout) = inspection.layout.take() else {
         let what =
             format!("{}: cannot determine which store these segments belong to", dir.display());
         return Err(OpenError::Config(what));
     };
     let mut report = SalvageReport::default();
-    let copied = copy(&inspection, &layout, &target, settings, &mut report);
+    let copied = match inspection.report.totals.remote_segments {
+        0 => settings.expect_no_outage(),
+        remote => Err(OpenError::Config(format!(
+            "{remote} segments of {} are in the cloud tier; name its bucket with --bucket",
+            dir.display()
+        ))),
+    };
+    let copied = copied.and_then(|()| copy(&inspection, &layout, &target, settings, &mut report));
+    let copied = copied.and_then(|()| settings.expect_no_outage());
     let copied = copied.and_then(|()| target.add(dir, settings.companions));
     let outcome = copied.and_then(|()| target.complete());
     if outcome.is_err() {

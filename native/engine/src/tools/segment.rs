@@ -470,7 +470,7 @@ impl<'f> Reader<'f> {
                     visit(at, &seen);
                     at += seen.header.total_len();
                 }
-                Err(_) => at += ALIGN,
+                Err(_) => at = self.window.skip_failed(at + ALIGN),
             }
         }
     }

@@ -49,6 +49,7 @@ pub fn stat(dir: &Path, settings: &mut Settings<'_>) -> Result<StatReport, OpenE
 fn add_segment(layout: &Layout, segment: &SegmentFile, report: &mut StatReport) {
     let totals = &mut report.totals;
     totals.bytes += segment.file_len;
+    totals.remote_segments += u64::from(segment.remote().is_some());
     match segment.merged {
         true => totals.merged_segments += 1,
         false => totals.log_segments += 1,

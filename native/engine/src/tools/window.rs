@@ -1,6 +1,7 @@
 //! A file read through a small buffer.
 
 use std::io::{Error, ErrorKind};
+use std::ops::Range;
 
 use crate::io::File;
 
@@ -34,12 +35,19 @@ pub(super) struct Window<'f> {
     len: u64,
     buffer: Vec<u8>,
     at: u64,
+    /// The last small piece that could not be read.
+    failed: Range<u64>,
 }
 
 impl<'f> Window<'f> {
     /// The first `len` bytes of `file`.
     pub(super) fn new(file: &'f dyn File, len: u64) -> Window<'f> {
-        Window { file, len, buffer: Vec::new(), at: 0 }
+        Window { file, len, buffer: Vec::new(), at: 0, failed: 0..0 }
+    }
+
+    /// `offset`, or the end of the piece around it if reading that has just failed.
+    pub(super) fn skip_failed(&self, offset: u64) -> u64 {
+        if self.failed.contains(&offset) { self.failed.end } else { offset }
     }
 
     /// Where the readable part ends.
@@ -103,6 +111,7 @@ impl<'f> Window<'f> {
         let small = left.min(SMALL - offset % SMALL);
         self.load(offset, left.min(PIECE))
             .or_else(|_| self.load(offset, small))
+            .inspect_err(|_| self.failed = offset..offset + small)
             .map_err(|error| Unreadable { offset, error })
     }
 

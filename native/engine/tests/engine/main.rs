@@ -10,6 +10,7 @@ mod chains;
 mod checkpoint;
 mod clock;
 mod closing;
+mod cloud;
 mod commit;
 mod concurrency;
 mod crash;

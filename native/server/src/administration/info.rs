@@ -392,6 +392,19 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     tiers(text, &stats);
     space(text, &stats);
     ctx.caller.server.archive_info().iter().for_each(|(name, value)| text.field(name, value));
+    cloud_tier(text, &stats);
+}
+
+fn cloud_tier(text: &mut Text, stats: &Stats) {
+    text.field("cloud_tier_state", stats.cloud.as_ref().map_or("off", |cloud| cloud.state));
+    let Some(cloud) = &stats.cloud else { return };
+    text.field("cloud_tier_location", cloud.location.replace(['\r', '\n'], " "));
+    if let Some(error) = &cloud.error {
+        text.field("cloud_tier_error", error.replace(['\r', '\n'], " "));
+    }
+    for (name, number) in cloud.numbers() {
+        text.line(format_args!("cloud_tier_{name}:{number}"));
+    }
 }
 
 /// Memory and what is read past it.

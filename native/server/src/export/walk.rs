@@ -87,6 +87,9 @@ impl Source {
                 ReadError::Damaged => {
                     format!("{key} is damaged on disk: delete it, or export a salvaged store")
                 }
+                ReadError::Unavailable => {
+                    format!("{key} is in the cloud tier, which is unavailable")
+                }
                 other => format!("cannot read {key}: {other:?}"),
             })
         })?;

@@ -225,7 +225,7 @@ impl<'h> Applier<'h> {
                     self.store.show(&self.position);
                 }
                 Err(Failure::Cancelled) => return Err(End::Cancelled),
-                Err(Failure::Full) => self.wait_for_space()?,
+                Err(Failure::Temporary(why)) => self.wait_out(why)?,
                 // What comes before the failure is applied, and then the failing unit by itself.
                 Err(Failure::Command { at, .. }) if end - first > 1 => {
                     let failed = at.map(|at| units.partition_point(|unit| unit.end <= at));
@@ -244,15 +244,14 @@ impl<'h> Applier<'h> {
         Ok(())
     }
 
-    fn wait_for_space(&mut self) -> Result<(), End> {
-        const FULL: &str = "the disk is full";
+    fn wait_out(&mut self, why: &str) -> Result<(), End> {
         let connection = self.store.connection().filter(|it| !it.is_draining());
         if self.position.link != Link::Waiting {
-            log::warn!("migration: {FULL}; waiting for space");
-            (self.position.link, self.position.error) = (Link::Waiting, FULL.into());
+            log::warn!("migration: {why}; waiting");
+            (self.position.link, self.position.error) = (Link::Waiting, why.into());
             self.store.show(&self.position);
         }
-        connection.ok_or_else(|| End::Broken(FULL.into()))?;
+        connection.ok_or_else(|| End::Broken(why.into()))?;
         std::thread::sleep(10 * RETRY_INTERVAL);
         Ok(())
     }
@@ -322,7 +321,8 @@ pub(crate) struct Work {
 
 enum Failure {
     Cancelled,
-    Full,
+    /// It ends by itself.
+    Temporary(&'static str),
     /// `at` is the number of the command, if one is to blame.
     Command {
         at: Option<usize>,
@@ -358,7 +358,10 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
             ctx.caller.session.source_work = Some(work);
             return Err(Fault::Rerun(rerun));
         }
-        Err(Fault::Full) => Err(Failure::Full),
+        Err(Fault::Full) => Err(Failure::Temporary("the disk is full")),
+        Err(Fault::Ended(why)) if why.starts_with("TRYAGAIN") => {
+            Err(Failure::Temporary("the cloud tier is unavailable"))
+        }
         Err(Fault::Failed | Fault::Blocked(_)) => Err(Failure::Cancelled),
         Err(Fault::Error(why)) => failed(why.as_bytes()),
         Err(Fault::Ended(why)) => failed(why.as_bytes()),

@@ -1,6 +1,7 @@
 //! `doctor`: checks the machine and the settings that a server would use here.
 
 mod archive;
+mod cloud_tier;
 mod disk;
 mod env_file;
 mod finding;
@@ -65,12 +66,16 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     let server = Server::find(&env, !arguments.is_empty()).map_err(start::refused)?;
     let migration = server.as_ref().and_then(|server| migration::examine(&server.settings()?));
     let running = server.as_ref().and_then(Server::settings);
+    let is_running = server.is_some();
     let env = running::choose(env, server, is_complete, findings);
+    let running_env = is_running.then(|| env.clone());
     let (settings, effective) = start::examine(env, &notes, findings)?;
     let read = Os::read_system_file;
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     findings.extend(disk::examine(data, settings.get("io").text(), &read));
+    findings.extend(cloud_tier::examine(&settings, data));
+    findings.extend(running_env.and_then(|env| cloud_tier::usage(&env, &settings)));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
     findings.extend(settings::examine(&settings, effective, cores));
     findings.extend(archive::examine(&settings, running.as_ref()));

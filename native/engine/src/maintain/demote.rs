@@ -1,0 +1,76 @@
+//! Compaction's part in the cloud tier: it turns the coldest segments of the log into merged ones,
+//! which can leave, and removes retired segments before they take much of the local limit.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Worker;
+use crate::disk::Budget;
+use crate::merge::{Effort, Goal, Planned};
+
+/// The least time between two checkpoints that only release remote segments.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
+/// A checkpoint up to this size is taken for any remote garbage.
+const CHEAP_CHECKPOINT: u64 = 64 << 20;
+
+/// What the cloud tier needs of a step of compaction.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Demand {
+    pub is_over_limit: bool,
+    pub wants_release: bool,
+    to_demote: u64,
+}
+
+impl Worker {
+    pub(super) fn cloud_demand(&self, budget: &Budget) -> Demand {
+        let core = &*self.shared.core;
+        let Some(cloud) = &core.cloud else { return Demand::default() };
+        let placement = cloud.placement(core, budget);
+        cloud.is_over_limit.store(placement.excess > 0, Ordering::Relaxed);
+        Demand {
+            is_over_limit: placement.excess > 0,
+            wants_release: placement.wants_release() || self.has_remote_garbage(),
+            // During an outage the copies could not leave.
+            to_demote: if cloud.can_upload() { placement.to_demote() } else { 0 },
+        }
+    }
+
+    /// Whether retired remote segments are worth the checkpoint that lets their objects go.
+    fn has_remote_garbage(&self) -> bool {
+        let (bytes, age) = (self.merger.retired_remote_bytes(), self.taken_at.elapsed());
+        bytes > 0
+            && age > RELEASE_INTERVAL
+            && (age > self.checkpoint_interval
+                || self.checkpoint_size() <= bytes.max(CHEAP_CHECKPOINT))
+    }
+
+    pub(super) fn plan_demotion(
+        &mut self,
+        demand: Demand,
+        budget: &Budget,
+        costly: &BTreeSet<u64>,
+    ) -> Planned {
+        if demand.to_demote == 0 {
+            return Planned::Nothing;
+        }
+        let effort = Effort::Demote(demand.to_demote);
+        self.merger.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
+    }
+
+    /// Tells the cloud tier what compaction has retired, and whether it `is_compacting`.
+    pub(super) fn inform_cloud(&self, is_compacting: bool) {
+        let Some(cloud) = &self.shared.core.cloud else { return };
+        *cloud.retired.lock() = self.merger.all_retired().to_vec();
+        let checkpoints = self.checkpointer.stored_bytes().iter().sum();
+        cloud.checkpoint_bytes.store(checkpoints, Ordering::Relaxed);
+        cloud.is_compacting.store(is_compacting, Ordering::Relaxed);
+        cloud.wake();
+    }
+
+    /// Whether uploads are about to free local space.
+    pub(super) fn expects_uploads(&self) -> bool {
+        let core = &*self.shared.core;
+        core.cloud.as_ref().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
+    }
+}

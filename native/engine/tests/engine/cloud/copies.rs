@@ -1,0 +1,153 @@
+//! Backups, snapshots, tools, and copies of the data directory.
+
+use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::{BackupDone, BackupSummary, ReadOnlyStore, Verifier, tools};
+
+use super::*;
+
+fn backup(start: impl FnOnce(BackupDone)) -> Result<BackupSummary, String> {
+    let (sender, receiver) = channel();
+    start(Box::new(move |outcome| sender.send(outcome).expect("sent")));
+    receiver.recv().expect("called")
+}
+
+fn open_plain(node: &Node, dir: &str) -> Arc<Engine> {
+    Engine::open(Options { dir: dir.into(), cloud: None, ..node.options(0) }).expect("open")
+}
+
+#[test]
+fn a_backup_is_complete_or_fails() {
+    let (node, model) = Node::with_remote(20, 60);
+    let engine = node.open(TINY);
+    backup(|done| engine.backup(Path::new("/backup"), Vec::new(), done)).expect("a backup");
+    node.bucket.set_outage(true);
+    let error = backup(|done| engine.backup(Path::new("/other"), Vec::new(), done));
+    assert!(error.is_err_and(|error| error.contains("outage")));
+    assert!(node.io.list(Path::new("/other")).is_err());
+    verify(&open_plain(&node, "/backup"), &model);
+}
+
+#[test]
+fn a_snapshot_keeps_its_objects_and_can_be_received_into_another_tier() {
+    let (node, model) = Node::with_remote(21, 60);
+    let engine = node.open(TINY);
+    let (from, objects) = (Path::new("/snapshot"), node.objects());
+    let summary = backup(|done| engine.backup_committed(from, done)).expect("a snapshot");
+    flush(&engine);
+    eventually("the segments are gone", || {
+        node.clock.set(node.clock.now_ms() + LONG_MS);
+        cloud(&engine).remote_segments == 0
+    });
+    assert_eq!(node.objects(), objects);
+
+    let view = summary.remote.view(Arc::new(node.io.clone()));
+    let verifier = Verifier::open(Arc::clone(&view), from, summary.position).expect("open");
+    let receiver = Node::new(22);
+    let options = receiver.options(TINY);
+    let (tier, mut leases) = (options.cloud.clone().expect("a tier"), Vec::new());
+    receiver.io.create_dir(&options.dir).expect("created");
+    let mut paths = view.list(from).expect("listed");
+    paths.sort();
+    for path in paths {
+        let mut bytes = vec![0; verifier.verify(&path).expect("intact") as usize];
+        let file = view.open(&path, OpenMode::Read).expect("open");
+        file.read_exact_at(&mut bytes, 0).expect("read");
+        let to = options.dir.join(path.file_name().expect("a name"));
+        let copy = receiver.io.open(&to, OpenMode::Create).expect("created");
+        copy.write_durable(&bytes, 0).expect("written");
+        leases.extend(tier.offload(&to).expect("offloaded"));
+    }
+    assert_eq!(leases.len(), objects.len());
+    verify(&Engine::open(options).expect("open"), &model);
+    drop((summary, view, verifier));
+    node.await_objects(|| 0);
+}
+
+#[test]
+fn tools_download_only_when_they_are_given_the_bucket() {
+    let (node, model) = Node::with_remote(23, 60);
+    let (dir, out) = (Path::new("/store"), Path::new("/salvaged"));
+    let settings = |with_bucket: bool| tools::Settings {
+        cloud: with_bucket.then(|| CloudTier::new(node.cloud(0))),
+        clock: node.clock.clone(),
+        ..tools::Settings::new(Arc::new(node.io.clone()))
+    };
+    let before = node.bucket.stats();
+    let report = tools::check(dir, &mut settings(false)).expect("checked");
+    assert!(report.is_intact() && report.others.is_empty(), "{report:?}");
+    assert_eq!(report.live_keys, Some(60));
+    assert_eq!(report.totals.remote_segments, node.objects().len() as u64);
+    assert!(tools::salvage(dir, out, &mut settings(false)).is_err());
+    assert_eq!(node.bucket.stats(), before);
+
+    node.bucket.set_outage(true);
+    assert!(tools::check(dir, &mut settings(true)).is_err());
+    assert!(tools::salvage(dir, out, &mut settings(true)).is_err());
+    node.bucket.set_outage(false);
+    tools::salvage(dir, out, &mut settings(true)).expect("salvaged");
+    let options = Options { dir: out.into(), cloud: None, ..node.options(0) };
+    verify(&Engine::open(options).expect("open"), &model);
+    assert!(node.bucket.tamper(&node.objects()[0], |bytes| bytes[5000] ^= 1));
+    assert!(!tools::check(dir, &mut settings(true)).expect("checked").is_intact());
+}
+
+#[test]
+fn a_copy_of_the_directory_that_is_flushed_costs_the_original_nothing() {
+    let (node, model) = Node::with_remote(24, 60);
+    let original = node.open(TINY);
+    eventually("it has claimed", || cloud(&original).state == "ok");
+    let (prefix, count) = (cloud(&original).location, node.objects().len() as u64);
+    let other = Node::of(node.io.snapshot(), node.bucket.new_client());
+    // The original may place its hold, but gets no further before the copy wants to delete.
+    node.bucket.set_outage(true);
+    let copy = other.open(TINY);
+    flush(&copy);
+    eventually("the copy has garbage", || cloud(&copy).garbage_objects == count);
+    node.io.disk_full_after(node.io.used() + 300);
+    node.bucket.set_outage(false);
+    eventually("a hold", || node.bucket.names().iter().any(|name| name.contains("/holds/")));
+    eventually("the copy respects it", || {
+        other.clock.set(other.clock.now_ms() + LONG_MS);
+        cloud(&copy).holds == 1 || cloud(&original).foreign_segments == 0
+    });
+    node.io.disk_full_after(u64::MAX);
+    eventually("the original has its own objects", || {
+        let stats = cloud(&original);
+        stats.state == "ok" && stats.location != prefix && stats.foreign_segments == 0
+    });
+    eventually("each deletes its garbage", || {
+        [&node, &other].iter().for_each(|it| it.clock.set(it.clock.now_ms() + LONG_MS));
+        node.objects().len() as u64 == count
+    });
+    verify(&original, &model);
+}
+
+#[test]
+fn exports_and_archive_snapshots_read_remote_segments() {
+    let (node, model) = Node::with_remote(26, 60);
+    let engine = node.open(TINY);
+    let copy = engine.temporary_copy(Path::new("/copy")).expect("copied");
+    let Options { route, spaces, .. } = node.options(0);
+    let store = ReadOnlyStore::open(Options { route, spaces, ..copy.options() });
+    let mut found = Model::new();
+    let visited = store.expect("open").for_each(0, NOW, &mut |name, entry, _| {
+        found.insert(name.to_vec(), entry.value.to_vec());
+        std::ops::ControlFlow::Continue(())
+    });
+    assert!(visited.is_ok() && found == model);
+
+    let (snapshot, other) = (engine.snapshot().expect("a snapshot"), Node::new(0));
+    let write_file = |name: &str, bytes: &[u8]| {
+        let path = Path::new("/store").join(name);
+        let file = other.io.open(&path, OpenMode::Create);
+        file.expect("created").write_all_at(bytes, 0).expect("written");
+    };
+    other.io.create_dir(Path::new("/store")).expect("created");
+    for file in &snapshot.files {
+        let mut bytes = vec![0; file.verify().expect("intact") as usize];
+        file.read(&mut bytes, 0).expect("read");
+        write_file(file.name(), &bytes);
+    }
+    write_file("STORE", &snapshot.manifest);
+    verify(&Engine::open(Options { cloud: None, ..other.options(0) }).expect("open"), &model);
+}

@@ -1,0 +1,54 @@
+//! The cloud tier's options and metrics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_bucket::{Location, S3Options};
+use ferric_engine::{CloudOptions, CloudStats, CloudTier, Options};
+use rustler::NifMap;
+
+/// The store option `:cloud_tier`.
+#[derive(NifMap)]
+#[rustler(decode)]
+pub(crate) struct CloudTierTerm {
+    location: String,
+    local_limit: u64,
+    timeout: u64,
+    delete_delay: u64,
+}
+
+impl CloudTierTerm {
+    /// The tier of the store whose data directory is `engine.dir`.
+    pub(crate) fn open(&self, engine: &Options, s3: &S3Options) -> Result<Arc<CloudTier>, String> {
+        let location =
+            Location::parse(&self.location).map_err(|why| format!("cloud tier: {why}"))?;
+        let dir = std::path::absolute(&engine.dir).unwrap_or_else(|_| engine.dir.clone());
+        if self.local_limit > 0
+            && matches!(&location, Location::Directory(path) if path.starts_with(&dir))
+        {
+            return Err("the cloud tier cannot be inside the data directory".into());
+        }
+        let bucket = location.open(s3).map_err(|error| format!("cloud tier: {error}"))?;
+        Ok(CloudTier::new(CloudOptions {
+            location: location.to_string(),
+            local_limit: self.local_limit,
+            timeout: Duration::from_millis(self.timeout),
+            delete_delay: Duration::from_secs(self.delete_delay),
+            ..CloudOptions::new(bucket, Arc::clone(&engine.io), &engine.dir)
+        }))
+    }
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+pub(crate) struct CloudTierMetrics {
+    state: &'static str,
+    /// By their names in INFO, without the prefix.
+    numbers: Vec<(&'static str, u64)>,
+}
+
+impl CloudTierMetrics {
+    pub(crate) fn of(stats: &CloudStats) -> CloudTierMetrics {
+        CloudTierMetrics { state: stats.state, numbers: stats.numbers().into() }
+    }
+}

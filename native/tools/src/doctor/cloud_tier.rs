@@ -1,0 +1,87 @@
+//! Whether the cloud tier's bucket works, and what the running server has asked of it.
+
+use std::path::Path;
+use std::time::Instant;
+
+use ferric_config::{Environment, Settings};
+
+use super::finding::Finding;
+use crate::show::size;
+use crate::{health, variables};
+
+const SUBJECT: &str = "cloud tier";
+const PREFIX: &str = "ferricstore_cloud_tier_";
+/// Misses per second from which their requests cost about ten dollars a month on AWS.
+const COSTLY_MISSES: f64 = 10.0;
+
+pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
+    let limit = settings.get("cloud-tier-local-limit").integer::<u64>().unwrap_or(0);
+    let was_used = data.join("TIER").exists();
+    let location = match settings.cloud_tier() {
+        Ok(Some(location)) if limit > 0 || was_used => location,
+        Ok(None) if was_used => {
+            let finding = Finding::new(SUBJECT, "this store has used one, and no bucket is set");
+            return vec![finding.advise("If it has remote segments, set FERRICSTORE_CLOUD_TIER.")];
+        }
+        _ => return Vec::new(),
+    };
+    let began = Instant::now();
+    let probed = settings.s3_options().and_then(|s3| {
+        let bucket = location.open(&s3);
+        bucket.and_then(|bucket| ferric_bucket::probe(&*bucket)).map_err(|error| error.to_string())
+    });
+    let limit =
+        if limit > 0 { format!("a local limit of {}", size(limit)) } else { "no limit".into() };
+    vec![match probed {
+        Ok(()) => {
+            let ms = began.elapsed().as_millis();
+            Finding::new(SUBJECT, format!("{limit}; three requests to {location} took {ms} ms"))
+        }
+        Err(error) => Finding::new(SUBJECT, format!("{location} cannot be used: {error}"))
+            .problem("Remote values answer TRYAGAIN, and the disk fills. Check the bucket."),
+    }]
+}
+
+/// From the metrics of the running server, if it serves them and has a tier.
+pub(super) fn usage(env: &Environment, settings: &Settings) -> Option<Finding> {
+    let port = settings.get("health-port").integer().filter(|port| *port > 0)?;
+    let host = variables::own_host(env, &["health-bind", "bind"]).ok()?;
+    describe(&health::ask(&host, port, "/metrics").ok()?)
+}
+
+fn describe(metrics: &str) -> Option<Finding> {
+    let value = |name: &str| -> Option<f64> {
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    };
+    let of_tier = |name: &str| value(&format!("{PREFIX}{name}"));
+    let (remote, misses) = (size(of_tier("remote_bytes")? as u64), of_tier("misses_total")?);
+    let (gets, puts) = (of_tier("get_requests_total")?, of_tier("put_requests_total")?);
+    let found = format!("{remote} remote; {misses} misses, {gets} GET and {puts} PUT requests");
+    let finding = Finding::new("cloud tier use", found);
+    if of_tier("healthy")? == 0.0 {
+        return Some(finding.problem("The server cannot use it: see cloud_tier_error in INFO."));
+    }
+    let is_costly = misses / value("ferricstore_uptime_seconds")?.max(60.0) > COSTLY_MISSES;
+    Some(finding.advise_if(is_costly, "Each miss is a billed request. Raise the local limit."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Verdict;
+    use super::*;
+
+    #[test]
+    fn frequent_misses_and_outages_are_pointed_out() {
+        let verdict = |misses: u64, healthy: u8| {
+            let lines = format!(
+                "ferricstore_uptime_seconds 100.5\n{PREFIX}healthy {healthy}\n\
+                 {PREFIX}remote_bytes 9\n{PREFIX}misses_total {misses}\n\
+                 {PREFIX}get_requests_total 3\n{PREFIX}put_requests_total 2\n"
+            );
+            describe(&lines).map(|finding| finding.verdict)
+        };
+        let verdicts = [verdict(50, 1), verdict(5000, 1), verdict(50, 0)];
+        assert_eq!(verdicts, [Verdict::Good, Verdict::Advice, Verdict::Problem].map(Some));
+        assert!(describe("ferricstore_uptime_seconds 1").is_none());
+    }
+}

@@ -1,0 +1,289 @@
+"""The program behind `scripts/check cloud-tier` and `scripts/bench cloud-tier`.
+
+It starts the release itself, with the bucket that the environment names.
+"""
+
+import argparse
+import hashlib
+import os
+import random
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+MIB = 1 << 20
+NOISE = random.Random(1).randbytes(4 * MIB)
+DEADLINE_S = 180
+
+parser = argparse.ArgumentParser()
+parser.add_argument("mode", choices=["check", "bench"])
+for option in ("program", "work", "data-dir", "control-group"):
+    parser.add_argument("--" + option)
+for option in ("port", "health-port", "data", "limit", "value"):
+    parser.add_argument("--" + option, type=int)
+args = parser.parse_args()
+KEYS = args.data * MIB // args.value
+
+
+class Error(str):
+    """An error reply."""
+
+
+class Client:
+    def __init__(self):
+        self.socket = socket.create_connection(("127.0.0.1", args.port), timeout=DEADLINE_S)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.replies = self.socket.makefile("rb", MIB)
+
+    def pipeline(self, commands):
+        parts = []
+        for command in commands:
+            parts.append(b"*%d\r\n" % len(command))
+            for word in command:
+                word = word if isinstance(word, bytes) else str(word).encode()
+                parts += (b"$%d\r\n" % len(word), word, b"\r\n")
+        self.socket.sendall(b"".join(parts))
+        return [self.reply() for _ in commands]
+
+    def __call__(self, *command):
+        return self.pipeline([command])[0]
+
+    def reply(self):
+        line = self.replies.readline()
+        kind, rest = line[:1], line[1:-2]
+        if not line:
+            raise ConnectionError("the server has closed the connection")
+        if kind in b"+-":
+            return rest.decode() if kind == b"+" else Error(rest.decode())
+        if kind == b":" or rest == b"-1":
+            return int(rest) if kind == b":" else None
+        if kind == b"$":
+            return self.replies.read(int(rest) + 2)[:-2]
+        return [self.reply() for _ in range(int(rest))]
+
+    def info(self):
+        lines = self("INFO", "ferricstore").decode().splitlines()
+        fields = (line.split(":", 1) for line in lines if ":" in line)
+        return {k.removeprefix("cloud_tier_"): int(v) if v.isdigit() else v for k, v in fields}
+
+
+def expect(what, found, wanted):
+    if found != wanted:
+        sys.exit(f"{what}: expected {wanted!r:.200}, found {found!r:.200}")
+
+
+def wait_until(what, is_reached):
+    deadline = time.monotonic() + DEADLINE_S
+    while not is_reached():
+        if time.monotonic() > deadline:
+            sys.exit(f"timed out waiting until {what}")
+        time.sleep(0.05)
+
+
+class Server:
+    process = None
+
+    def environment(self, **settings):
+        settings = {
+            "data_dir": args.data_dir,
+            "bind": "127.0.0.1",
+            "port": args.port,
+            "health_port": args.health_port,
+            "cloud_tier": "s3://test/store",
+            "cloud_tier_local_limit": f"{args.limit}mb",
+            **({"max_memory": "16mb", "cloud_tier_delete_delay": 1} if args.mode == "check" else {}),
+            **settings,
+        }
+        variables = {f"FERRICSTORE_{k.upper()}": str(v) for k, v in settings.items() if v != ""}
+        return {**os.environ, **variables, "RELEASE_TMP": f"{args.work}/tmp"}
+
+    def start(self, **settings):
+        command = [args.program, "start"]
+        if args.control_group:
+            join = f'echo $$ >"{args.control_group}/cgroup.procs" && exec "$@"'
+            command = ["sh", "-c", join, "sh", *command]
+        with open(f"{args.work}/log", "ab") as log:
+            environment = self.environment(**settings)
+            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+        wait_until("the server answers", self.answers)
+        return Client()
+
+    def answers(self):
+        expect("the server's exit status", self.process.poll(), None)
+        try:
+            return isinstance(Client()("DBSIZE"), int)
+        except OSError:
+            return False
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def tool(self, *words):
+        command = [args.program, *words]
+        done = subprocess.run(command, env=self.environment(), capture_output=True, check=False)
+        return done.returncode, (done.stdout + done.stderr).decode()
+
+
+def value(number, size=args.value):
+    """Incompressible, and different for each number."""
+    tag = hashlib.md5(b"%d" % number).digest()
+    start = int.from_bytes(tag[:4], "little") % (len(NOISE) - size)
+    return tag + NOISE[start : start + size - len(tag)]
+
+
+def batches(numbers):
+    size = max(1, min(256, 2 * MIB // args.value))
+    return (numbers[first : first + size] for first in range(0, len(numbers), size))
+
+
+def load(client, numbers):
+    for batch in batches(numbers):
+        expect("SET", set(client.pipeline([("SET", f"k{n}", value(n)) for n in batch])), {"OK"})
+
+
+def verify(client, numbers):
+    for batch in batches(numbers):
+        for number, found in zip(batch, client.pipeline([("GET", f"k{n}") for n in batch])):
+            expect(f"GET k{number}", found, value(number))
+
+
+def collections():
+    """Commands that write one large value of each kind, and one that reads it."""
+    items = [value(number, 1000) for number in range(3000)]
+    return [
+        ([("HSET", "hash", n, item) for n, item in enumerate(items[:300])], ("HGET", "hash", 7)),
+        ([("SADD", "set", item) for item in items[:100]], ("SISMEMBER", "set", items[7])),
+        ([("ZADD", "zset", n, it) for n, it in enumerate(items[:100])], ("ZRANGE", "zset", 0, -1)),
+        ([("RPUSH", "list", item) for item in items], ("LRANGE", "list", 0, -1)),
+        (
+            [("XADD", "stream", n + 1, "f", item) for n, item in enumerate(items)],
+            ("XRANGE", "stream", "-", "+"),
+        ),
+        ([("JSON.SET", "json", "$", '{"a":[1,2]}')], ("JSON.GET", "json")),
+    ]
+
+
+def check_outage(client, reads):
+    def refused(what, reply):
+        expect(what, isinstance(reply, Error) and reply.split()[0], "TRYAGAIN")
+
+    for command in (("GET", "k1"), ("MGET", "k2", "local"), *reads):
+        refused(command[0], client(*command))
+    transaction = [("MULTI",), ("SET", "partial", 1), ("GET", "k3"), ("EXEC",)]
+    refused("EXEC", client.pipeline(transaction)[-1])
+    script = "redis.call('SET', KEYS[1], 1) return redis.pcall('GET', KEYS[2])"
+    refused("EVAL", client("EVAL", script, 2, "partial", "k4"))
+    refused("BLPOP", client("BLPOP", "list", 1))
+    expect("what they have written", client("EXISTS", "partial"), 0)
+    expect("FCALL", client("FCALL", "seven", 0), 7)
+    local = [("EXISTS", "k5"), ("TYPE", "hash"), ("TTL", "k6"), ("DEL", "k7"), ("SET", "k7", value(7))]
+    expect("commands without values", client.pipeline(local), [1, "hash", -1, 1, "OK"])
+    expect("KEYS", len(client("KEYS", "k*")), KEYS)
+    expect("a local value", client("GET", "local"), b"here")
+    expect("damaged keys", client.info()["damaged_keys"], 0)
+
+
+def check(server):
+    client = server.start()
+    library = "#!lua name=l\nredis.register_function('seven', function() return 7 end)"
+    expect("FUNCTION LOAD", client("FUNCTION", "LOAD", library), b"l")
+    for writes, _ in collections():
+        expect("errors", [it for it in client.pipeline(writes) if isinstance(it, Error)], [])
+    reads = [read for _, read in collections()]
+    contents = client.pipeline(reads)
+    load(client, range(KEYS))
+    wait_until("the limit holds", lambda: client.info()["local_bytes"] <= args.limit * MIB)
+    expect("SET", client("SET", "local", "here"), "OK")
+    print(f"loaded {args.data} MiB; {client.info()['remote_bytes'] // MIB} MiB are remote")
+
+    server.kill()
+    minio = int(os.environ["MINIO_PID"])
+    os.kill(minio, signal.SIGSTOP)
+    try:
+        client = server.start(cloud_tier_timeout=300)
+        check_outage(client, reads)
+    finally:
+        os.kill(minio, signal.SIGCONT)
+    wait_until("the outage ends", lambda: client("GET", "k1") == value(1))
+    print("a restart during an outage served local keys and refused remote values")
+
+    server.kill()
+    expect("check", server.tool("check", "--bucket", "s3://test/store", args.data_dir)[0], 0)
+    client = server.start(cloud_tier_timeout=60_000)
+    verify(client, range(KEYS))
+    expect("collections", client.pipeline(reads), contents)
+    expect("doctor names the misses", " misses, " in server.tool("doctor")[1], True)
+    expect("the backup", client("FERRICSTORE.BACKUP", f"{args.work}/backup"), "OK")
+    for batch in batches(range(KEYS // 8, KEYS)):
+        client("DEL", *(f"k{number}" for number in batch))
+
+    server.kill()
+    client = server.start(cloud_tier_local_limit=0, cloud_tier_timeout=60_000)
+    wait_until("the bucket is empty", lambda: client.info()["state"] == "off")
+    for data_dir, keys in ((args.data_dir, KEYS // 8), (f"{args.work}/backup", KEYS)):
+        server.kill()
+        client = server.start(cloud_tier="", cloud_tier_local_limit="", data_dir=data_dir)
+        verify(client, range(keys))
+        expect("collections", client.pipeline(reads), contents)
+    print("the store that came back and its backup are complete without the bucket")
+
+
+def hot_rate(client, keys):
+    """GETs per second of a few keys, from redis-benchmark: this program would be the limit."""
+    names = [b"hot:%012d" % number for number in range(keys)]
+    expect("hot keys", None in client.pipeline([("GET", name) for name in names]), False)
+    command = f"redis-benchmark -p {args.port} -n 300000 -P 16 -r {keys} --csv GET hot:__rand_int__"
+    runs = (subprocess.check_output(command.split(), text=True) for _ in range(3))
+    return sorted(float(run.splitlines()[-1].split(",")[1].strip('"')) for run in runs)[1]
+
+
+def bench(server):
+    client, hot = server.start(), 1000
+    client.pipeline([("SET", b"hot:%012d" % n, value(n, 100)) for n in range(hot)])
+    usual = hot_rate(client, hot)
+    began = time.monotonic()
+    load(client, range(KEYS))
+    seconds, loaded = time.monotonic() - began, client.info()
+    # After a crash the hot keys have to come from the bucket.
+    server.kill()
+    client = server.start()
+    tiered, sample = hot_rate(client, hot), random.Random(2).sample(range(KEYS), min(KEYS, 5500))
+    latencies = []
+    for number in sample[:500]:
+        misses, began = client.info()["misses"], time.monotonic()
+        verify(client, [number])
+        elapsed = time.monotonic() - began
+        latencies += [elapsed * 1000] * (client.info()["misses"] > misses)
+    began = time.monotonic()
+    verify(client, sample)
+    rate = len(sample) / (time.monotonic() - began)
+    expect("DBSIZE", client("DBSIZE"), KEYS + hot)
+    expect("refused writes", loaded["disk_refused_writes"], 0)
+    read, latencies = client.info(), sorted(latencies) or [0]
+    percentile = lambda part: latencies[int(len(latencies) * part)]
+    rows = {
+        "Data": f"{args.data} MiB in values of {args.value} bytes",
+        "Local / remote": f"{read['local_bytes'] // MIB} / {read['remote_bytes'] // MIB} MiB",
+        "Load": f"{args.data / seconds:.0f} MiB/s, {loaded['put_requests']} PUTs",
+        "Hot GETs, without / with remote data": f"{usual:,.0f} / {tiered:,.0f} per second",
+        "Miss, median / 99th percentile": f"{percentile(0.5):.1f} / {percentile(0.99):.1f} ms",
+        "Random reads, all verified": f"{len(sample)} at {rate:,.0f} per second",
+        "Misses / GET requests": f"{read['misses']} / {read['get_requests']}",
+    }
+    print("| Measure | Result |\n|---|---|")
+    print("\n".join(f"| {name} | {result} |" for name, result in rows.items()))
+
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+the_server = Server()
+try:
+    (check if args.mode == "check" else bench)(the_server)
+except BaseException:
+    subprocess.run(["tail", "-n", "20", f"{args.work}/log"], stdout=sys.stderr, check=False)
+    raise
+finally:
+    the_server.kill()
