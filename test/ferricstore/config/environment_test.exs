@@ -70,13 +70,13 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :lz4,
              merge_rate: 134_217_728,
              scrub_interval: 86_400,
-             cloud_tier: nil,
              s3: [
                addressing: :auto,
                encryption: :bucket,
                instance_credentials: false,
                region: "us-east-1"
              ],
+             cloud_tier: nil,
              password: nil,
              acl_file: nil,
              disabled_commands: [],
@@ -90,6 +90,12 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"bind", Enum.map_join(everywhere(), " ", &:inet.ntoa/1)},
                {"once-max-ids", "1000000"},
                {"feed-retention", "1073741824"},
+               {"archive-retention", "604800"},
+               {"archive-interval-ms", "1000"},
+               {"archive-snapshot-interval", "86400"},
+               {"archive-max-backlog", "8589934592"},
+               {"archive-shutdown-timeout", "5"},
+               {"archive-restore", "no"},
                {"page-size", "0"},
                {"maxmemory", "0"},
                {"maxmemory-policy", "noeviction"},
@@ -98,7 +104,8 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"redis-cluster-tls", "no"},
                {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
-               {"sentinel-masters", "mymaster"}
+               {"sentinel-masters", "mymaster"},
+               {"tls-replication", "no"}
              ]
            ]
 
@@ -182,13 +189,13 @@ defmodule FerricStore.Config.EnvironmentTest do
              compression: :zstd,
              merge_rate: 5_000_000,
              scrub_interval: 3600,
-             cloud_tier: nil,
              s3: [
                addressing: :auto,
                encryption: :bucket,
                instance_credentials: false,
                region: "eu-west-1"
              ],
+             cloud_tier: nil,
              password: "secret word",
              acl_file: "/run/users.acl",
              disabled_commands: ["keys", "config|set"],
@@ -202,6 +209,12 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"bind", "127.0.0.1 ::1"},
                {"once-max-ids", "1000000"},
                {"feed-retention", "1073741824"},
+               {"archive-retention", "604800"},
+               {"archive-interval-ms", "1000"},
+               {"archive-snapshot-interval", "86400"},
+               {"archive-max-backlog", "8589934592"},
+               {"archive-shutdown-timeout", "5"},
+               {"archive-restore", "no"},
                {"page-size", "0"},
                {"maxmemory", "1073741824"},
                {"maxmemory-policy", "allkeys-lfu"},
@@ -210,7 +223,8 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"redis-cluster-tls", "no"},
                {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
-               {"sentinel-masters", "mymaster"}
+               {"sentinel-masters", "mymaster"},
+               {"tls-replication", "no"}
              ]
            ]
 
