@@ -141,7 +141,13 @@ mod tests {
             ("get", Some(" key")),
             ("GET k", None),
             ("hset \"a b\" ", Some("field value [field value ...]")),
-            ("set nx v ex 5 ", Some("[NX|XX] [GET]")),
+            (
+                "set nx v ex 5 ",
+                Some(
+                    "[NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] \
+                     [GET]",
+                ),
+            ),
             ("config get ", Some("parameter [parameter ...]")),
             ("nosuch ", None),
             ("", None),
