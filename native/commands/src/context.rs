@@ -36,6 +36,11 @@ pub trait Caller {
     /// send.
     fn is_replaying(&self) -> bool;
 
+    /// Whether the commands are those that the source of a live migration has sent.
+    fn is_source(&self) -> bool {
+        false
+    }
+
     /// Whether the user may run a command with these words and read any key besides.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;
 }

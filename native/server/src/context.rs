@@ -63,6 +63,10 @@ impl Caller for Invocation<'_> {
         self.session.is_replaying()
     }
 
+    fn is_source(&self) -> bool {
+        self.session.is_source
+    }
+
     fn reads_all_keys(&self, args: Args<'_>) -> bool {
         self.server.reads_all_keys(self.session, args)
     }

@@ -384,7 +384,10 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
         nested(ctx, entry, &words)?;
         let error = match ctx.reply.as_slice() {
             // This is how a stream that is loaded in pieces would lose a pending entry.
-            b"*0\r\n" if work.position.link == Link::Syncing && entry.full_name == "xclaim" => {
+            b"*0\r\n" | b":0\r\n"
+                if work.position.link == Link::Syncing
+                    && matches!(entry.full_name.as_str(), "xclaim" | "xnack") =>
+            {
                 Some(&b"a pending entry has been deleted; acknowledge it at the source"[..])
             }
             reply => reply.strip_prefix(b"-"),

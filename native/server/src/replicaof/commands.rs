@@ -127,7 +127,9 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     if !is_complete && !is_forced && position.link != Link::Stopped {
         return Err(INCOMPLETE);
     }
-    if position.data == Data::Copy && !is_forced {
+    // It may have stopped while this command was waiting, which the job then reports.
+    let is_running = position.link != Link::Stopped || ctx.caller.session.job().is_some();
+    if position.data == Data::Copy && is_running && !is_forced {
         ctx.caller.job(|_, done| server.migration().drain(done))?;
     }
     let limit = server.config().eviction().limit();

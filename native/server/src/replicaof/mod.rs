@@ -43,7 +43,7 @@ use crate::server::Server;
 use crate::session::Session;
 use apply::Applier;
 use connection::Connection;
-use records::{Link, Records};
+use records::{Link, Position, Records};
 
 /// The reply to a client's write.
 pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
@@ -122,7 +122,7 @@ impl State {
         view.records = records;
     }
 
-    /// Stops receiving, and calls `done` once everything received so far is applied.
+    /// Stops receiving, and calls `done` once everything received so far is applied, or cannot be.
     fn drain(&self, done: Done) {
         let mut view = self.view.lock();
         match &view.connection {
@@ -137,12 +137,19 @@ impl State {
         }
     }
 
-    fn forget_connection(&self) {
+    /// `obstacle` says why some of what was received has not been applied.
+    fn forget_connection(&self, obstacle: Option<String>) {
         let mut view = self.view.lock();
         view.connection = None;
         let waiting = std::mem::take(&mut view.waiting);
         drop(view);
-        waiting.into_iter().for_each(|done| done(Ok(())));
+        let outcome = obstacle.map_or(Ok(()), |why| {
+            Err(format!(
+                "not all of the source's writes are applied: {why}; FERRICSTORE.FOLLOW STOP FORCE \
+                 takes over without them"
+            ))
+        });
+        waiting.into_iter().for_each(|done| done(outcome.clone()));
     }
 
     /// Waits for `delay`, or until a command has changed the records that had this ID.
@@ -207,10 +214,15 @@ fn attempt(mut applier: Applier<'_>, state: &State) -> bool {
     let end = catch_unwind(AssertUnwindSafe(|| follow(&mut applier, state)));
     let end = end.unwrap_or_else(|_| End::stopped("internal error"));
     let may_hurry = end == End::Cancelled || applier.position().link == Link::Streaming;
+    let obstacle = match (&end, applier.position()) {
+        (End::Stopped { message, .. }, _) => Some(message.clone()),
+        (End::Broken(why), Position { link: Link::Waiting, .. }) => Some(why.clone()),
+        _ => None,
+    };
     if state.view.lock().waiting.is_empty() || matches!(end, End::Stopped { .. }) {
         applier.record_end(end);
     }
-    state.forget_connection();
+    state.forget_connection(obstacle);
     may_hurry
 }
 

@@ -26,7 +26,7 @@ use crate::server::Server;
 /// Larger values are written in pieces, which bounds their memory and the time they hold locks.
 const MAX_WHOLE: usize = 8 << 20;
 /// Commands cannot recreate all of a stream's consumer groups, so more streams are kept whole.
-const MAX_WHOLE_STREAM: usize = 64 << 20;
+const MAX_WHOLE_STREAM: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 /// Bytes of function libraries, as for FUNCTION LOAD.
 const MAX_LIBRARY_BYTES: usize = 256 << 20;
 const MARK_BYTES: usize = 40;

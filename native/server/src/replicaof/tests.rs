@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
 use ferric_rdb::encode::Writer;
+use ferric_rdb::payload;
 use ferric_resp::{Decoder, Limits, Step};
 
 use super::Hooks;
@@ -73,6 +74,10 @@ impl Rig {
 
     /// Runs commands, separated by commas, in a new session, and returns the last reply.
     fn run(&self, commands: &str) -> String {
+        String::from_utf8_lossy(&self.reply(commands)).into_owned()
+    }
+
+    fn reply(&self, commands: &str) -> Vec<u8> {
         let mut session = self.server.connect(local_peer(7)).expect("accepted");
         let mut out = Vec::new();
         for command in commands.split(", ") {
@@ -85,7 +90,7 @@ impl Rig {
             });
             until(|| self.server.engine().is_durable(wait).then_some(()));
         }
-        String::from_utf8_lossy(&out).into_owned()
+        out
     }
 
     fn until(&self, is_reached: impl Fn(&Position) -> bool) -> Position {
@@ -488,4 +493,93 @@ fn a_full_disk_delays_commands_and_loses_none() {
     source.commit("PING");
     assert_eq!(rig.run("STRLEN k"), format!(":{}\r\n", 6 << 20));
     assert_eq!(rig.until(|_| true).link, Link::Streaming);
+}
+
+#[test]
+fn a_takeover_does_not_silently_drop_writes_that_wait_for_disk_space() {
+    let (rig, mut source) = Rig::following(&[]);
+    rig.disk.set_quota(rig.disk.used());
+    let command = format!("APPEND k {}", "x".repeat(1 << 20));
+    (0..6).for_each(|_| _ = source.send(&command));
+    rig.until(|it| it.link == Link::Waiting);
+    let refused = rig.run("REPLICAOF NO ONE");
+    assert!(refused.starts_with("-ERR not all") && refused.contains("disk is full"), "{refused}");
+    rig.disk.set_quota(1 << 40);
+    assert!(rig.server.engine().has_source());
+    until(|| (rig.run("FERRICSTORE.FOLLOW STOP FORCE") == OK).then_some(()));
+    assert!(!rig.server.engine().has_source());
+}
+
+#[test]
+fn a_retry_that_only_the_source_remembers_adds_no_entry() {
+    let (rig, mut source) = Rig::following(&[]);
+    rig.run("CONFIG SET stream-idmp-maxsize 1");
+    source.commit("XADD s IDMP p a 1-0 f v, XADD s IDMP p b 2-0 f v, XADD s IDMP p a * f v");
+    assert_eq!(rig.run("XLEN s"), ":2\r\n");
+    source.commit("XADD s 3-0 f v");
+    assert_eq!(rig.run("XLEN s"), ":3\r\n");
+}
+
+/// Redis 8 caps the count at the number of entries, but passes the command on as it was given.
+#[test]
+fn a_group_that_has_read_more_than_was_added_does_not_stop_the_migration() {
+    let (rig, mut source) = Rig::following(&[]);
+    source.commit("XADD s 1-0 f v, XGROUP CREATE s g 0 ENTRIESREAD 50, XSETID s 1-0");
+    let claim = "XCLAIM s g c 0 1-0 TIME 5 RETRYCOUNT 1 FORCE JUSTID LASTID 0-0";
+    source.commit(&format!("MULTI, {claim}, XGROUP SETID s g 1-0 ENTRIESREAD 1, EXEC"));
+    assert!(rig.run("XINFO GROUPS s").ends_with("entries-read\r\n:1\r\n$3\r\nlag\r\n:0\r\n"));
+}
+
+/// A server with the stream `s`, which these commands have changed, and a snapshot in which it is
+/// large enough to be loaded in pieces.
+fn large_stream(commands: &str) -> (Rig, Vec<u8>) {
+    let (rig, mut random) = (Rig::new(), fastrand::Rng::with_seed(1));
+    let text: String = (0..4000).map(|_| random.alphanumeric()).collect();
+    rig.run(&format!("XADD s 1-0 f {text}, XADD s 2-0 f v, XADD s 3-0 f v, {commands}"));
+    let dump = rig.reply("DUMP s");
+    let start = dump.iter().position(|byte| *byte == b'\n').expect("a length") + 1;
+    let value = payload::verify(&dump[start..dump.len() - 2]).expect("a payload");
+    let snapshot = snapshot([("s".to_owned(), value.to_vec())]);
+    (rig, snapshot)
+}
+
+#[test]
+fn a_stream_in_pieces_keeps_its_idempotence_and_its_groups() {
+    // Records expire by the time in their entry's ID, so these never do.
+    const FUTURE: u64 = 1 << 50;
+    let (original, snapshot) = large_stream(&format!(
+        "XGROUP CREATE s ahead 0 ENTRIESREAD 50, XGROUP CREATE s g 0, \
+         XREADGROUP GROUP g c STREAMS s >, XNACK s g FAIL IDS 1 2-0, \
+         XCFGSET s IDMP-DURATION 500 IDMP-MAXSIZE 2, XADD s {FUTURE}-0 f v, \
+         XADD s IDMP p a * f v, XADD s IDMP p b * f v, XADD s IDMP p c * f v, \
+         XADD s IDMP q a * f v, XADD s IDMP p c * f v, XDEL s {FUTURE}-2"
+    ));
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let mut source = rig.full_sync(ID, &snapshot);
+    source.commit("PING");
+    assert!(rig.run("INFO commandstats").contains("cmdstat_xcfgset"), "it was loaded whole");
+    assert!(original.run("XINFO STREAM s").contains("iids-duplicates\r\n:1\r\n"));
+    for read in ["XINFO STREAM s", "XINFO GROUPS s", "XPENDING s g"] {
+        assert_eq!(rig.run(read), original.run(read), "{read}");
+    }
+    assert_eq!(rig.run("REPLICAOF NO ONE"), OK);
+    for (token, seq) in [("p b", 2), ("p c", 3), ("q a", 4), ("p a", 5)] {
+        let id = rig.run(&format!("XADD s IDMP {token} * f v"));
+        assert!(id.ends_with(&format!("{FUTURE}-{seq}\r\n")), "{token}: {id}");
+    }
+}
+
+#[test]
+fn a_stream_in_pieces_does_not_silently_lose_a_deleted_pending_entry() {
+    for (change, name) in [("PING", "XCLAIM"), ("XNACK s g FAIL IDS 1 2-0", "XNACK")] {
+        let (_, snapshot) = large_stream(&format!(
+            "XGROUP CREATE s g 0, XREADGROUP GROUP g c STREAMS s >, {change}, XDEL s 2-0"
+        ));
+        let rig = Rig::new();
+        rig.follow("REPLICAOF", "");
+        let _source = rig.full_sync(ID, &snapshot);
+        let ended = rig.until(|it| matches!(it.link, Link::Stopped | Link::Streaming));
+        assert_eq!(ended.blocked_by, name, "{ended:?}");
+    }
 }

@@ -45,6 +45,7 @@ struct Options<'a> {
     references: Option<References>,
     token: Option<Token<'a>>,
     is_replaying: bool,
+    is_from_source: bool,
     no_mkstream: bool,
     wanted: Wanted,
     /// Where the fields begin.
@@ -58,6 +59,7 @@ impl<'a> Options<'a> {
             references: None,
             token: None,
             is_replaying: ctx.caller.is_replaying(),
+            is_from_source: ctx.caller.is_source(),
             no_mkstream: false,
             wanted: Wanted::Any,
             fields: 0,
@@ -280,9 +282,11 @@ impl Addition<'_> {
         };
         let stream = view.to_stream()?;
         let known = stream.idempotence();
-        // A logged entry with an ID was added, whatever is remembered here.
+        // A logged entry with an ID was added, whatever is remembered here. A source sends one
+        // without an ID only for a retry, and its settings may keep more records than ours.
+        let forgotten = self.options.is_from_source.then_some(view.state().last);
         if let Some(known) = known.filter(|_| self.options.wanted == Wanted::Any)
-            && let Some(id) = self.recorder.find(known, producer, name)
+            && let Some(id) = self.recorder.find(known, producer, name).or(forgotten)
         {
             let mut delta = Delta::default();
             delta.count_records(known.added, known.duplicates.wrapping_add(1));
