@@ -1,8 +1,10 @@
-//! The thread that moves segments to the bucket and back, one at a time.
+//! The thread that moves segments to the bucket and back.
 
 use std::collections::HashMap;
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::{Builder, scope};
 use std::time::{Duration, Instant};
 
 use ferric_bucket::Error as BucketError;
@@ -35,6 +37,16 @@ const MAX_FAILURES: u32 = 5;
 const HEAT_HALF_LIFE: Duration = Duration::from_secs(60);
 /// How long a segment whose object is missing or corrupt is left alone.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(600);
+
+/// Uploads at a time. Each has its segment in memory, so no other is added once they take one part
+/// in so many of the memory budget.
+const MAX_UPLOADS: usize = 4;
+const UPLOAD_MEMORY_PART: u64 = 8;
+
+/// Whether a transfer should be given up.
+fn is_cancelled(core: &Core, cloud: &Cloud) -> bool {
+    core.stopped.load(Ordering::Relaxed) || !cloud.is_available()
+}
 
 /// Tells writers, also after a panic, not to wait for this thread any more.
 struct Ended<'c>(&'c Cloud);
@@ -107,13 +119,21 @@ impl Mover<'_> {
     /// Does the most urgent piece of work. False if there is none.
     fn step(&mut self, owner: u64) -> Result<bool, Failure> {
         let (core, cloud) = (self.core, self.cloud);
-        let is_cancelled =
-            || core.stopped.load(Ordering::Relaxed) || cloud.tier.client.outage().is_some();
+        let is_cancelled = || is_cancelled(core, cloud);
         let session = cloud.tier.client.session(&is_cancelled);
         let budget = self.disk.budget();
         let placement = cloud.placement(core, &budget);
-        let moved = self.move_one(session, owner, &placement, &budget);
-        drop(placement);
+        let uploads = placement.next_uploads(core.memory.max() / UPLOAD_MEMORY_PART);
+        let uploads: Vec<Candidate> = uploads.take(MAX_UPLOADS).cloned().collect();
+        let moved = if uploads.is_empty() {
+            let moved = self.move_remote(session, owner, &placement, &budget);
+            drop(placement);
+            moved
+        } else {
+            // Its open files would keep the space of the segments that compaction removes.
+            drop(placement);
+            self.offload_all(owner, uploads).map(|()| true)
+        };
         // Each goes on if the other fails: a bucket that is full needs the deletions.
         let collected = self.collector.step(core, &cloud.tier, session, owner);
         match (moved?, collected) {
@@ -122,18 +142,14 @@ impl Mover<'_> {
         }
     }
 
-    fn move_one(
+    /// Brings back, repairs or adopts one remote segment. False if none needs it.
+    fn move_remote(
         &mut self,
         session: Session<'_>,
         owner: u64,
         placement: &Placement,
         budget: &Budget,
     ) -> Result<bool, Failure> {
-        let begin = || self.cloud.is_transferring.store(true, Ordering::Relaxed);
-        if let Some(segment) = placement.next_upload() {
-            begin();
-            return self.offload(session, owner, segment).map(|()| true);
-        }
         let repairs = self.cloud.repairs.lock().clone();
         let hottest_first = placement.remote.iter().rev();
         for segment in hottest_first.filter(|it| !self.corrupt.contains_key(&it.state.number)) {
@@ -144,7 +160,7 @@ impl Mover<'_> {
             if !needs_repair && !returns && remote.header.object.owner == owner {
                 continue;
             }
-            begin();
+            self.cloud.is_transferring.store(true, Ordering::Relaxed);
             let outcome = match (returns, needs_repair) {
                 (true, _) => self.bring_back(segment, remote),
                 (false, true) => self.rebuild_stub(segment, remote),
@@ -173,15 +189,42 @@ impl Mover<'_> {
             || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))
     }
 
-    fn offload(
+    /// Uploads segments concurrently and makes them remote. Fails only if all of them do: the
+    /// others are chosen again.
+    fn offload_all(&self, owner: u64, segments: Vec<Candidate>) -> Result<(), Failure> {
+        let (core, cloud) = (self.core, self.cloud);
+        cloud.is_transferring.store(true, Ordering::Relaxed);
+        let upload = |segment: Candidate| {
+            let is_cancelled = || is_cancelled(core, cloud);
+            let session = cloud.tier.client.session(&is_cancelled);
+            let uploaded = cloud.tier.upload(session, owner, &*segment.file);
+            (segment, uploaded)
+        };
+        scope(|scope| {
+            let mut threads = Vec::new();
+            for segment in segments {
+                let builder = Builder::new().name("ferric-upload".into());
+                threads.push(builder.spawn_scoped(scope, move || upload(segment)));
+            }
+            let outcomes = threads.into_iter().map(|thread| {
+                let (segment, uploaded) = thread?.join().unwrap_or_else(|it| resume_unwind(it));
+                self.finish_upload(&segment, uploaded)?;
+                drop(segment);
+                self.disk.refresh();
+                Ok(())
+            });
+            outcomes.reduce(Result::or).unwrap_or(Ok(()))
+        })
+    }
+
+    fn finish_upload(
         &self,
-        session: Session<'_>,
-        owner: u64,
         segment: &Candidate,
+        uploaded: Result<(Lease, Contents), Failure>,
     ) -> Result<(), Failure> {
         let (segments, number) = (&self.core.log.segments, segment.state.number);
         let end = segment.state.summary.map(|summary| summary.end - segments.start(number));
-        let error = match self.cloud.tier.upload(session, owner, &*segment.file) {
+        let error = match uploaded {
             Ok((lease, contents)) if Some(contents.object_len) == end => {
                 return self.write_stub(segment, &lease, &contents);
             }

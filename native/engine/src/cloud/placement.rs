@@ -121,7 +121,7 @@ impl Cloud {
             return (false, None);
         }
         let placement = self.placement(core, budget);
-        let uploads = placement.next_upload().is_some();
+        let uploads = placement.next_uploads(u64::MAX).next().is_some();
         let is_working = uploads || self.is_compacting.load(Ordering::Relaxed);
         let headroom = placement.level(CEILING).saturating_sub(placement.local);
         let pace = match placement.local > placement.level(TARGET) {
@@ -149,13 +149,16 @@ impl Cloud {
 }
 
 impl Core {
+    /// Whether data had to leave for the cloud tier when compaction last looked.
+    pub(crate) fn is_over_local_limit(&self) -> bool {
+        self.cloud.as_ref().is_some_and(|cloud| cloud.is_over_limit.load(Ordering::Relaxed))
+    }
+
     /// The longest value whose new base compaction wants as one record; 0 if it has no reason to.
     pub(crate) fn max_single_image(&self) -> u64 {
-        match &self.cloud {
-            Some(cloud) if cloud.is_over_limit.load(Ordering::Relaxed) => {
-                MAX_SINGLE_IMAGE.min(self.memory.max() / IMAGE_MEMORY_PART)
-            }
-            _ => 0,
+        match self.is_over_local_limit() {
+            true => MAX_SINGLE_IMAGE.min(self.memory.max() / IMAGE_MEMORY_PART),
+            false => 0,
         }
     }
 }
@@ -171,9 +174,20 @@ impl Placement {
         self.merged.iter().take_while(move |it| heat(&it.state) <= coldest_log)
     }
 
-    pub(super) fn next_upload(&self) -> Option<&Candidate> {
-        let next = if self.is_urgent { self.merged.first() } else { self.queued().next() };
-        next.filter(|_| self.excess > 0)
+    /// The segments that should leave now, until they have at least `bytes`.
+    pub(super) fn next_uploads(&self, bytes: u64) -> impl Iterator<Item = &Candidate> {
+        let count = if self.is_urgent { self.merged.len() } else { self.queued().count() };
+        let mut left = self.excess.min(bytes.max(1));
+        self.merged[..count].iter().take_while(move |segment| {
+            let is_needed = left > 0;
+            left = left.saturating_sub(segment.bytes);
+            is_needed
+        })
+    }
+
+    /// Whether writers have to wait for space.
+    pub(crate) fn is_above_ceiling(&self) -> bool {
+        self.limit > 0 && self.local > self.level(CEILING)
     }
 
     /// Bytes of the log that have to be compacted so that they can leave.
@@ -183,8 +197,7 @@ impl Placement {
 
     /// Whether compaction's retired inputs take so much of the limit that they should go now.
     pub(crate) fn wants_release(&self) -> bool {
-        let is_over = self.local > self.level(CEILING);
-        self.limit > 0 && self.retired > if is_over { 0 } else { self.level(1) }
+        self.limit > 0 && self.retired > if self.is_above_ceiling() { 0 } else { self.level(1) }
     }
 
     /// Whether a remote segment should come back: there is space for it, or it is read much more

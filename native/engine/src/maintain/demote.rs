@@ -68,6 +68,12 @@ impl Worker {
         cloud.wake();
     }
 
+    /// Whether writers wait because the store is at its local limit.
+    pub(super) fn is_above_ceiling(&self, budget: &Budget) -> bool {
+        let core = &*self.shared.core;
+        core.cloud.as_ref().is_some_and(|cloud| cloud.placement(core, budget).is_above_ceiling())
+    }
+
     /// Whether uploads are about to free local space.
     pub(super) fn expects_uploads(&self) -> bool {
         let core = &*self.shared.core;

@@ -316,9 +316,9 @@ impl Worker {
     fn release(&mut self) -> Result<(), String> {
         let (budget, level) = (self.disk.refresh(), self.disk.level());
         let (retired, size) = (self.merger.retired_bytes(), self.checkpoint_size());
-        let is_worth_it = !budget.is_tight()
-            || size <= budget.small_checkpoint()
-            || size * CHECKPOINT_GAIN <= retired;
+        let is_pressed = budget.is_tight() || self.is_above_ceiling(&budget);
+        let is_worth_it =
+            !is_pressed || size <= budget.small_checkpoint() || size * CHECKPOINT_GAIN <= retired;
         let may = is_worth_it && budget.affords_checkpoint(size, false);
         if !may || self.checkpoint().is_err() {
             self.release_without_checkpoint()?;

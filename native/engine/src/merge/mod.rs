@@ -341,10 +341,11 @@ impl Merger {
     }
 
     /// The rate that was set, or none when garbage has grown far beyond what is needed: else it could
-    /// grow until the disk is full.
+    /// grow until the disk is full. There is none above the cloud tier's limit either, where every
+    /// write has to be copied and the rate would cap the writers.
     fn rate_for(&self, survey: &Survey) -> u64 {
         let (live, all) = survey.live_and_all();
-        if all > BEHIND * live { 0 } else { self.rate }
+        if all > BEHIND * live || self.core.is_over_local_limit() { 0 } else { self.rate }
     }
 
     /// All inputs are retired or none is: tombstones were dropped because all would be.

@@ -250,6 +250,8 @@ impl<'m> Round<'m> {
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
         repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
+        // It can be uploaded while the round goes on.
+        self.core.cloud.as_ref().inspect(|cloud| cloud.wake());
         Ok(())
     }
 

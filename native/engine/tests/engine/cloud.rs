@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -302,9 +303,9 @@ fn large_collections_leave_and_their_chains_survive_an_outage() {
     assert_eq!(engine.stats().damaged, 0);
 }
 
-/// A bucket whose reads of segments wait while the lock is held.
+/// A bucket whose reads and uploads of segments wait while the lock is held. Counts the uploads.
 #[derive(Debug)]
-struct Hanging(Arc<SimulatedBucket>, Arc<RwLock<()>>);
+struct Hanging(Arc<SimulatedBucket>, Arc<RwLock<()>>, AtomicUsize);
 
 type Reply<T> = ferric_bucket::Result<T>;
 
@@ -314,6 +315,10 @@ impl Bucket for Hanging {
         self.0.get_range(name, range, timeout)
     }
     fn create(&self, name: &str, payload: Payload) -> Reply<()> {
+        if name.contains("/segments/") {
+            self.2.fetch_add(1, Ordering::Relaxed);
+            drop(self.1.read());
+        }
         self.0.create(name, payload)
     }
     fn get(&self, name: &str) -> Reply<Vec<u8>> {
@@ -345,7 +350,7 @@ fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
     let gate = Arc::new(RwLock::new(()));
     let _closed = gate.write();
     let open = |timeout| {
-        let bucket = Arc::new(Hanging(Arc::clone(&node.bucket), Arc::clone(&gate)));
+        let bucket = Arc::new(Hanging(Arc::clone(&node.bucket), Arc::clone(&gate), 0.into()));
         let cloud = Some(CloudTier::new(CloudOptions { bucket, timeout, ..node.cloud(TINY) }));
         Engine::open(Options { cloud, ..node.options(TINY) }).expect("open")
     };
@@ -364,6 +369,56 @@ fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
 
     let engine = open(Duration::from_millis(20));
     assert_eq!(read(&engine, &name(1)), Err(ReadError::Unavailable));
+}
+
+#[test]
+fn a_slow_upload_does_not_hold_up_the_next_one() {
+    let (node, model) = Node::with_remote(13, 100);
+    let engine = node.open(0);
+    node.await_objects(|| 0);
+    engine.close().expect("close");
+    let gate = Arc::new(RwLock::new(()));
+    let closed = gate.write();
+    let hanging = Arc::new(Hanging(Arc::clone(&node.bucket), Arc::clone(&gate), 0.into()));
+    let timeout = Duration::from_secs(3600);
+    let cloud = CloudOptions { bucket: hanging.clone(), timeout, ..node.cloud(TINY) };
+    let cloud = Some(CloudTier::new(cloud));
+    let engine = Engine::open(Options { cloud, ..node.options(TINY) }).expect("open");
+    eventually("uploads overlap", || hanging.2.load(Ordering::Relaxed) > 1);
+    drop(closed);
+    send_away(&engine);
+    verify(&engine, &model);
+}
+
+#[test]
+fn the_merge_rate_does_not_apply_above_the_limit() {
+    let (node, mut model) = (Node::new(14), Model::new());
+    let engine = Engine::open(Options { merge_rate: 1, ..node.options(TINY) }).expect("open");
+    fill(&engine, &mut model, 0..40, 0);
+    send_away(&engine);
+    verify(&engine, &model);
+}
+
+#[test]
+fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
+    let node = Node::new(15);
+    let open = |limit| Engine::open(Options { max_memory: 8 << 20, ..node.options(limit) });
+    let engine = open(0).expect("open");
+    engine.merge_pause(true);
+    for number in 0..20_000 {
+        change(&engine, &name(number), Some(&[7; 40])).expect("written");
+    }
+    engine.close().expect("close");
+    let engine = open(TINY).expect("open");
+    send_away(&engine);
+    let stats = engine.stats();
+    assert!(stats.checkpoints < stats.merges - 1, "{} of {}", stats.checkpoints, stats.merges);
+    let crashed = Node::of(node.io.crash_images(1, 1).remove(0), node.bucket.new_client());
+    drop(engine);
+    let engine = crashed.open(TINY);
+    for number in (0..20_000).step_by(1000) {
+        assert_eq!(read(&engine, &name(number)), Ok(Some(vec![7; 40])));
+    }
 }
 
 #[test]
