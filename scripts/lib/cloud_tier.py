@@ -23,6 +23,7 @@ for option in ("program", "work", "data-dir", "control-group"):
     parser.add_argument("--" + option)
 for option in ("port", "health-port", "data", "limit", "value"):
     parser.add_argument("--" + option, type=int)
+parser.add_argument("--stride", type=int, default=1)
 args = parser.parse_args()
 KEYS = args.data * MIB // args.value
 
@@ -214,7 +215,8 @@ def check(server):
     server.kill()
     expect("check", server.tool("check", "--bucket", "s3://test/store", args.data_dir)[0], 0)
     client = server.start(cloud_tier_timeout=60_000)
-    verify(client, range(KEYS))
+    # The backup, which is read in full below, has every object too.
+    verify(client, range(0, KEYS, args.stride))
     expect("collections", client.pipeline(reads), contents)
     expect("doctor names the misses", " misses, " in server.tool("doctor")[1], True)
     expect("the backup", client("FERRICSTORE.BACKUP", f"{args.work}/backup"), "OK")
