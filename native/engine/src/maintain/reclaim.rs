@@ -392,6 +392,11 @@ impl Worker {
         let goal = |copy, costly| Goal { effort: Effort::Everything, copy, only, costly };
         let Planned::Round(plan) = self.merger.plan(&goal(budget.copy_limits(), &costly)) else {
             if matches!(self.merger.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_)) {
+                // A pin may have moved between the two plans, so space need not be the cause.
+                let limited = goal(budget.copy_limits(), &costly);
+                if matches!(self.merger.plan(&limited), Planned::Round(_)) {
+                    return Ok(true);
+                }
                 if !self.merger.retired().is_empty() {
                     return self.release().map(|()| true);
                 }
