@@ -41,8 +41,8 @@ pub(super) fn plan(
         return refuse("the archive has no complete snapshot, so nothing can be restored".into());
     }
     match target {
-        Target::Latest => latest(current(&all, u64::MAX)?),
-        Target::Time(time_ms) => at_time(current(&all, time_ms)?, time_ms),
+        Target::Latest => in_current(&all, u64::MAX, latest),
+        Target::Time(time_ms) => in_current(&all, time_ms, |history| at_time(history, time_ms)),
         Target::Frame(frame) => {
             let having: Vec<_> = all.iter().filter(|it| it.window_of(frame).is_some()).collect();
             match having[..] {
@@ -86,6 +86,22 @@ fn current(all: &[History], time_ms: u64) -> Result<&History> {
         Some(rival) => ambiguous("two servers have archived at the same time", &[rival, chosen]),
         None => Ok(chosen),
     }
+}
+
+/// Plans in the timeline that was in use at a time, and names the newer ones that this passes over.
+fn in_current(
+    all: &[History],
+    time_ms: u64,
+    plan_in: impl FnOnce(&History) -> Result<Plan>,
+) -> Result<Plan> {
+    let chosen = current(all, time_ms)?;
+    let mut plan = plan_in(chosen)?;
+    let newer = all.iter().filter(|it| (chosen.started_ms + 1..=time_ms).contains(&it.started_ms));
+    plan.notes.extend(newer.filter(|it| it.changed_ms > 0).map(|it| {
+        let (timeline, since) = (it.timeline, show(it.started_ms));
+        format!("the newer timeline {timeline} (since {since}) has other writes; see --list")
+    }));
+    Ok(plan)
 }
 
 fn without_snapshot<T>(history: &History) -> Result<T> {

@@ -238,6 +238,8 @@ impl Session {
     fn set_end(&mut self, shared: &Shared, end: End) {
         self.end = Some(end);
         let Ok(engine) = shared.engine() else { return };
+        // First, so that whoever sees the new end can compact the log up to it.
+        engine.pin(PIN, Some(end.position.address));
         let is_behind = end.position.frame < engine.committed().frame;
         let complete_ms = end.chunk.map_or_else(|| shared.now_ms(), |chunk| chunk.complete_ms);
         shared.update(|state| {
@@ -254,7 +256,6 @@ impl Session {
         {
             log::debug!("archive: cannot save the position: {error}");
         }
-        engine.pin(PIN, Some(end.position.address));
     }
 
     /// Begins a new run at the end of the log. Nothing after it can be restored before a snapshot.
@@ -269,8 +270,27 @@ impl Session {
             shared.update(|state| state.gaps += 1);
         }
         self.may_skip = shared.settings.node.is_none();
-        self.set_end(shared, End::at(committed, self.end.map_or(0, |end| end.changed_ms)));
+        let changed_ms = match self.end {
+            Some(end) => end.changed_ms,
+            None => self.changed_before(shared, committed)?,
+        };
+        self.set_end(shared, End::at(committed, changed_ms));
         Ok(())
+    }
+
+    /// When data was last changed between the start of archiving and the first run, or 0. Only a
+    /// snapshot will have those writes, but they count when a restore chooses a timeline. If the
+    /// log cannot tell quickly, there are taken to be some from the timeline's beginning.
+    fn changed_before(&self, shared: &Shared, run: LogPosition) -> Result<u64> {
+        let (engine, now_ms, mut bytes) = (shared.engine()?, shared.now_ms(), Vec::new());
+        let start = engine.saved_pin(PIN).filter(|_| shared.settings.node.is_none());
+        let read = start.map(|from| engine.read_log(from, shared.settings.chunk_bytes, &mut bytes));
+        drop(engine);
+        if !matches!(read, Some(Ok(to)) if to.frame >= run.frame) {
+            return Ok(self.folder.intact_epoch(1)?.map_or(0, |epoch| epoch.claimed_ms));
+        }
+        let changes = frames(&bytes).filter(|frame| frame.changes_data());
+        Ok(changes.map(|frame| frame_time_ms(&frame, now_ms)).max().unwrap_or(0))
     }
 
     fn upload(&mut self, shared: &Shared, claim: &Claim, buffer: &mut Vec<u8>) -> Result<bool> {

@@ -151,6 +151,43 @@ fn a_restored_server_begins_a_timeline_and_the_old_one_expires() {
 }
 
 #[test]
+fn writes_before_the_archiver_has_connected_make_a_timeline_a_rival() {
+    // The last case has more log than is searched for changes.
+    for lengths in [&[][..], &[10], &[50_000, 10]] {
+        let mut world = archived(World::single(1));
+        let (.., io) = world.restore_while(Target::Latest, None, |_| {}).expect("restored");
+        world.add(io, BTreeMap::new());
+        lengths.iter().for_each(|len| world.write(1, 1, Some((2, *len))));
+        world.run(3);
+        world.write(0, 1, Some((3, 10)));
+        world.run(2);
+        if lengths.is_empty() {
+            assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+        } else {
+            assert!(refusal(&mut world, Target::Latest).contains("--timeline"));
+        }
+    }
+}
+
+#[test]
+fn a_newer_timeline_that_is_passed_over_is_named() {
+    let mut world = World::without_servers(1);
+    world.settings.retention_ms = 86_400_000;
+    world.add(SimIo::new(), BTreeMap::new());
+    let mut world = archived(world);
+    let (.., io) = world.restore_while(Target::Latest, None, |_| {}).expect("restored");
+    world.add(io, BTreeMap::new());
+    world.write(1, 1, Some((2, 10)));
+    world.run(3);
+    world.pass(7_200_000);
+    world.write(0, 1, Some((3, 10)));
+    world.run(2);
+    let (restored, state, _) = world.restore_while(Target::Latest, None, |_| {}).expect("restored");
+    assert_eq!(state, world.state(0));
+    assert!(restored.notes[0].contains(&world.servers[1].engine.timeline().to_string()));
+}
+
+#[test]
 fn a_damaged_object_is_named_and_an_older_snapshot_stands_in() {
     let mut world = archived(World::single(1));
     world.write(0, 1, Some((2, 10)));
