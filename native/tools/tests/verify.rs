@@ -79,6 +79,21 @@ different: 1510 keys compared, 13 differ, 0 kept changing
 }
 
 #[test]
+fn what_redis_does_not_replicate_is_no_difference() {
+    let (Some(a), Some(b)) = (Target::start("unsent-a"), Target::start("unsent-b")) else { return };
+    run(&b.redis, "CONFIG SET hll-sparse-max-bytes 0");
+    for redis in [&a.redis, &b.redis] {
+        run(redis, "PFADD visitors x y; XADD jobs 1-0 f v; XGROUP CREATE jobs g 0");
+        run(redis, "XREADGROUP GROUP g c STREAMS jobs >");
+    }
+    run(&a.redis, "PFCOUNT visitors; XREADGROUP GROUP g c STREAMS jobs 0");
+    let both = format!("{} {}", a.port, b.port);
+    assert_eq!(verify(&both).0, 0);
+    run(&a.redis, "PFADD visitors z");
+    assert!(verify(&both).1.starts_with("db 0 \"visitors\": contents differ"));
+}
+
+#[test]
 fn a_server_without_absolute_expiry_times_is_compared_by_its_clock() {
     let port = free_port().to_string();
     let options = ["--port", &port, "--rename-command", "PEXPIRETIME", "", "--databases", "1"];

@@ -4,6 +4,7 @@
 //! hashes do not depend on where pages end, nor on the order in which a server keeps a set or hash.
 
 use ferric_commands::families::dump::comparable;
+use ferric_values::hyperloglog;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::reply::{Keep, Reply, chain};
@@ -16,6 +17,8 @@ const MAX_PAGE: u64 = 8192;
 /// Bytes in the first page of a string, and about as many in any later page of any value.
 const FIRST_BYTES: u64 = 64 << 10;
 const PAGE_BYTES: u64 = 1 << 20;
+/// The longest HyperLogLog: a header, and a byte for each register in the sparse encoding.
+const MAX_HYPERLOGLOG: u64 = 16 + hyperloglog::REGISTERS as u64;
 /// Longer JSON documents are compared as text, without parsing them.
 const MAX_PARSED: u64 = 8 << 20;
 
@@ -116,7 +119,10 @@ impl<'k> Probe<'k> {
             Step::ExpiryTime => send(&[b"PEXPIRETIME", key], &[], Keep::ALL),
             Step::Clock => send(&[b"TIME"], &[], Keep::ALL),
             Step::Ttl { .. } => send(&[b"PTTL", key], &[], Keep::ALL),
-            Step::String => send(&[b"GETRANGE", key], &range(self.string_page()), Keep::NOTHING),
+            Step::String => {
+                let keep = if read == 0 { Keep([MAX_HYPERLOGLOG; 2]) } else { Keep::NOTHING };
+                send(&[b"GETRANGE", key], &range(self.string_page()), keep)
+            }
             Step::List => send(&[b"LRANGE", key], &range(self.page), Keep::NOTHING),
             Step::SortedSet => {
                 let [first, last] = range(self.page);
@@ -176,6 +182,9 @@ impl<'k> Probe<'k> {
             Step::ExpiryTime => self.after_expiry(0, reply.integer()?),
             Step::Ttl { now_ms } => self.after_expiry(now_ms, reply.integer()?),
             Step::String => {
+                if let Some(hash) = hyperloglog_hash(reply.bytes()) {
+                    return Some(self.finish_with(hash));
+                }
                 let is_last = reply.size() < self.string_page();
                 self.append(Part::Contents, reply.hash());
                 self.summary.len += reply.size();
@@ -271,8 +280,8 @@ impl<'k> Probe<'k> {
             Step::Pending { mut groups, .. } => {
                 let group = xxh3_128(groups.last()?);
                 for entry in reply.items() {
-                    // ID, consumer and number of deliveries.
-                    let parts = [0, 1, 3].map(|index| entry.at(index).hash());
+                    // ID and consumer. Redis does not replicate every delivery's count.
+                    let parts = [0, 1].map(|index| entry.at(index).hash());
                     self.add(Part::Pending, parts.into_iter().fold(group, chain));
                 }
                 if let Some(from) = self.next_id(reply) {
@@ -345,6 +354,15 @@ fn means_replaced(error: &str) -> bool {
     ["WRONGTYPE", "NOGROUP", "ERR no such key", "Existing key has wrong"]
         .iter()
         .any(|start| error.starts_with(start))
+}
+
+/// PFCOUNT changes the header without being replicated, and a setting decides the encoding.
+fn hyperloglog_hash(value: &[u8]) -> Option<u128> {
+    hyperloglog::encoding(value)?;
+    let mut value = value.to_vec();
+    hyperloglog::make_dense(&mut value).ok()?;
+    hyperloglog::cache_count(&mut value, 0);
+    Some(xxh3_128(&value))
 }
 
 /// Servers print the same numbers and strings differently.
