@@ -281,7 +281,8 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (now_ms, passed_ms, command) = (ctx.now_ms(), ctx.expiry_clock_ms(), ctx.name);
     change(ctx, args[1], args.len() - 4, |edit, ctx| {
         let (expiry, words) = match time_unit(args[2]) {
-            Some(unit) => (Some(parse_time(unit, args[3], now_ms, command)?), &args[4..]),
+            // Zero stands for PERSIST, and the next millisecond is just as long ago.
+            Some(unit) => (Some(parse_time(unit, args[3], now_ms, command)?.max(1)), &args[4..]),
             None if is_option(args[2], "PERSIST") => (Some(0), &args[3..]),
             None => (None, &args[2..]),
         };

@@ -176,6 +176,8 @@ fn hsetex_hgetex_and_hgetdel() {
         ("HGETEX h PERSIST FIELDS 1 b", "*1 $1 6"),
         ("HPTTL h FIELDS 2 a b", "*2 :5000 :-1"),
         ("HGETEX h PXAT 1 FIELDS 1 a", "*1 $1 7"),
+        ("HSET h z 1", ":1"),
+        ("HGETEX h PXAT 0 FIELDS 1 z", "*1 $1 1"),
         ("HKEYS h", "*1 $1 b"),
         ("HGETDEL h FIELDS 3 b b c", "*3 $1 6 $-1 $-1"),
         ("EXISTS h", ":0"),
