@@ -119,6 +119,21 @@ pub fn download(archive: &Archive, request: &mut Request<'_>) -> Result<Restored
     Err(first_error.unwrap_or(Error::NotRestorable("no snapshot leads to that state".into())))
 }
 
+/// Says how much space a snapshot needs, if the disk is what it has failed for.
+fn with_size(error: Error, bytes: u64) -> Error {
+    match error {
+        Error::Local(cause) if cause.kind() == ErrorKind::StorageFull => {
+            let text = format!(
+                "{cause}: the snapshot takes up to {} MiB, including any data that was in the \
+                 cloud tier, and the log after it takes more",
+                bytes.div_ceil(1 << 20)
+            );
+            std::io::Error::new(cause.kind(), text).into()
+        }
+        error => error,
+    }
+}
+
 /// A restore from one snapshot.
 struct Job<'j, 'a> {
     folder: &'j Folder,
@@ -138,7 +153,8 @@ impl Job<'_, '_> {
         }
         let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
         for file in &manifest.files {
-            self.write_file(&manifest, file, &mut progress)?;
+            let written = self.write_file(&manifest, file, &mut progress);
+            written.map_err(|error| with_size(error, manifest.bytes()))?;
         }
         let mut restored = Restored {
             timeline: plan.timeline,

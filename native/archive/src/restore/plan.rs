@@ -191,6 +191,15 @@ fn before_flush(all: &[History]) -> Result<Plan> {
     let what = format!("the {command} of {}", show(flush.time_ms));
     let mut plan = at_frame(history, flush.frame - 1)
         .or_else(|why| refuse(format!("the state before {what} is not in the archive: {why}")))?;
+    let last_window = history.windows.last();
+    if history.awaits_snapshot || last_window.is_some_and(|it| it.first_frame > flush.frame) {
+        return refuse(format!(
+            "a gap follows {what}, and a later flush may lie in it; see --list. `--timeline {} \
+             --frame {}` restores the state before {what}",
+            history.timeline,
+            flush.frame - 1
+        ));
+    }
     plan.notes.push(format!("this is the state just before {what}"));
     if flushes().count() > 1 {
         plan.notes.push("the archive has earlier flushes too; see --list".into());

@@ -112,6 +112,18 @@ fn writes_without_the_archive_are_a_gap() {
 }
 
 #[test]
+fn a_flush_before_a_gap_is_not_taken_for_the_last_one() {
+    let mut world = archived(World::single(1));
+    let before = world.state(0);
+    world.flush(0);
+    world.run(3);
+    assert_eq!(world.restore(Target::BeforeFlush), Ok(before));
+    world.run_unarchived(1, (2, 10));
+    world.run(3);
+    assert!(refusal(&mut world, Target::BeforeFlush).contains("a later flush may lie in it"));
+}
+
+#[test]
 fn another_store_or_an_old_copy_stops_and_adds_nothing() {
     let mut world = archived(World::single(1));
     let copy = world.servers[0].io.snapshot();

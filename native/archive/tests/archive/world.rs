@@ -228,6 +228,14 @@ impl World {
         self.write_then(at, key, value, |_| {});
     }
 
+    pub fn flush(&mut self, at: usize) {
+        let change = |engine: &Engine, state: &mut State| {
+            engine.enter(START_MS).flush(&[0]).expect("flushed");
+            state.clear();
+        };
+        self.change(at, change, |_| {});
+    }
+
     pub fn write_then(
         &mut self,
         at: usize,

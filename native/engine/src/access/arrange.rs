@@ -127,7 +127,8 @@ impl Locked<'_, '_> {
             return None;
         }
         core.log.end_frame();
-        let is_all = plan.emptied.iter().take(core.reserved_space().into()).all(|emptied| *emptied);
+        // The engine may have more spaces than the server has databases.
+        let is_all = plan.emptied.iter().filter(|emptied| **emptied).count() > 1;
         Some(if is_all { Flush::All } else { Flush::Some })
     }
 

@@ -91,6 +91,20 @@ fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time()
 }
 
 #[test]
+fn flushes_are_listed_by_their_commands() {
+    use ferric_engine::history::Flush;
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), ServerOptions { databases: 2, ..place.options(false) });
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    ["SET a 1", "FLUSHALL", "SET a 2", "FLUSHDB"].iter().for_each(|it| drop(fixture.run(it)));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let archive = fixture.server.archive().expect("an archive");
+    let histories = ferric_archive::restore::histories(&archive).expect("listed");
+    let kinds: Vec<_> = histories[0].flushes.iter().map(|flush| flush.kind).collect();
+    assert_eq!(kinds, [Flush::All, Flush::Some]);
+}
+
+#[test]
 fn an_empty_directory_never_hides_an_archive() {
     let place = Place::new();
     let mut fixture = start(SimIo::new(), place.options(true));
