@@ -11,8 +11,8 @@ defmodule FerricStore.CompositionTest do
   # Thousands of waits for the log would take most of the time.
   @options [name: FerricStore, data_dir: :memory, durability: :async]
 
-  # It never returns, so it has a test of its own below.
-  @apart [rollback: 1]
+  # These have tests of their own below: one never returns, and the other covers the whole store.
+  @apart [rollback: 1, export: 2, export: 3]
 
   setup_all do
     {:ok, store} = FerricStore.start_link(@options)
@@ -169,6 +169,12 @@ defmodule FerricStore.CompositionTest do
       assert FerricStore.transaction(fn -> FerricStore.pipeline(rollback) end) == {:error, :no}
       nested = fn -> FerricStore.transaction(rollback) end
       assert FerricStore.transaction(nested) == {:ok, {:error, :no}}
+    end
+  end
+
+  test "export is refused in a transaction" do
+    assert_raise ArgumentError, ~r/cannot be used inside a transaction/, fn ->
+      FerricStore.transaction(fn -> FerricStore.export("unused.rdb", :redis7) end)
     end
   end
 

@@ -25,7 +25,9 @@ defmodule FerricStore.DeployTest do
       peers: [%{name: "b", heard_ms: nil, replica: %{lag: 0}}]
     }
 
-    store = start_store(data_dir: :memory, archive: Path.join(directory, "archive"))
+    bucket = Path.join(directory, "bucket")
+    tier = [location: bucket, local_limit: "1gb"]
+    store = start_store(data_dir: Path.join(directory, "data"), archive: bucket, cloud_tier: tier)
     FerricStore.get("a", store: store)
 
     served =

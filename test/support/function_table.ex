@@ -121,7 +121,6 @@ defmodule FerricStore.Test.FunctionTable do
         psubscribe: ["other*"],
         subscribe_keys: ["other*"],
         unsubscribe: [],
-        export: ["unused.rdb", :redis7],
         start_link: [[name: __MODULE__, data_dir: :memory]]
       ]
     ]

@@ -26,7 +26,7 @@ defmodule FerricStore.Embedded.Export do
   {:ok, %{keys: 1200, left_out: []}} = FerricStore.export("/backups/dump.rdb", :redis8)
   ```
 
-  It cannot be used inside `transaction/2`.
+  It cannot be used inside `transaction/2`. In a sandbox, it includes other tests' databases.
   """
   @spec export(Path.t(), target(), keyword()) :: {:ok, summary()} | error()
   def export(path, target, options \\ []) when is_atom(target) do

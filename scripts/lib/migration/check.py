@@ -41,6 +41,8 @@ class Run:
         self.follow = ["--source-password", PASSWORD]
         settings += ["--repl-diskless-sync", "no" if variant == "disk" else "yes"]
         settings += ["--rdbcompression", "yes" if self.size <= SMALL_BYTES else "no"]
+        # It holds the writes that arrive while the snapshot is made and sent.
+        settings += ["--client-output-buffer-limit", "replica", "2gb", "0", "0"]
         tls_port = free_port()
         if variant == "tls":
             cert, key = certificate(directory)

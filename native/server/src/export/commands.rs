@@ -154,6 +154,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     let transfer = match session.running.export.take() {
         Some(transfer) => transfer,
         None => {
+            refuse_partial_copy(ctx.caller.server)?;
             let destination = Destination::File(OsStr::from_bytes(path).into());
             Transfer::start(ctx.caller.server, request, destination).map_err(|it| it.reply())?
         }
@@ -170,12 +171,23 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     Ok(())
 }
 
+/// The file would look like the source's data, and lack some of it.
+fn refuse_partial_copy(server: &Server) -> Outcome {
+    match server.migration_status() {
+        Some(status) if status.is_partial() => {
+            Err(Fault::error("NOMASTERLINK the full sync of the live migration is incomplete"))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn start_stream(
     ctx: &mut Context<'_, '_>,
     request: Request,
     destination: Destination,
     framing: Framing,
 ) -> Outcome {
+    refuse_partial_copy(ctx.caller.server)?;
     let session = &mut *ctx.caller.session;
     if !session.has_own_thread() || session.forward.is_remote {
         return Err(Fault::error("ERR an export needs a connection that speaks RESP"));

@@ -94,6 +94,11 @@ impl Status {
         ]
     }
 
+    /// Whether a full sync has begun to change the data, and has not finished.
+    pub(crate) fn is_partial(&self) -> bool {
+        !matches!(self.position.data, Data::Own | Data::Copy)
+    }
+
     fn is_up(&self) -> bool {
         self.position.link == Link::Streaming
     }

@@ -382,6 +382,7 @@ fn an_interrupted_full_sync_starts_over_and_is_not_taken_for_the_data() {
     source.raw(&many("1")[..20_000]);
     rig.until(|it| it.sync_keys > 0);
     assert!(rig.run("REPLICAOF NO ONE").starts_with("-ERR the full sync is incomplete"));
+    assert!(rig.run("FERRICSTORE.EXPORT redis7").starts_with("-NOMASTERLINK"));
     let rig = rig.restarted();
     let (mut source, seen) = rig.accept("");
     assert_eq!(seen.last().map(String::as_str), Some("PSYNC ? -1"));
