@@ -82,7 +82,7 @@ defmodule FerricStore.Application do
       if(cluster,
         do:
           {FerricStore.Cluster,
-           [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace)}
+           [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace) ++ segment_size()}
       ),
       if(cluster, do: {FerricStore.Cluster.Supervisor, Keyword.take(cluster, [:auto_replace])}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
@@ -92,6 +92,11 @@ defmodule FerricStore.Application do
       {FerricStore.Server, server ++ Application.fetch_env!(:ferricstore, :server)}
     ]
     |> Enum.reject(&is_nil/1)
+  end
+
+  defp segment_size do
+    store = Application.fetch_env!(:ferricstore, :store)
+    FerricStore.Store.CloudTier.cluster_options(store[:cloud_tier])
   end
 
   # The start script names the socket.

@@ -13,6 +13,14 @@ defmodule FerricStore.CloudTierTest do
 
   defp metrics(store), do: IO.iodata_to_binary(Metrics.render(Store.stats(store)))
 
+  test "a new cluster gets segments that suit a small limit" do
+    options = &Store.CloudTier.cluster_options(location: "/bucket", local_limit: &1)
+    assert options.("16mb") == [segment_size: 262_144]
+    assert options.("1gb") == []
+    assert options.(0) == []
+    assert Store.CloudTier.cluster_options(nil) == []
+  end
+
   test "remote values answer TRYAGAIN in the API and over HTTP until the bucket is back" do
     {directory, bucket} = {temporary_directory(), temporary_directory()}
     values = Map.new(1..250, &{"k#{&1}", :crypto.strong_rand_bytes(100_000)})

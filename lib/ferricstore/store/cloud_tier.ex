@@ -11,6 +11,10 @@ defmodule FerricStore.Store.CloudTier do
     delete_delay: {"FERRICSTORE_CLOUD_TIER_DELETE_DELAY", :cloud_tier_delete_delay}
   ]
 
+  # From this limit on, a cluster's usual segments of 16 MiB are small enough.
+  @small_limit 1024 * 1024 * 1024
+  @segments_per_limit 64
+
   @metrics [
     {"local_limit", :gauge, "The local limit in bytes, or 0 for none."},
     {"local_bytes", :gauge, "Disk space that counts against the local limit."},
@@ -53,6 +57,21 @@ defmodule FerricStore.Store.CloudTier do
 
       {:error, message} ->
         raise ArgumentError, "cloud_tier: #{message}"
+    end
+  end
+
+  @doc """
+  The options for a node of a cluster whose store has this `:cloud_tier`. The stores of a cluster
+  share a segment size, so the engine cannot fit it to the limit as it does for a single server.
+  """
+  @spec cluster_options(keyword() | nil) :: keyword()
+  def cluster_options(options) do
+    case options(options) do
+      %{local_limit: limit} when limit > 0 and limit < @small_limit ->
+        [segment_size: div(limit, @segments_per_limit)]
+
+      _other ->
+        []
     end
   end
 
