@@ -70,7 +70,7 @@ pub(crate) struct Placement {
 
 impl Cloud {
     /// The local limit, once the format allows remote segments.
-    fn active_limit(&self, core: &Core) -> Option<u64> {
+    pub(crate) fn active_limit(&self, core: &Core) -> Option<u64> {
         self.tier.local_limit().filter(|_| core.log.format.get() >= Format::V5)
     }
 

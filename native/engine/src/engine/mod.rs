@@ -441,10 +441,12 @@ impl Engine {
     }
 
     /// Bytes of the log that may be kept for nodes which lack them: little when only compacting
-    /// that part could free the space that is needed.
+    /// that part could free the space that is needed. It cannot move to the cloud tier, so it gets
+    /// at most half of the local limit.
     pub fn keepable_log(&self) -> u64 {
+        let limit = self.core.cloud.as_ref().and_then(|cloud| cloud.active_limit(&self.core));
         match self.maintainer.lacks_garbage.load(Ordering::Relaxed) {
-            false => u64::MAX,
+            false => limit.map_or(u64::MAX, |limit| limit / 2),
             // It must be able to compact whatever its leader has.
             true if self.core.log.follows() => 0,
             true => 2 * self.core.log.segments.size(),

@@ -391,6 +391,12 @@ fn a_slow_upload_does_not_hold_up_the_next_one() {
 }
 
 #[test]
+fn the_log_that_is_kept_for_other_nodes_fits_the_limit() {
+    assert_eq!(Node::new(16).open(4 << 20).keepable_log(), 2 << 20);
+    assert_eq!(Node::new(16).open(0).keepable_log(), u64::MAX);
+}
+
+#[test]
 fn the_merge_rate_does_not_apply_above_the_limit() {
     let (node, mut model) = (Node::new(14), Model::new());
     let engine = Engine::open(Options { merge_rate: 1, ..node.options(TINY) }).expect("open");
