@@ -187,7 +187,7 @@ fn before_flush(all: &[History]) -> Result<Plan> {
     else {
         return refuse("the archive has no FLUSHALL or FLUSHDB that has deleted keys".into());
     };
-    let command = if flush.kind == Flush::All { "FLUSHALL" } else { "FLUSHDB" };
+    let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
     let mut plan = at_frame(history, flush.frame - 1)
         .or_else(|why| refuse(format!("the state before {what} is not in the archive: {why}")))?;

@@ -127,7 +127,7 @@ impl Locked<'_, '_> {
             return None;
         }
         core.log.end_frame();
-        // The engine may have more spaces than the server has databases.
+        // Only spaces with keys are marked, so a FLUSHALL of one of them looks like a FLUSHDB.
         let is_all = plan.emptied.iter().filter(|emptied| **emptied).count() > 1;
         Some(if is_all { Flush::All } else { Flush::Some })
     }

@@ -91,12 +91,14 @@ fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time()
 }
 
 #[test]
-fn flushes_are_listed_by_their_commands() {
+fn a_flush_of_several_databases_is_listed_as_flushall() {
     use ferric_engine::history::Flush;
     let place = Place::new();
-    let mut fixture = start(SimIo::new(), ServerOptions { databases: 2, ..place.options(false) });
+    let mut fixture = start(SimIo::new(), place.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
-    ["SET a 1", "FLUSHALL", "SET a 2", "FLUSHDB"].iter().for_each(|it| drop(fixture.run(it)));
+    for command in ["SET a 1", "COPY a a DB 1", "FLUSHALL", "SET a 2", "FLUSHDB"] {
+        fixture.run(command);
+    }
     assert!(fixture.server.flush_archive(TIMEOUT));
     let archive = fixture.server.archive().expect("an archive");
     let histories = ferric_archive::restore::histories(&archive).expect("listed");

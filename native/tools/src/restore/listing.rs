@@ -30,7 +30,7 @@ fn lines(history: &History) -> Vec<String> {
         }
     }
     for flush in &history.flushes {
-        let command = if flush.kind == Flush::All { "FLUSHALL" } else { "FLUSHDB" };
+        let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
         let before = match history.window_of(flush.frame - 1) {
             Some(_) => format!("--frame {} is the state before it", flush.frame - 1),
             None => "the state before it is not in the archive".into(),
