@@ -12,7 +12,7 @@ defmodule FerricStore.CompositionTest do
   @options [name: FerricStore, data_dir: :memory, durability: :async]
 
   # These have tests of their own below: one never returns, and the other covers the whole store.
-  @apart [rollback: 1, export: 2, export: 3]
+  @apart [rollback: 1, export: 2, export: 3, export!: 2, export!: 3]
 
   setup_all do
     {:ok, store} = FerricStore.start_link(@options)
@@ -279,6 +279,7 @@ defmodule FerricStore.CompositionTest do
       hash: FerricStore.hgetall("hash"),
       fields: FerricStore.httl("hash", ["field", "expiring"]) |> Enum.map(&is_integer/1),
       groups: {FerricStore.xinfo_groups("stream"), FerricStore.xpending("stream", "group")},
+      idempotence: idempotence(),
       libraries: libraries |> Enum.map(& &1["library_name"]) |> Enum.sort(),
       listeners: listeners,
       messages: messages(),
@@ -288,6 +289,13 @@ defmodule FerricStore.CompositionTest do
     FerricStore.unsubscribe()
     {:links, links} = Process.info(self(), :links)
     for pid <- links -- Process.get(:"$callers"), do: Supervisor.stop(pid)
+  end
+
+  defp idempotence do
+    case FerricStore.command(~w(XINFO STREAM stream)) do
+      %{} = info -> info["idmp-maxsize"]
+      {:error, _no_stream} -> nil
+    end
   end
 
   # Expiry times and the state of a rate limit depend on the clock, so only their presence counts.
