@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{Error, ErrorKind, Result};
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -102,9 +102,15 @@ impl Io for PosixIo {
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         // flock(LOCK_EX | LOCK_NB): it belongs to the open file description, so that a second
         // guard of this process is refused too, and the kernel drops it when the process dies.
-        match file.try_lock() {
-            Ok(()) => Ok(Box::new(PosixLock { _file: file })),
-            Err(fs::TryLockError::WouldBlock) => {
+        let outcome = file.try_lock();
+        // The last holder may have removed the file meanwhile, and a lock on it excludes nobody.
+        let is_removed = match fs::metadata(path) {
+            Ok(named) => file.metadata().is_ok_and(|own| own.nlink() == 0 && own.ino() != named.ino()),
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        };
+        match outcome {
+            Ok(()) if !is_removed => Ok(Box::new(PosixLock { _file: file })),
+            Ok(()) | Err(fs::TryLockError::WouldBlock) => {
                 let reason = format!("{} is locked by another process", path.display());
                 Err(Error::new(ErrorKind::WouldBlock, reason))
             }

@@ -1,7 +1,9 @@
 //! Turns an archive into a data directory.
 //!
 //! The directory may be a mount point, so nothing is renamed into place. Instead it holds a marker
-//! until it is complete, and no server opens it meanwhile.
+//! until it is complete, and no server opens it meanwhile. The marker is also the lock among
+//! restores, so it is created before anything is known. Only one with contents says that the files
+//! beside it are an unfinished restore's, and may be removed.
 
 use std::fmt::{Display, Formatter};
 use std::io::ErrorKind;
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 use ferric_archive::restore::{Request, Restored, Target, download, is_store, remove_store};
 use ferric_archive::{Archive, time};
 use ferric_engine::history::TIMELINE_FILE;
-use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::tools::Progress;
 use ferric_engine::{Engine, Options};
 
@@ -25,6 +27,9 @@ use crate::sidecars;
 
 /// The marker of a restore that has not finished.
 pub const MARKER: &str = "RESTORING";
+const BEGUN: &[u8] = b"A restore has begun to write to this directory.\n";
+/// The engine's lock on a directory.
+const STORE_LOCK: &str = "LOCK";
 /// Time between two lines in the log of a server that restores itself.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -63,21 +68,60 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
     let (io, dir) = (Arc::clone(&request.io), request.dir);
     let at = |error: std::io::Error| format!("{}: {error}", dir.display());
     io.create_dir(dir).map_err(at)?;
-    if !is_interrupted(&*io, dir) && is_store(&*io, dir).map_err(at)? {
-        return Err(format!("{} already holds a store", dir.display()).into());
+    // Checked again under the lock. This leaves a store's directory untouched.
+    if !is_interrupted(&*io, dir) {
+        check_no_store(&*io, dir).map_err(at)?;
     }
     let _lock = io.lock(&dir.join(MARKER)).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => format!("another restore is writing to {}", dir.display()),
         _ => at(error),
     })?;
+    let store_lock = begin(&*io, dir).map_err(at)?;
     remove_store(&*io, dir).map_err(at)?;
     let outcome = download(archive, &mut request).map_err(Into::into);
+    if outcome.is_err() {
+        // So that a directory which was empty is empty again. The first error says more.
+        drop(io.remove(&dir.join(STORE_LOCK)));
+    }
+    drop(store_lock);
     let outcome = outcome.and_then(|restored| finish(&request, restored, memory));
     // The marker stays for as long as anything else does.
     if outcome.is_ok() || remove_store(&*io, dir).is_ok() {
         io.remove(&dir.join(MARKER)).and_then(|()| io.sync_dir(dir)).map_err(at)?;
     }
     outcome
+}
+
+fn check_no_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
+    match is_store(io, dir)? {
+        true => Err(std::io::Error::new(ErrorKind::AlreadyExists, "it already holds a store")),
+        false => Ok(()),
+    }
+}
+
+/// Claims the directory for the holder of the marker's lock. The result keeps out a server that
+/// looked for the marker before it was there.
+fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
+    let lock = || {
+        io.lock(&dir.join(STORE_LOCK)).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => std::io::Error::other("a running server uses it"),
+            _ => error,
+        })
+    };
+    let marker = io.open(&dir.join(MARKER), OpenMode::Write)?;
+    if marker.len()? > 0 {
+        return lock();
+    }
+    let claimed = lock().and_then(|lock| {
+        check_no_store(io, dir)?;
+        marker.write_durable(BEGUN, 0)?;
+        Ok(lock)
+    });
+    if claimed.is_err() {
+        io.remove(&dir.join(MARKER))?;
+    }
+    io.sync_dir(dir)?;
+    claimed
 }
 
 /// Opens the store, which proves that it can be, and makes the first start quick.

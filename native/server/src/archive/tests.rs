@@ -54,6 +54,41 @@ fn refusal(disk: SimIo, options: ServerOptions) -> String {
     Server::open(Options::new(DIR, Arc::new(disk)), options).err().expect("refused").to_string()
 }
 
+fn create(disk: &SimIo, name: &str) {
+    let file = disk.open(&Path::new(DIR).join(name), OpenMode::Create).expect("a file");
+    file.write_durable(b"contents", 0).expect("written");
+}
+
+#[test]
+fn a_restore_leaves_alone_what_gets_into_the_directory_just_before_its_lock() {
+    let place = Place::new();
+    let fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let archive = fixture.server.archive().expect("an archive");
+    for (name, is_locked, why) in [
+        ("STORE", false, "already holds a store"),
+        ("LOCK", true, "a running server uses it"),
+        (MARKER, true, "another restore is writing"),
+    ] {
+        let (disk, path) = (SimIo::new(), Path::new(DIR).join(name));
+        let (mut calls, mut locks, locked) = (0, Vec::new(), path.clone());
+        disk.on_call(Box::new(move |disk, _| {
+            calls += 1;
+            // The first call creates the directory, and the second takes the lock.
+            if calls == 2 {
+                create(disk, name);
+                locks.extend(is_locked.then(|| disk.lock(&locked).expect("free")));
+            }
+        }));
+        let options = Options::new(DIR, Arc::new(disk.clone()));
+        let error = at_start(&archive, Target::Latest, &options).expect_err(name).to_string();
+        assert!(error.contains(why), "{error}");
+        let files = disk.list(Path::new(DIR)).expect("listed");
+        assert!(files.contains(&path), "{files:?}");
+        assert_eq!(files.contains(&Path::new(DIR).join(MARKER)), name == MARKER);
+    }
+}
+
 #[test]
 fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored() {
     let place = Place::new();
@@ -119,7 +154,7 @@ fn an_empty_directory_never_hides_an_archive() {
     let disk = SimIo::new();
     disk.create_dir(Path::new(DIR)).expect("a directory");
     for name in [MARKER, "segment-000000000000"] {
-        disk.open(&Path::new(DIR).join(name), OpenMode::Create).expect("a file");
+        create(&disk, name);
     }
     assert!(refusal(disk.clone(), ServerOptions::default()).contains("has not finished"));
     assert_eq!(start(disk, place.options(true)).run("GET a"), "$1\r\n1\r\n");
