@@ -391,6 +391,8 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("coalesced_writes", stats.coalesced);
     tiers(text, &stats);
     space(text, &stats);
+    text.field("feed_dropped_consumers", ctx.caller.server.feed_dropped_consumers());
+    text.field("feed_expired_cursors", ctx.caller.server.feed_expired_cursors());
     ctx.caller.server.archive_info().iter().for_each(|(name, value)| text.field(name, value));
     cloud_tier(text, &stats);
 }

@@ -6,7 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ferric_archive::Phase;
 use ferric_engine::feed::Archived;
+use ferric_engine::history::Timeline;
 use parking_lot::Mutex;
 
 use crate::clock::steady_ms;
@@ -19,11 +21,15 @@ const MAX_THREADS: usize = 4;
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_MS: u64 = 30_000;
 
+const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has not answered yet");
+
 /// Reads frames; `None` if the archive does not have them. An error is temporary.
 type Download = Box<dyn FnOnce() -> Result<Option<Archived>, String> + Send>;
 
 /// Where a download leaves its frames.
 type Slot = Arc<Mutex<Option<Arc<Archived>>>>;
+
+type Request = (Download, Timeline, Slot, Done);
 
 /// The download that a command waits for.
 pub(crate) struct Fetch {
@@ -37,10 +43,12 @@ pub(super) struct Fetcher(Mutex<State>);
 #[derive(Default)]
 struct State {
     /// At most one for each client that waits.
-    queue: VecDeque<(Download, Slot, Done)>,
+    queue: VecDeque<Request>,
     threads: usize,
     /// With the time of their last use, the most recent last.
     cache: VecDeque<(Arc<Archived>, u64)>,
+    /// What they are frames of. A forced recovery begins another, with the same numbers.
+    timeline: Timeline,
 }
 
 /// What downloads the chunk with this frame, if there is an archive.
@@ -79,15 +87,21 @@ pub(super) fn frames(
         })?;
         return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
     }
-    let fetcher = &server.feed().archive;
-    if let Some(frames) = fetcher.cached(frame) {
+    // A copy of a store has its original's timeline, in which the archive has other changes.
+    match server.archive_status().map(|status| (status.phase, status.frame)) {
+        Some((Phase::Starting, 0)) => return Err(UNCHECKED),
+        None | Some((Phase::Stopped, _)) => return Ok(None),
+        Some(_) => {}
+    }
+    let (fetcher, timeline) = (&server.feed().archive, server.engine().timeline());
+    if let Some(frames) = fetcher.cached(timeline, frame) {
         return Ok(Some(frames));
     }
     let Some(download) = download(server, frame) else { return Ok(None) };
     let ((job, done), slot) = (Job::new(), Slot::default());
     session.running.fetch = Some(Fetch { frame, slot: Arc::clone(&slot) });
     session.set_job(job);
-    fetcher.start((download, slot, done));
+    fetcher.start((download, timeline, slot, done));
     Err(Fault::Rerun(Rerun::Waiting))
 }
 
@@ -100,14 +114,18 @@ impl Fetcher {
         drop((state, unused));
     }
 
-    fn cached(&self, frame: u64) -> Option<Arc<Archived>> {
-        let cache = &mut self.0.lock().cache;
+    fn cached(&self, timeline: Timeline, frame: u64) -> Option<Arc<Archived>> {
+        let mut state = self.0.lock();
+        if state.timeline != timeline {
+            return None;
+        }
+        let cache = &mut state.cache;
         let (frames, _) = cache.remove(cache.iter().position(|it| it.0.contains(frame))?)?;
         cache.push_back((Arc::clone(&frames), steady_ms()));
         Some(frames)
     }
 
-    fn start(self: &Arc<Self>, request: (Download, Slot, Done)) {
+    fn start(self: &Arc<Self>, request: Request) {
         let mut state = self.0.lock();
         state.queue.push_back(request);
         if state.threads == MAX_THREADS {
@@ -125,27 +143,33 @@ impl Fetcher {
     }
 
     fn run(&self) {
-        while let Some((download, slot, done)) = self.next_request() {
+        while let Some((download, timeline, slot, done)) = self.next_request() {
             // Nobody else has the slot once the client has gone.
             if Arc::strong_count(&slot) == 1 {
                 continue;
             }
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(download));
             let outcome = outcome.unwrap_or_else(|_| Err("internal error".into()));
-            done(outcome.map(|frames| *slot.lock() = frames.map(|frames| self.keep(frames))));
+            done(
+                outcome
+                    .map(|frames| *slot.lock() = frames.map(|frames| self.keep(timeline, frames))),
+            );
         }
     }
 
     /// If there is none, the calling thread ends.
-    fn next_request(&self) -> Option<(Download, Slot, Done)> {
+    fn next_request(&self) -> Option<Request> {
         let mut state = self.0.lock();
         let request = state.queue.pop_front();
         state.threads -= usize::from(request.is_none());
         request
     }
 
-    fn keep(&self, frames: Archived) -> Arc<Archived> {
+    fn keep(&self, timeline: Timeline, frames: Archived) -> Arc<Archived> {
         let (mut state, frames, mut evicted) = (self.0.lock(), Arc::new(frames), Vec::new());
+        if std::mem::replace(&mut state.timeline, timeline) != timeline {
+            evicted.extend(state.cache.drain(..));
+        }
         while state.cache.iter().map(|it| it.0.size()).sum::<usize>() > CACHE_BYTES {
             evicted.extend(state.cache.pop_front());
         }

@@ -73,8 +73,13 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (mut page, error) = read(ctx, args, &options, cursor, None)?;
     if let Some(error) = error {
         // After the download the command starts over, and so asks for the same frame.
-        let frames = archive::frames(ctx, page.cursor.position.next_frame())?;
-        let frames = frames.ok_or_else(|| fault_of(error))?;
+        let frame = page.cursor.position.next_frame();
+        let Some(frames) = archive::frames(ctx, frame)? else {
+            if matches!(error, FeedError::Missing) {
+                server.feed().losses.note_expired(ctx.caller.session.client().id, frame);
+            }
+            return Err(fault_of(error));
+        };
         let (found, error) = read(ctx, args, &options, page.cursor.clone(), Some(&frames))?;
         if let Some(error) = error.filter(|_| found.cursor == page.cursor) {
             return Err(fault_of(error));

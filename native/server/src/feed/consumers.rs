@@ -24,7 +24,7 @@ const UNREADABLE: Fault = Fault::error(
 );
 
 pub(super) struct Consumer {
-    name: Vec<u8>,
+    pub name: Vec<u8>,
     /// Who created it.
     user: Vec<u8>,
     cursor: Vec<u8>,

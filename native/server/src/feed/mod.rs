@@ -9,6 +9,7 @@ mod changes;
 mod consumers;
 mod cursor;
 mod events;
+mod losses;
 mod retention;
 mod sleepers;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub(crate) struct Feed {
     leases: Mutex<retention::Leases>,
     sleepers: Arc<sleepers::Sleepers>,
     archive: Arc<archive::Fetcher>,
+    losses: losses::Losses,
 }
 
 impl Server {

@@ -86,8 +86,16 @@ impl Feed {
             let _ = waiting(access, |access| write_lease(access, leased));
         }
         let timeline = access.timeline();
-        let pinned = pins.iter().filter_map(|it| it.address(timeline));
-        pinned.filter_map(|address| kept_from(access, config, address)).chain(leased).min()
+        let (mut kept, mut behind) = (Vec::from_iter(leased), Vec::new());
+        for consumer in &pins {
+            let Some(address) = consumer.address(timeline) else { continue };
+            match kept_from(access, config, address) {
+                Some(segment) => kept.push(segment),
+                None => behind.push((&consumer.name[..], access.log_after(address))),
+            }
+        }
+        self.losses.set_behind(&behind);
+        kept.into_iter().min()
     }
 }
 

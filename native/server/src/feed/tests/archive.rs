@@ -27,12 +27,20 @@ impl Drop for Directory {
     }
 }
 
-/// A store that keeps no log for its consumers.
-fn open_archived(disk: SimIo, archive: &Path) -> Store {
-    let parameters = [("archive", archive.to_str().expect("text")), ("feed-retention", "0")];
+/// For a store that keeps no log for its consumers.
+fn settings(archive: &Path, node: Option<&str>) -> ServerOptions {
+    let parameters = [
+        ("archive", archive.to_str().expect("text")),
+        ("archive-restore", if node.is_none() { "yes" } else { "no" }),
+        ("archive-interval-ms", if node.is_none() { "1000" } else { "20" }),
+        ("feed-retention", "0"),
+    ];
     let parameters = parameters.map(|(name, value)| (name.into(), value.into())).into();
-    let options = ServerOptions { parameters, ..ServerOptions::default() };
-    let mut store = Store(Fixture::over_with(disk, options, manual));
+    ServerOptions { parameters, node: node.map(Into::into), ..ServerOptions::default() }
+}
+
+fn open_archived(disk: SimIo, archive: &Path) -> Store {
+    let mut store = Store(Fixture::over_with(disk, settings(archive, None), manual));
     flush(&mut store);
     store
 }
@@ -48,6 +56,54 @@ fn a_consumer_converges_through_the_archive() {
         let archive = directory.archive();
         seeded::run(Group::single(move |disk| open_archived(disk, &archive)), seed, false, &flush);
     }
+}
+
+#[test]
+fn a_consumer_converges_through_the_archive_and_failovers() {
+    let directory = Directory::new();
+    let nodes = ["a", "b"].map(|node| settings(&directory.archive(), Some(node)));
+    let mut group = Group::replicated_with(nodes);
+    flush(&mut group.leader);
+    seeded::run(group, seeded::seeds().start, false, &flush);
+}
+
+#[test]
+fn a_restored_store_refuses_old_cursors_and_reads_its_own_timeline() {
+    let directory = Directory::new();
+    let mut store = open_archived(SimIo::new(), &directory.archive());
+    let old = store.cursor();
+    store.write("FERRICSTORE.CONSUMER SET c $; SET a before");
+    flush(&mut store);
+    store.server.finish_archive();
+
+    let mut restored = open_archived(SimIo::new(), &directory.archive());
+    assert_eq!(restored.say("GET a"), "before");
+    for cursor in [old, restored.say("FERRICSTORE.CONSUMER GET c")] {
+        assert!(restored.say(&format!("FERRICSTORE.CHANGES {cursor}")).contains("another history"));
+    }
+    let mut cursor = restored.cursor();
+    restored.write("SET a after");
+    restored.fill(4);
+    flush(&mut restored);
+    restored.compact();
+    assert!(!restored.has_first_segment());
+    assert_eq!(restored.events(&mut cursor, "MATCH a"), "set 0 a string nil after, |");
+}
+
+#[test]
+fn a_copy_of_a_store_is_not_fed_the_changes_of_the_original() {
+    let directory = Directory::new();
+    let mut store = open_archived(SimIo::new(), &directory.archive());
+    let (cursor, disk) = (store.cursor(), store.disk.snapshot());
+    store.write("SET a original");
+    flush(&mut store);
+
+    let mut copy = Store(Fixture::over_with(disk, settings(&directory.archive(), None), manual));
+    assert!(!copy.server.flush_archive(HANG));
+    copy.fill(4);
+    copy.compact();
+    let reply = copy.say(&format!("FERRICSTORE.CHANGES {cursor} MATCH a"));
+    assert!(reply.starts_with("NOCURSOR"), "{reply:.200}");
 }
 
 #[test]

@@ -26,18 +26,24 @@ impl Agreement for Outbox {
     }
 }
 
-fn replica(disk: SimIo, outbox: &Arc<Outbox>, start: (Option<Identity>, Option<u64>)) -> Store {
-    open_with(disk, |options| {
+fn replica(
+    (disk, settings): (SimIo, ServerOptions),
+    outbox: &Arc<Outbox>,
+    start: (Option<Identity>, Option<u64>),
+) -> Store {
+    Store(Fixture::over_with(disk, settings, |options| {
         manual(options);
         options.agreement = Some(Arc::clone(outbox) as _);
         (options.identity, options.last_frame) = start;
-    })
+    }))
 }
 
 struct Follower {
     store: Store,
     /// Its own, and that of its leader.
     outboxes: [Arc<Outbox>; 2],
+    /// Likewise.
+    settings: [ServerOptions; 2],
     committed: u64,
     term: u32,
 }
@@ -55,12 +61,17 @@ impl Group {
     }
 
     pub(super) fn replicated() -> Group {
+        Group::replicated_with(Default::default())
+    }
+
+    pub(super) fn replicated_with(settings: [ServerOptions; 2]) -> Group {
         let outboxes: [Arc<Outbox>; 2] = Default::default();
-        let leader = replica(SimIo::new(), &outboxes[1], (None, None));
+        let leader = replica((SimIo::new(), settings[1].clone()), &outboxes[1], (None, None));
         let identity = leader.server.engine().identity();
-        let store = replica(SimIo::new(), &outboxes[0], (Some(identity), None));
+        let store =
+            replica((SimIo::new(), settings[0].clone()), &outboxes[0], (Some(identity), None));
         leader.server.engine().lead(1).expect("an empty log");
-        let follower = Some(Follower { store, outboxes, committed: 0, term: 1 });
+        let follower = Some(Follower { store, outboxes, settings, committed: 0, term: 1 });
         let mut group = Group { leader, follower, reopen: Box::new(open) };
         group.commit();
         group
@@ -115,7 +126,9 @@ impl Group {
         let image = crash_image(&self.leader, seed);
         let Some(follower) = &mut self.follower else { return self.leader = (self.reopen)(image) };
         follower.outboxes = [Arc::default(), Arc::clone(&follower.outboxes[0])];
-        let restarted = replica(image, &follower.outboxes[0], (None, Some(follower.committed)));
+        follower.settings.reverse();
+        let node = (image, follower.settings[0].clone());
+        let restarted = replica(node, &follower.outboxes[0], (None, Some(follower.committed)));
         self.leader = std::mem::replace(&mut follower.store, restarted);
         follower.term += 1;
         self.leader.server.engine().lead(follower.term).expect("it can lead");
@@ -160,7 +173,7 @@ fn the_next_leader_honours_a_lease() {
 #[test]
 fn a_cluster_that_is_not_finalized_has_no_feed() {
     let outbox = Arc::new(Outbox { is_upgraded: true, ..Outbox::default() });
-    let mut store = replica(SimIo::new(), &outbox, (None, None));
+    let mut store = replica(Default::default(), &outbox, (None, None));
     store.server.engine().lead(1).expect("an empty log");
     for call in ["FERRICSTORE.CHANGES $", "FERRICSTORE.CONSUMER SET c $"] {
         assert!(store.say(call).contains("finalize"));

@@ -68,8 +68,12 @@ fn a_pin_survives_a_restart_until_it_is_removed() {
 fn nothing_is_kept_beyond_the_retention() {
     let (mut store, cursor) =
         behind("FERRICSTORE.CONSUMER SET c $; CONFIG SET feed-retention 99kb");
+    assert_eq!(store.server.feed_dropped_consumers(), 0);
+    store.compact();
     store.compact();
     assert_expired(&mut store, &cursor);
+    let info = store.say("INFO");
+    assert!(info.contains("feed_dropped_consumers:1\r\nfeed_expired_cursors:1\r\n"), "{info}");
     assert_eq!(fields(&items(&store.ask("FERRICSTORE.CONSUMER LIST"))[0])["pinned"], "0");
 }
 

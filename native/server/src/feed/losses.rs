@@ -1,0 +1,66 @@
+//! Tells the operator of consumers that have fallen too far behind.
+
+use std::collections::HashSet;
+
+use parking_lot::Mutex;
+
+use crate::clock::steady_ms;
+use crate::server::Server;
+
+/// Least time between two lines about expired cursors, since a client may retry in a loop.
+const LOG_INTERVAL_MS: u64 = 10_000;
+
+#[derive(Default)]
+pub(super) struct Losses(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The named consumers for which no log is kept at present.
+    behind: HashSet<Vec<u8>>,
+    dropped: u64,
+    expired: u64,
+    logged_ms: Option<u64>,
+}
+
+impl Losses {
+    /// Takes the name and lag of every consumer for which no log is kept, and reports the new ones.
+    pub(super) fn set_behind(&self, consumers: &[(&[u8], u64)]) {
+        let mut state = self.0.lock();
+        let names = consumers.iter().map(|(name, _)| name.to_vec()).collect();
+        let known = std::mem::replace(&mut state.behind, names);
+        for (name, lag) in consumers.iter().filter(|(name, _)| !known.contains(*name)) {
+            state.dropped += 1;
+            log::warn!(
+                "change feed: the log is no longer kept for consumer \"{}\", which is {lag} bytes \
+                 behind. That exceeds feed-retention, or the disk space was needed. Without an \
+                 archive, its cursor will expire",
+                name.escape_ascii()
+            );
+        }
+    }
+
+    /// A client is told that the changes from this frame on are gone.
+    pub(super) fn note_expired(&self, client: u64, frame: u64) {
+        let (mut state, now_ms) = (self.0.lock(), steady_ms());
+        state.expired += 1;
+        if state.logged_ms.is_none_or(|at| now_ms >= at + LOG_INTERVAL_MS) {
+            state.logged_ms = Some(now_ms);
+            log::warn!(
+                "change feed: the cursor of client {client} has expired, because frame {frame} is \
+                 no longer kept. That consumer has to copy the data again"
+            );
+        }
+    }
+}
+
+impl Server {
+    /// How often the log has ceased to be kept for a named consumer of the change feed.
+    pub fn feed_dropped_consumers(&self) -> u64 {
+        self.feed().losses.0.lock().dropped
+    }
+
+    /// Reads of the change feed that have failed because their cursor had expired.
+    pub fn feed_expired_cursors(&self) -> u64 {
+        self.feed().losses.0.lock().expired
+    }
+}
