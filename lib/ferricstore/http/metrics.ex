@@ -98,6 +98,12 @@ defmodule FerricStore.HTTP.Metrics do
     {"checkpoints_total", :counter, "Checkpoints written.", :checkpoints},
     {"last_checkpoint_timestamp_seconds", :gauge,
      "Unix time of the last checkpoint, or 0 if there is none.", :last_checkpoint_s},
+    {"feed_dropped_consumers_total", :counter,
+     "Named consumers of the change feed that fell so far behind that their log was released.",
+     :feed_dropped_consumers},
+    {"feed_expired_cursors_total", :counter,
+     "Reads of the change feed that failed because the cursor had expired.",
+     :feed_expired_cursors},
     {"shards", :gauge, "Number of index shards.", :shards}
   ]
 
@@ -231,6 +237,8 @@ defmodule FerricStore.HTTP.Metrics do
       {"last_snapshot_timestamp_seconds", :gauge, "Unix time of the newest snapshot, or 0.",
        archive.snapshot_s},
       {"gaps_total", :counter, "Gaps that this server has left in the archive.", archive.gaps},
+      {"refusing_writes", :gauge, "1 if writes are refused because the backlog is full.",
+       flag.(archive.refusing_writes)},
       {"failed_requests_total", :counter, "Requests to the archive that have failed.",
        archive.failed_requests},
       {"uploaded_bytes_total", :counter, "Bytes uploaded to the archive.", archive.uploaded_bytes}

@@ -90,6 +90,8 @@ struct Figures<'a> {
     /// Empty unless the store follows a source.
     migration: Vec<(&'static str, Term<'a>)>,
     archive: Option<Archive>,
+    feed_dropped_consumers: u64,
+    feed_expired_cursors: u64,
 }
 
 #[derive(NifMap)]
@@ -102,6 +104,7 @@ struct Archive {
     lag_bytes: u64,
     snapshot_s: u64,
     gaps: u64,
+    refusing_writes: bool,
     requests: Vec<(&'static str, u64)>,
     failed_requests: u64,
     uploaded_bytes: u64,
@@ -118,6 +121,7 @@ fn archive(server: &ferric_server::Server) -> Option<Archive> {
         lag_bytes: status.lag_bytes,
         snapshot_s: status.snapshot_ms / 1000,
         gaps: status.gaps,
+        refusing_writes: status.is_refusing_writes,
         requests: vec![
             ("put", sent.puts),
             ("get", sent.gets),
@@ -223,6 +227,8 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         recovery: stats.recovery,
         recovery_ms: stats.recovery_ms,
         archive: archive(&server),
+        feed_dropped_consumers: server.feed_dropped_consumers(),
+        feed_expired_cursors: server.feed_expired_cursors(),
         commands: server.stats().commands().into_iter().map(command).collect(),
         latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
         migration: migration.map(|(name, value)| (name, field(env, value))).collect(),

@@ -11,6 +11,10 @@ const QUOTED: usize = 128;
 /// What a full disk is called in error replies: the system's text for ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left on device";
 
+/// The reply to a write at the ceiling that the archive has set.
+pub(crate) const BACKLOG_FULL: &str = "MISCONF the archive's backlog is full, and \
+    FERRICSTORE_ARCHIVE_REFUSE_WRITES is set; see archive_error in INFO";
+
 /// An error reply to a command that was not run.
 pub(crate) struct Refusal {
     /// The command's index, when it is known.

@@ -2,7 +2,7 @@
 //!
 //! An [`Uploader`] sends the log, and decides which server writes. A [`Snapshotter`] sends
 //! snapshots and deletes what has expired. Each is a step function, which a thread or a simulation
-//! drives. Neither is ever waited for by a commit.
+//! drives. A commit never waits for either.
 
 mod lineage;
 mod retention;
@@ -49,6 +49,8 @@ pub struct Settings {
     pub retention_ms: u64,
     /// Bytes of log that are kept on disk while they cannot be uploaded.
     pub max_backlog: u64,
+    /// Whether writes are refused beyond that. Otherwise the archive gets a gap.
+    pub refuses_writes: bool,
     /// What time it is.
     pub clock: Arc<dyn Clock>,
 }
@@ -64,6 +66,7 @@ impl Default for Settings {
             snapshot_log_bytes: 1 << 30,
             retention_ms: 7 * 86_400_000,
             max_backlog: 8 << 30,
+            refuses_writes: false,
             clock: Arc::new(SystemClock),
         }
     }
@@ -97,7 +100,15 @@ impl Archiver {
         {
             log::warn!("archive: cannot record where archiving begins: {error}");
         }
-        self.shared.state.lock().engine = Arc::downgrade(engine);
+        let mut state = self.shared.state.lock();
+        (state.engine, state.openings) = (Arc::downgrade(engine), state.openings + 1);
+        let timeline = engine.timeline();
+        if std::mem::replace(&mut state.timeline, timeline) != timeline && !state.is_stopping {
+            (state.phase, state.claim) = (Phase::Starting, None);
+            (state.end, state.snapshot) = (None, None);
+        }
+        let archived = state.end.map_or_else(|| engine.committed(), |end| end.position);
+        self.shared.limit_backlog(engine, archived);
     }
 
     /// The two halves of the work, for a caller that drives them itself.

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ferric_engine::Engine;
-use ferric_engine::history::Timeline;
+use ferric_engine::history::{LogPosition, Timeline};
+use ferric_engine::{Engine, Format};
 use parking_lot::{Condvar, Mutex};
 
 use super::Settings;
@@ -61,6 +61,8 @@ pub struct Status {
     pub snapshot_ms: u64,
     /// Gaps that this server has had to leave since it started.
     pub gaps: u64,
+    /// Whether it refuses writes because the backlog is full.
+    pub is_refusing_writes: bool,
     /// Its requests to the bucket.
     pub requests: ferric_bucket::Stats,
 }
@@ -75,6 +77,10 @@ pub(super) struct Claim {
 #[derive(Default)]
 pub(super) struct State {
     pub engine: Weak<Engine>,
+    /// How many engines have been attached, and the last one's timeline. A forced recovery
+    /// changes it, and the fields below are about no other.
+    pub openings: u64,
+    pub timeline: Timeline,
     pub phase: Phase,
     /// The uploader sets it. Either worker clears it when it has been superseded.
     pub claim: Option<Claim>,
@@ -119,6 +125,22 @@ impl Shared {
         engine.ok_or_else(|| std::io::Error::other("the store is closed").into())
     }
 
+    /// The engine, if it is open and continues this folder's timeline.
+    pub(super) fn engine_of(&self, folder: &Folder) -> Result<Arc<Engine>> {
+        match self.engine()? {
+            engine if !engine.is_closed() && engine.timeline() == folder.timeline => Ok(engine),
+            _ => Err(std::io::Error::other("the store is closed").into()),
+        }
+    }
+
+    /// Lets writes go on until the log is a backlog ahead of `archived`, if they are limited.
+    pub(super) fn limit_backlog(&self, engine: &Engine, archived: LogPosition) {
+        // A cluster that is not finalized archives nothing, so it would wait forever.
+        if self.settings.refuses_writes && engine.format() >= Format::V5 {
+            engine.set_write_ceiling(archived.address.saturating_add(self.settings.max_backlog));
+        }
+    }
+
     pub(super) fn now_ms(&self) -> u64 {
         self.settings.clock.now_ms()
     }
@@ -135,6 +157,11 @@ impl Shared {
         let result = change(&mut self.state.lock());
         self.changed.notify_all();
         result
+    }
+
+    /// Notes what was learned about a folder, unless the store has left its timeline meanwhile.
+    pub(super) fn update_for(&self, folder: &Folder, change: impl FnOnce(&mut State)) {
+        self.update(|state| (state.timeline == folder.timeline).then(|| change(state)));
     }
 
     pub(super) fn pause(&self, time: Duration) {
@@ -155,6 +182,7 @@ impl Shared {
     pub(super) fn status(&self) -> Status {
         let (engine, now_ms) = (self.engine().ok(), self.now_ms());
         let committed = engine.as_ref().map(|engine| engine.committed()).unwrap_or_default();
+        let is_refusing_writes = engine.as_ref().is_some_and(|it| it.is_at_write_ceiling());
         let mut state = self.state.lock();
         let archived = state.end.map(|end| end.position);
         let is_behind = archived.is_none_or(|archived| archived.frame < committed.frame);
@@ -172,6 +200,7 @@ impl Shared {
             is_restorable: state.is_restorable(),
             snapshot_ms: state.snapshot.map_or(0, |snapshot| snapshot.taken_ms),
             gaps: state.gaps,
+            is_refusing_writes,
             requests: self.archive.bucket().stats(),
         }
     }

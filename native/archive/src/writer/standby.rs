@@ -51,10 +51,11 @@ impl Session {
         displaced_at_ms: Option<u64>,
     ) -> Result<bool> {
         let (now_ms, is_flushing) = (shared.steady_ms(), shared.is_flushing());
-        let committed = shared.engine()?.committed();
+        let committed = shared.engine_of(&self.folder)?.committed();
         let is_behind = self.end.is_some_and(|end| end.position.frame < committed.frame);
         let is_restorable = shared.state.lock().is_restorable();
-        let poll_ms = if is_flushing { FLUSH_POLL_MS } else { shared.settings.interval_ms };
+        let most_ms = if is_flushing { FLUSH_POLL_MS } else { u64::MAX };
+        let poll_ms = shared.settings.interval_ms.min(most_ms);
         let is_ahead = self.end.is_some_and(|end| end.position.frame > committed.frame);
         if !is_behind && (is_restorable || is_ahead) {
             self.watch.reset();
@@ -106,7 +107,7 @@ impl Session {
             let end = self.folder.end(self.folder.snapshots()?.pop())?;
             return end.map_or(Ok(false), |end| self.adopt(shared, end).map(|()| true));
         };
-        let (committed, mut end) = (shared.engine()?.committed(), known);
+        let (committed, mut end) = (shared.engine_of(&self.folder)?.committed(), known);
         while end.position.frame < committed.frame {
             match optional(self.folder.chunk_header(end.position.frame)) {
                 Ok(Some(chunk)) => end = End { run: end.run.max(chunk.run), ..End::after(chunk) },
@@ -123,7 +124,7 @@ impl Session {
     /// Notes the newest snapshot. With `by_parts`, returns whether one is being uploaded.
     fn follow_snapshots(&mut self, shared: &Shared, by_parts: bool) -> Result<bool> {
         let snapshot = self.folder.snapshots()?.pop();
-        shared.update(|state| state.snapshot = snapshot);
+        shared.update_for(&self.folder, |state| state.snapshot = snapshot);
         self.watch.listed_ms = shared.steady_ms();
         let part = if by_parts { self.folder.parts(self.watch.part)?.pop() } else { None };
         self.watch.part = part.or(self.watch.part);
@@ -132,7 +133,7 @@ impl Session {
 
     fn has_next_frame(&self, shared: &Shared) -> Result<bool> {
         let Some(end) = self.end else { return Ok(true) };
-        match shared.engine()?.read_log(end.position, 1, &mut Vec::new()) {
+        match shared.engine_of(&self.folder)?.read_log(end.position, 1, &mut Vec::new()) {
             Err(LogError::Io(error)) => Err(error.into()),
             read => Ok(read.is_ok()),
         }

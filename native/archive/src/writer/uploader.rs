@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferric_engine::Format;
 use ferric_engine::history::{LogError, LogPosition, frames};
 
-use super::shared::{Claim, Phase, Retries, Shared};
+use super::shared::{Claim, Phase, Retries, Shared, Status};
 use super::standby::Watch;
 use super::{PIN, lineage};
 use crate::objects::{ChunkHeader, End, FlushMark, Folder, frame_time_ms};
@@ -53,6 +53,7 @@ pub struct Uploader {
     stopped_at_ms: Option<u64>,
     /// When another node last took over from this one.
     displaced_at_ms: Option<u64>,
+    was_refusing: bool,
     /// Reused for the frames of each chunk.
     buffer: Vec<u8>,
 }
@@ -66,6 +67,7 @@ impl Uploader {
             is_probed: false,
             stopped_at_ms: None,
             displaced_at_ms: None,
+            was_refusing: false,
             buffer: Vec::new(),
         }
     }
@@ -73,19 +75,27 @@ impl Uploader {
     /// Does what is due, which may block. Returns whether more can be done at once.
     pub fn step(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
-        // Starts the clock of the lag.
-        shared.status();
-        let now_ms = shared.steady_ms();
-        let is_stopped = self.stopped_at_ms.is_some_and(|at| now_ms < at + STOPPED_INTERVAL_MS);
+        // Also starts the clock of the lag.
+        let Status { phase, is_refusing_writes, .. } = shared.status();
+        if !std::mem::replace(&mut self.was_refusing, is_refusing_writes) && is_refusing_writes {
+            log::error!("archive: the backlog is full, so writes are refused until it is uploaded");
+        }
+        let (now_ms, opening) = (shared.steady_ms(), shared.state.lock().openings);
+        let is_stopped = phase == Phase::Stopped
+            && self.stopped_at_ms.is_some_and(|at| now_ms < at + STOPPED_INTERVAL_MS);
         if is_stopped || !self.retries.is_due(&shared) {
             return false;
         }
         let outcome = self.advance();
+        let is_closed = shared.engine().map_or(true, |engine| engine.is_closed());
+        let is_reopened = is_closed || shared.state.lock().openings != opening;
         match &outcome {
+            // The files of a store that is being replaced prove nothing.
+            Err(Error::Foreign(_) | Error::Local(_)) if is_reopened => return false,
             Err(Error::Foreign(_)) => {
                 self.stopped_at_ms = Some(now_ms);
-                self.end_session(Phase::Stopped);
                 shared.engine().iter().for_each(|engine| engine.pin(PIN, None));
+                self.end_session(Phase::Stopped);
             }
             Err(Error::Superseded) => {
                 if self.session.as_ref().is_some_and(|session| session.claim.is_some()) {
@@ -121,7 +131,6 @@ impl Uploader {
         }
         if self.session.as_ref().is_some_and(|session| session.folder.timeline != timeline) {
             self.end_session(Phase::Starting);
-            shared.update(|state| (state.end, state.snapshot) = (None, None));
         }
         let Some(session) = &mut self.session else {
             self.session = Some(self.connect(shared.archive.folder(timeline))?);
@@ -141,7 +150,7 @@ impl Uploader {
     /// Reads the archive's state, and claims the timeline if that is this server's part.
     fn connect(&mut self, folder: Folder) -> Result<Session> {
         let shared = &*self.shared;
-        let identity = shared.engine()?.identity().to_bytes();
+        let identity = shared.engine_of(&folder)?.identity().to_bytes();
         if !self.is_probed {
             ferric_bucket::probe(shared.archive.bucket())?;
             self.is_probed = true;
@@ -171,14 +180,15 @@ impl Uploader {
         };
         // Before the claim, so that a copy of the store does not disturb the original.
         end.map_or(Ok(()), |end| session.adopt(shared, end))?;
+        // After the claim, the snapshotter knows better.
+        shared.update_for(&session.folder, |state| state.snapshot = snapshot);
         let writer =
             || Ok::<_, Error>(session.folder.intact_epoch(newest_epoch)?.map(|it| it.writer));
         if node.is_none() || newest_epoch == 0 || writer()?.as_deref() == node {
             session.take_over(shared)?;
         }
         let is_writer = session.claim.is_some();
-        shared.update(|state| {
-            state.snapshot = snapshot;
+        shared.update_for(&session.folder, |state| {
             state.gaps += u64::from(is_damaged && is_writer);
             state.phase = if is_writer { Phase::Archiving } else { Phase::Standby };
         });
@@ -195,11 +205,13 @@ impl Session {
     /// Becomes the writer, unless another has since `newest_epoch` was read.
     pub(super) fn take_over(&mut self, shared: &Shared) -> Result<()> {
         let node = shared.settings.node.as_deref().unwrap_or_default();
+        // A store that has been closed meanwhile must not displace its successor.
+        shared.engine_of(&self.folder)?;
         let epoch = self.folder.claim(self.newest_epoch, node, shared.now_ms())?;
         log::info!("archive: writing timeline {}, epoch {}", self.folder.timeline, epoch.number);
         (self.newest_epoch, self.confirmed_ms) = (epoch.number, Some(shared.steady_ms()));
         self.claim = Some(Claim { folder: self.folder.clone(), epoch });
-        shared.update(|state| {
+        shared.update_for(&self.folder, |state| {
             (state.phase, state.claim) = (Phase::Archiving, self.claim.clone());
             state.end = self.end.filter(|_| self.unchecked_since_ms.is_none());
         });
@@ -219,7 +231,8 @@ impl Session {
         let (Some(end), Some(since_ms)) = (self.end, self.unchecked_since_ms) else {
             return Ok(());
         };
-        let (engine, is_cluster) = (shared.engine()?, shared.settings.node.is_some());
+        let (engine, is_cluster) =
+            (shared.engine_of(&self.folder)?, shared.settings.node.is_some());
         let is_checked = match &end.chunk {
             Some(chunk) => lineage::check(&engine, chunk, is_cluster)?,
             None => end.position.frame <= engine.committed().frame,
@@ -237,12 +250,17 @@ impl Session {
     /// The archive has this store's log up to `end`, so compaction may have that part.
     fn set_end(&mut self, shared: &Shared, end: End) {
         self.end = Some(end);
-        let Ok(engine) = shared.engine() else { return };
+        let Ok(engine) = shared.engine_of(&self.folder) else {
+            // So that this is repeated when the store is open again.
+            self.unchecked_since_ms = Some(shared.steady_ms());
+            return;
+        };
         // First, so that whoever sees the new end can compact the log up to it.
         engine.pin(PIN, Some(end.position.address));
+        shared.limit_backlog(&engine, end.position);
         let is_behind = end.position.frame < engine.committed().frame;
         let complete_ms = end.chunk.map_or_else(|| shared.now_ms(), |chunk| chunk.complete_ms);
-        shared.update(|state| {
+        shared.update_for(&self.folder, |state| {
             let since_ms = state.behind_since_ms.unwrap_or(0).max(complete_ms);
             (state.end, state.behind_since_ms) = (Some(end), is_behind.then_some(since_ms));
         });
@@ -260,7 +278,7 @@ impl Session {
 
     /// Begins a new run at the end of the log. Nothing after it can be restored before a snapshot.
     fn skip(&mut self, shared: &Shared, reason: &str) -> Result<()> {
-        let committed = shared.engine()?.committed();
+        let committed = shared.engine_of(&self.folder)?.committed();
         if let Some(end) = self.end {
             let (first, last) = (end.position.frame, committed.frame - 1);
             log::error!(
@@ -332,7 +350,7 @@ impl Session {
     }
 
     fn is_chunk_due(&self, shared: &Shared, end: &End) -> Result<bool> {
-        let (engine, settings) = (shared.engine()?, &shared.settings);
+        let (engine, settings) = (shared.engine_of(&self.folder)?, &shared.settings);
         let committed = engine.committed();
         if committed.frame <= end.position.frame {
             if end.chunk.is_none() && settings.node.is_none() && engine.undurable() == 0 {
@@ -343,7 +361,7 @@ impl Session {
         }
         // An upper bound, because frames are padded.
         let bytes = committed.address.saturating_sub(end.position.address);
-        let is_full = bytes >= settings.chunk_bytes as u64;
+        let is_full = bytes >= (settings.max_backlog / 2).min(settings.chunk_bytes as u64);
         let is_time = self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + settings.interval_ms);
         Ok(is_full || is_time || shared.is_flushing())
     }
@@ -351,13 +369,17 @@ impl Session {
     /// Makes the next chunk, or decides what to do because its frames are gone.
     fn cut(&mut self, shared: &Shared, end: &End, bytes: &mut Vec<u8>) -> Result<()> {
         let (settings, clock_ms) = (&shared.settings, shared.now_ms());
-        let read = shared.engine()?.read_log(end.position, settings.chunk_bytes, bytes);
+        let engine = shared.engine_of(&self.folder)?;
+        let committed = engine.committed();
+        let read = engine.read_log(end.position, settings.chunk_bytes, bytes);
+        let is_closed = engine.is_closed();
+        drop(engine);
         let to = match read {
             Ok(to) if to.frame > end.position.frame => to,
             // The node has reopened its store, and does not know yet that they are committed.
             Ok(_) => return Ok(()),
             Err(LogError::Io(error)) => return Err(error.into()),
-            Err(_) if shared.engine()?.is_closed() => return Ok(()),
+            Err(_) if is_closed => return Ok(()),
             Err(error) if self.may_skip => return self.skip(shared, &error.to_string()),
             Err(_) => {
                 (self.claim, self.watch) = (None, Watch::default());
@@ -365,8 +387,8 @@ impl Session {
                 return Ok(());
             }
         };
-        let is_all =
-            to.frame >= shared.engine()?.committed().frame || bytes.len() < settings.chunk_bytes;
+        // A short chunk need not be the last: it also ends before a frame that cannot be read.
+        let is_all = to.frame >= committed.frame;
         // A backlog is sent without pauses.
         self.cut_ms = is_all.then(|| shared.steady_ms());
         let mut header = ChunkHeader {

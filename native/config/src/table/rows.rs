@@ -202,6 +202,9 @@ const ARCHIVE: &[Setting] = &[
     setting("archive-max-backlog", Size { min: MB }, "8gb")
         .doc("Log that is kept on disk during an outage. Beyond it the archive may get a gap.")
         .config("archive-max-backlog", Immutable),
+    setting("archive-refuse-writes", Bool, "false")
+        .doc("Whether writes are refused while the backlog is full, so that there is no gap.")
+        .config("archive-refuse-writes", Immutable),
     setting("archive-shutdown-timeout", integer(0, 20), "5")
         .doc("Seconds that a shutdown waits for the last upload.")
         .config("archive-shutdown-timeout", Immutable),

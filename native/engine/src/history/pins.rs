@@ -2,12 +2,16 @@
 //!
 //! A pin is a request, never a promise. It holds a bounded part of the log, and the disk budget
 //! releases it before a write is refused for its sake. Its owner finds out from
-//! [`LogError::Compacted`](super::LogError::Compacted).
+//! [`LogError::Compacted`](super::LogError::Compacted). The exception is a store that refuses
+//! writes instead: see [`Engine::set_write_ceiling`].
+
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
 use crate::Lsn;
 use crate::engine::Engine;
+use crate::log::Log;
 
 /// A pin that a store has from the moment it is opened.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +33,14 @@ impl Pins {
         self.0.lock().push((options, saved.or(options.initial)));
     }
 
-    /// The lowest pinned address of a log that ends at `end`.
-    pub(crate) fn lowest(&self, end: Lsn) -> Option<Lsn> {
+    /// Whether they hold whatever that takes. A follower cannot refuse what fills its disk.
+    pub(crate) fn are_firm(log: &Log) -> bool {
+        log.admission.ceiling.load(Ordering::Relaxed) != u64::MAX && !log.follows()
+    }
+
+    /// The lowest pinned address.
+    pub(crate) fn lowest(&self, log: &Log) -> Option<Lsn> {
+        let end = if Pins::are_firm(log) { 0 } else { log.position() };
         let pins = self.0.lock();
         let held = pins.iter().filter_map(|(it, from)| Some((*from)?.max(window(it, end))));
         held.min()
@@ -56,6 +66,29 @@ impl Engine {
     pub fn pin(&self, name: &str, from: Option<Lsn>) {
         let mut pins = self.core().pins.0.lock();
         pins.iter_mut().filter(|(options, _)| options.name == name).for_each(|pin| pin.1 = from);
+    }
+
+    /// Where a pin is.
+    pub fn pinned(&self, name: &str) -> Option<Lsn> {
+        self.core().pins.0.lock().iter().find(|(options, _)| options.name == name)?.1
+    }
+
+    /// Has writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full) once
+    /// the log has reached `address`. That bounds the log, so from now on the pins hold all of it,
+    /// even on a full disk, unless the store follows.
+    pub fn set_write_ceiling(&self, address: Lsn) {
+        self.core().log.admission.ceiling.store(address.min(u64::MAX - 1), Ordering::Relaxed);
+    }
+
+    /// Whether the log has reached that address.
+    pub fn is_at_write_ceiling(&self) -> bool {
+        let log = &self.core().log;
+        Pins::are_firm(log) && log.position() >= log.admission.ceiling.load(Ordering::Relaxed)
+    }
+
+    /// Whether that, and not the disk, is why a write was last refused.
+    pub fn was_refused_at_ceiling(&self) -> bool {
+        self.core().log.admission.was_at_ceiling.load(Ordering::Relaxed)
     }
 
     /// The first address of the open segment. A pin at or after it holds nothing yet.

@@ -105,7 +105,9 @@ impl Io for PosixIo {
         let outcome = file.try_lock();
         // The last holder may have removed the file meanwhile, and a lock on it excludes nobody.
         let is_removed = match fs::metadata(path) {
-            Ok(named) => file.metadata().is_ok_and(|own| own.nlink() == 0 && own.ino() != named.ino()),
+            Ok(named) => {
+                file.metadata().is_ok_and(|own| own.nlink() == 0 && own.ino() != named.ino())
+            }
             Err(error) => error.kind() == ErrorKind::NotFound,
         };
         match outcome {

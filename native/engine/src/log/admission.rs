@@ -100,6 +100,10 @@ impl State {
 pub(crate) struct Admission {
     limits: [AtomicU64; TIERS],
     state: Mutex<State>,
+    /// See [`Engine::set_write_ceiling`](crate::Engine::set_write_ceiling); `u64::MAX` without one.
+    pub ceiling: AtomicU64,
+    /// The last write that was refused had reached it, and did not lack space.
+    pub was_at_ceiling: AtomicBool,
     /// Whether compaction runs in the background. Without it there is nothing to wait for.
     compacts: bool,
     timeout_ms: u64,
@@ -129,6 +133,8 @@ impl Admission {
         Admission {
             limits: state.ends.map(AtomicU64::new),
             state: Mutex::new(state),
+            ceiling: AtomicU64::new(u64::MAX),
+            was_at_ceiling: AtomicBool::new(false),
             compacts,
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             tight: AtomicBool::new(false),
@@ -150,6 +156,12 @@ impl Admission {
     #[inline]
     pub(crate) fn limit(&self, tier: Tier) -> u64 {
         self.limits[tier as usize].load(Ordering::Relaxed)
+    }
+
+    /// The address from which the tier is refused although there is space.
+    #[inline]
+    pub(super) fn ceiling(&self, tier: Tier) -> u64 {
+        if tier < Tier::Delete { self.ceiling.load(Ordering::Relaxed) } else { u64::MAX }
     }
 
     /// Decides on `len` bytes of records that would move the log's end from `from` to `to`.

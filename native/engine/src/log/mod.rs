@@ -393,7 +393,7 @@ impl Log {
     /// Where a write of this tier may end.
     #[inline]
     fn limit(&self, tier: Tier) -> u64 {
-        self.undurable_limit().min(self.admission.limit(tier))
+        self.undurable_limit().min(self.admission.limit(tier)).min(self.admission.ceiling(tier))
     }
 
     /// Where the log may end without too much waiting for the disk.

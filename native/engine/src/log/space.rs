@@ -57,6 +57,25 @@ impl Log {
         len: u64,
         is_spill: bool,
     ) -> Result<(), WriteError> {
+        // By where it begins, so that a write of any size can get through.
+        let is_at_ceiling = tail.address >= self.admission.ceiling(tier);
+        let outcome = match is_at_ceiling {
+            true => Err(WriteError::Full),
+            false => self.find_space(tail, tier, len, is_spill),
+        };
+        if outcome == Err(WriteError::Full) {
+            self.admission.was_at_ceiling.store(is_at_ceiling, Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    fn find_space(
+        &self,
+        tail: &Tail,
+        tier: Tier,
+        len: u64,
+        is_spill: bool,
+    ) -> Result<(), WriteError> {
         let span = (tail.address, self.end_of(tail, len));
         self.admission.admit(tier, len, span, || self.client_writes())?;
         match !is_spill && self.is_behind(tail, len) || !self.has_runway(tail, len) {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::Worker;
+use crate::history::Pins;
 use crate::merge::{Goal, Planned};
 
 /// A reader that is this many segments behind at most is given so long to move its pin.
@@ -11,7 +12,7 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// What has been done for writes that wait.
 pub(super) enum Yielded {
-    /// Pins hold nothing that compaction could use.
+    /// Pins hold nothing that compaction could use, or must not give way.
     Nothing,
     /// A pin is about to move.
     Soon,
@@ -24,7 +25,7 @@ impl Worker {
         let core = &*self.shared.core;
         let (end, size) = (core.log.position(), core.log.segments.size());
         let open = core.log.segments.start(core.log.open_segment().0);
-        let Some(pinned) = core.pins.lowest(end).filter(|pinned| *pinned < open) else {
+        let Some(pinned) = core.pins.lowest(&core.log).filter(|pinned| *pinned < open) else {
             return Yielded::Nothing;
         };
         match self.merger.plan_ignoring_pins(goal) {
@@ -36,6 +37,9 @@ impl Worker {
         let (_, since) = *self.pinned_since.insert(since.unwrap_or((pinned, Instant::now())));
         if open - pinned <= CLOSE_SEGMENTS * size && since.elapsed() < GRACE {
             return Yielded::Soon;
+        }
+        if Pins::are_firm(&core.log) {
+            return Yielded::Nothing;
         }
         for name in core.pins.release_below(open, end) {
             let text = format!("the disk is full, so the log is no longer kept for the {name}");

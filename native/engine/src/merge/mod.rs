@@ -197,7 +197,7 @@ impl Merger {
 
     /// Chooses the inputs of a round, which must run before anything else is merged.
     pub(crate) fn plan(&mut self, goal: &Goal<'_>) -> Planned {
-        let pinned = self.core.pins.lowest(self.core.log.position());
+        let pinned = self.core.pins.lowest(&self.core.log);
         self.plan_below(goal, pinned.unwrap_or(u64::MAX))
     }
 

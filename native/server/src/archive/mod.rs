@@ -43,10 +43,12 @@ impl Archiving {
     /// Names the setting that is wrong.
     pub(crate) fn configure(options: &ServerOptions) -> Result<Option<Archiving>, String> {
         let restores = setting(options, "archive-restore")? == Value::Bool(true);
+        let refuses_writes = setting(options, "archive-refuse-writes")? == Value::Bool(true);
         let given = options.parameters.iter().rfind(|(parameter, _)| parameter == "archive");
         let Some((_, text)) = given.filter(|(_, text)| !text.is_empty()) else {
-            let lacking = "FERRICSTORE_ARCHIVE_RESTORE needs FERRICSTORE_ARCHIVE";
-            return if restores { Err(lacking.into()) } else { Ok(None) };
+            let name = if restores { "RESTORE" } else { "REFUSE_WRITES" };
+            let lacking = format!("FERRICSTORE_ARCHIVE_{name} needs FERRICSTORE_ARCHIVE");
+            return if restores || refuses_writes { Err(lacking) } else { Ok(None) };
         };
         let refused = |why: String| format!("FERRICSTORE_ARCHIVE: {why}");
         let location = Location::parse(text).map_err(refused)?;
@@ -71,6 +73,7 @@ impl Archiving {
             snapshot_interval_ms: number("archive-snapshot-interval")? * 1000,
             retention_ms: number("archive-retention")? * 1000,
             max_backlog: number("archive-max-backlog")?,
+            refuses_writes,
             ..Settings::default()
         };
         let shutdown_timeout = Duration::from_secs(number("archive-shutdown-timeout")?);
@@ -201,6 +204,7 @@ impl Server {
             ("archive_lag_bytes", status.lag_bytes),
             ("archive_last_snapshot_time", status.snapshot_ms / 1000),
             ("archive_gaps", status.gaps),
+            ("archive_refusing_writes", status.is_refusing_writes.into()),
             ("archive_puts", status.requests.puts),
             ("archive_gets", status.requests.gets),
             ("archive_lists", status.requests.lists),

@@ -159,3 +159,25 @@ fn an_empty_directory_never_hides_an_archive() {
     assert!(refusal(disk.clone(), ServerOptions::default()).contains("has not finished"));
     assert_eq!(start(disk, place.options(true)).run("GET a"), "$1\r\n1\r\n");
 }
+
+#[test]
+fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
+    let (place, refusing) = (Place::new(), ("archive-refuse-writes".to_owned(), "yes".to_owned()));
+    let alone = ServerOptions { parameters: vec![refusing.clone()], ..ServerOptions::default() };
+    assert!(refusal(SimIo::new(), alone).contains("needs FERRICSTORE_ARCHIVE"));
+    let mut options = place.options(false);
+    options.parameters.extend([refusing, ("archive-max-backlog".into(), "1mb".into())]);
+    let mut fixture = start(SimIo::new(), options);
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let aside = Place::new();
+    std::fs::rename(&place.0, &aside.0).expect("it exists");
+    let write = format!("SET a {}", "x".repeat(400_000));
+    let reply = (0..9).map(|_| fixture.run(&write)).find(|reply| reply != "+OK\r\n");
+    assert!(reply.expect("refused").starts_with("-MISCONF the archive's backlog is full"));
+    assert!(fixture.run("EVAL return(redis.call('set','a',1)) 0").contains("backlog is full"));
+    assert!(fixture.run("INFO").contains("archive_refusing_writes:1"));
+    assert_eq!([fixture.run("STRLEN a"), fixture.run("DEL a")], [":400000\r\n", ":1\r\n"]);
+    std::fs::rename(&aside.0, &place.0).expect("it exists");
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert_eq!(fixture.run(&write), "+OK\r\n");
+}

@@ -530,6 +530,9 @@ impl<'c> Batch<'c> {
             Fault::Rerun(Rerun::Cold) => return Ran::Stopped(Next::Cold),
             Fault::Rerun(Rerun::Waiting) => return Ran::Stopped(Next::Waiting),
             Fault::Blocked(timeout) => return Ran::Control(Control::Block(timeout)),
+            Fault::Full if self.server.engine().was_refused_at_ceiling() => {
+                refusal::BACKLOG_FULL.into()
+            }
             Fault::Full => refusal::misconf(refusal::NO_SPACE),
             Fault::Rerun(Rerun::Paused) => {
                 return Ran::Stopped(control.map_or(Next::Again, Next::Control));
