@@ -8,7 +8,7 @@ use crate::objects::SnapshotId;
 use crate::time::show;
 use crate::{Error, Result};
 
-/// Two timelines are rivals if both were written to within this time of each other.
+/// A timeline has replaced an older one once it has been written to for this much longer.
 const RIVALRY_MS: u64 = 3_600_000;
 
 pub(super) struct Plan {
@@ -38,7 +38,12 @@ pub(super) fn plan(
         }
     }
     if all.iter().all(|history| history.windows.is_empty()) {
-        return refuse("the archive has no complete snapshot, so nothing can be restored".into());
+        return refuse(match timeline {
+            Some(timeline) => format!("timeline {timeline} has no complete snapshot; see --list"),
+            None => "the archive has no complete snapshot, so nothing can be restored. If its \
+                     store is lost, delete its objects or use another location for a new store"
+                .into(),
+        });
     }
     match target {
         Target::Latest => in_current(&all, u64::MAX, latest),
@@ -62,13 +67,21 @@ fn describe(all: &[History]) -> String {
     format!("the archive has the frames {}; see --list", frames.join(", "))
 }
 
-fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
-    let name = |it: &&History| format!("{} (since {})", it.timeline, show(it.started_ms));
-    let names: Vec<_> = among.iter().map(name).collect();
-    refuse(format!("{why}: {}. Choose one with --timeline", names.join(" and ")))
+fn name(history: &History) -> String {
+    let (timeline, since) = (history.timeline, show(history.started_ms));
+    match history.changed_ms {
+        0 => format!("{timeline} (since {since}, without writes)"),
+        changed_ms => format!("{timeline} (since {since}, last write {})", show(changed_ms)),
+    }
 }
 
-/// The timeline that was in use at a time: the one that was last begun or written to.
+fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
+    let names: Vec<_> = among.iter().copied().map(name).collect();
+    refuse(format!("{why}: {}. Choose one with --timeline; see --list", names.join(" and ")))
+}
+
+/// The timeline that was in use at a time: the one that was last begun or written to. That is in
+/// doubt if a newer one has writes too, or an older one was still written to shortly before.
 fn current(all: &[History], time_ms: u64) -> Result<&History> {
     let changed = |it: &History| it.changed_ms.min(time_ms);
     let activity = |it: &History| changed(it).max(it.started_ms);
@@ -77,31 +90,41 @@ fn current(all: &[History], time_ms: u64) -> Result<&History> {
     let begun = || all.iter().filter(counts).filter(|it| it.started_ms <= time_ms);
     let oldest = || all.iter().find(counts).unwrap_or(&all[0]);
     let chosen = begun().max_by_key(|it| (activity(it), it.started_ms)).unwrap_or_else(oldest);
-    let is_rival = |other: &&History| {
-        other.timeline != chosen.timeline
-            && changed(other) > chosen.started_ms
-            && changed(other) + RIVALRY_MS > activity(chosen)
+    let is_candidate = |it: &&History| match it.started_ms > chosen.started_ms {
+        _ if it.timeline == chosen.timeline => true,
+        true => it.changed_ms > 0,
+        false => changed(it) > chosen.started_ms && changed(it) + RIVALRY_MS > activity(chosen),
     };
-    match begun().find(is_rival) {
-        Some(rival) => ambiguous("two servers have archived at the same time", &[rival, chosen]),
-        None => Ok(chosen),
+    match &begun().filter(is_candidate).collect::<Vec<_>>()[..] {
+        [] | [_] => Ok(chosen),
+        candidates => ambiguous("several timelines were in use at the same time", candidates),
     }
 }
 
-/// Plans in the timeline that was in use at a time, and names the newer ones that this passes over.
+/// Plans in the timeline that was in use at a time, and names those that existed beside it.
 fn in_current(
     all: &[History],
     time_ms: u64,
     plan_in: impl FnOnce(&History) -> Result<Plan>,
 ) -> Result<Plan> {
     let chosen = current(all, time_ms)?;
+    if chosen.windows.is_empty() {
+        let earlier = all.iter().filter(|it| !it.windows.is_empty()).collect::<Vec<_>>();
+        let why = format!("timeline {} has no complete snapshot. Others have", name(chosen));
+        return ambiguous(&why, &earlier);
+    }
     let mut plan = plan_in(chosen)?;
-    let newer = all.iter().filter(|it| (chosen.started_ms + 1..=time_ms).contains(&it.started_ms));
-    plan.notes.extend(newer.filter(|it| it.changed_ms > 0).map(|it| {
-        let (timeline, since) = (it.timeline, show(it.started_ms));
-        format!("the newer timeline {timeline} (since {since}) has other writes; see --list")
-    }));
+    let is_beside = |it: &&History| {
+        it.timeline != chosen.timeline
+            && it.started_ms <= time_ms
+            && it.changed_ms.max(it.started_ms) > chosen.started_ms
+    };
+    plan.notes.extend(all.iter().filter(is_beside).map(passed_over));
     Ok(plan)
+}
+
+fn passed_over(history: &History) -> String {
+    format!("timeline {} was passed over; --timeline chooses it", name(history))
 }
 
 fn without_snapshot<T>(history: &History) -> Result<T> {
@@ -112,12 +135,7 @@ fn without_snapshot<T>(history: &History) -> Result<T> {
             show(*to_ms),
             history.timeline
         ),
-        None => format!(
-            "timeline {}, which began at {}, has no complete snapshot. Choose an earlier one with \
-             --timeline; see --list",
-            history.timeline,
-            show(history.started_ms)
-        ),
+        None => format!("timeline {} has no complete snapshot; see --list", name(history)),
     })
 }
 
@@ -189,6 +207,11 @@ fn before_flush(all: &[History]) -> Result<Plan> {
     };
     let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
+    // The flush may be that of a copy which ran beside the store.
+    let in_use = current(all, flush.time_ms.max(history.started_ms))?;
+    if in_use.timeline != history.timeline {
+        return ambiguous(&format!("two timelines were in use at {what}"), &[history, in_use]);
+    }
     let mut plan = at_frame(history, flush.frame - 1)
         .or_else(|why| refuse(format!("the state before {what} is not in the archive: {why}")))?;
     let last_window = history.windows.last();
@@ -201,6 +224,7 @@ fn before_flush(all: &[History]) -> Result<Plan> {
         ));
     }
     plan.notes.push(format!("this is the state just before {what}"));
+    plan.notes.extend(all.iter().filter(|it| it.started_ms > history.started_ms).map(passed_over));
     if flushes().count() > 1 {
         plan.notes.push("the archive has earlier flushes too; see --list".into());
     }

@@ -46,13 +46,35 @@ pub fn verify(
     timeline: Option<Timeline>,
     progress: &mut OnProgress<'_>,
 ) -> Result<Verification> {
-    let mut all = histories(archive)?;
-    all.retain(|it| !it.windows.is_empty() && timeline.is_none_or(|id| id == it.timeline));
-    if all.is_empty() {
-        return Err(Error::NotRestorable("the archive has no complete snapshot".into()));
+    let list = || {
+        let mut all = histories(archive)?;
+        all.retain(|it| !it.windows.is_empty() && timeline.is_none_or(|id| id == it.timeline));
+        match all.is_empty() {
+            true => Err(Error::NotRestorable("the archive has no complete snapshot".into())),
+            false => Ok(all),
+        }
+    };
+    let before = list()?;
+    let found = verify_all(archive, &before, progress)?;
+    if found.problems.is_empty() {
+        return Ok(found);
     }
+    // What has expired meanwhile is not damage. Retention deletes the oldest snapshot first.
+    let after = list()?;
+    let oldest = |it: &History| (it.timeline, it.snapshots.first().copied());
+    match before.iter().all(|old| after.iter().any(|new| oldest(new) == oldest(old))) {
+        true => Ok(found),
+        false => verify_all(archive, &after, progress),
+    }
+}
+
+fn verify_all(
+    archive: &Archive,
+    all: &[History],
+    progress: &mut OnProgress<'_>,
+) -> Result<Verification> {
     let mut found = Verification::default();
-    for history in &all {
+    for history in all {
         let folder = archive.folder(history.timeline);
         snapshots(&folder, history, &mut found, progress)?;
         for window in &history.windows {

@@ -1,5 +1,8 @@
 //! The archive of real engines on simulated disks, in a simulated bucket, driven step by step.
 
+mod backlog;
+mod clusters;
 mod scenarios;
 mod simulation;
+mod timelines;
 mod world;

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{TryRecvError, channel};
 
 use ferric_archive::restore::{Request, Restored, Target, download, histories};
 use ferric_archive::{Archive, Archiver, Settings, Snapshotter, Uploader};
 use ferric_bucket::SimulatedBucket;
-use ferric_engine::history::Timeline;
+use ferric_engine::history::{TIMELINE_FILE, Timeline};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::replica::{Agreement, FrameAt, Identity};
-use ferric_engine::{Clock, Engine, ManualClock, Meta, Options, ReadError, WriteError};
+use ferric_engine::{Clock, Engine, ManualClock, Meta, Observer, Options, ReadError, WriteError};
 use parking_lot::Mutex;
 
 pub const START_MS: u64 = 1_800_000_000_000;
@@ -23,9 +24,9 @@ const KEYS: u8 = 12;
 /// Each key's value, as the byte that fills it and its length.
 pub type State = BTreeMap<u8, (u8, usize)>;
 
-/// Collects a leader's frames.
+/// Collects a leader's frames, and counts forced recoveries.
 #[derive(Default)]
-pub struct Sealed(Mutex<Vec<FrameAt>>);
+pub struct Sealed(Mutex<Vec<FrameAt>>, AtomicU64);
 
 impl Agreement for Sealed {
     fn sealed(&self, frame: FrameAt) {
@@ -36,6 +37,10 @@ impl Agreement for Sealed {
 
     fn is_finalized(&self) -> bool {
         true
+    }
+
+    fn timeline(&self) -> Timeline {
+        Timeline(self.1.load(Ordering::Relaxed))
     }
 }
 
@@ -58,6 +63,16 @@ pub struct World {
     pub servers: Vec<Server>,
     sealed: Option<Arc<Sealed>>,
     pub compacts: bool,
+    /// A follower that gets no frames.
+    pub cut_off: Option<usize>,
+    pub observer: Option<Arc<dyn Observer>>,
+}
+
+/// Has a first write and a snapshot archived.
+pub fn archived(mut world: World) -> World {
+    world.write(0, 0, Some((1, 10)));
+    world.run(3);
+    world
 }
 
 fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
@@ -112,7 +127,16 @@ impl World {
             ..Settings::default()
         };
         let bucket = Arc::new(SimulatedBucket::new(seed));
-        World { clock, bucket, settings, servers: Vec::new(), sealed: None, compacts: false }
+        World {
+            clock,
+            bucket,
+            settings,
+            servers: Vec::new(),
+            sealed: None,
+            compacts: false,
+            cut_off: None,
+            observer: None,
+        }
     }
 
     pub fn single(seed: u64) -> World {
@@ -122,7 +146,11 @@ impl World {
     }
 
     pub fn cluster(seed: u64) -> World {
-        let mut world = World { sealed: Some(Arc::default()), ..World::without_servers(seed) };
+        World::without_servers(seed).into_cluster()
+    }
+
+    pub fn into_cluster(self) -> World {
+        let mut world = World { sealed: Some(Arc::default()), ..self };
         (0..3).for_each(|_| world.add(SimIo::new(), BTreeMap::new()));
         world.servers[0].engine.lead(2).expect("it leads");
         world.commit();
@@ -143,8 +171,15 @@ impl World {
     /// Starts a server on a disk.
     pub fn add(&mut self, io: SimIo, states: BTreeMap<u64, State>) {
         let (bucket, archiver) = self.archiver(self.servers.len());
-        let mut options = options(&io, &self.clock);
+        let engine = self.open(&io, &archiver);
+        let (uploader, snapshotter) = archiver.workers();
+        self.servers.push(Server { io, engine, bucket, archiver, uploader, snapshotter, states });
+    }
+
+    fn open(&self, io: &SimIo, archiver: &Archiver) -> Arc<Engine> {
+        let mut options = options(io, &self.clock);
         options.maintenance = self.compacts;
+        options.observer = self.observer.clone().unwrap_or(options.observer);
         if let Some(sealed) = &self.sealed {
             options.agreement = Some(Arc::clone(sealed) as _);
             options.identity = Some(Identity::new(7, 8, SEGMENT.ilog2()));
@@ -152,8 +187,32 @@ impl World {
         archiver.prepare(&mut options);
         let engine = Engine::open(options).expect("the store opens");
         archiver.attach(&engine);
-        let (uploader, snapshotter) = archiver.workers();
-        self.servers.push(Server { io, engine, bucket, archiver, uploader, snapshotter, states });
+        engine
+    }
+
+    /// Opens a node's store again under its running archiver.
+    fn reopen(&mut self, at: usize, io: SimIo) {
+        self.servers[at].engine.abandon("the store is reopened");
+        drop(self.servers[at].engine.close());
+        let engine = self.open(&io, &self.servers[at].archiver);
+        (self.servers[at].engine, self.servers[at].io, self.cut_off) = (engine, io, None);
+    }
+
+    /// Replaces a follower's files by the leader's.
+    pub fn install_snapshot(&mut self, at: usize) {
+        let io = self.servers[0].io.snapshot();
+        io.remove(&Path::new("/store").join(TIMELINE_FILE)).expect("the leader has saved its pin");
+        self.reopen(at, io);
+        self.servers[at].engine.agree(self.servers[0].engine.committed().frame - 1);
+    }
+
+    /// Makes a node the only member of a new cluster.
+    pub fn recover(&mut self, survivor: usize) {
+        self.servers = vec![self.servers.swap_remove(survivor)];
+        self.sealed.as_ref().expect("a cluster").1.fetch_add(1, Ordering::Relaxed);
+        self.reopen(0, self.servers[0].io.snapshot());
+        self.servers[0].engine.lead(3).expect("it leads");
+        self.commit();
     }
 
     /// Kills a server and starts it again. A cluster node loses only its archiver's memory.
@@ -191,8 +250,10 @@ impl World {
         let frames = std::mem::take(&mut *sealed.0.lock());
         for frame in frames {
             let bytes = self.servers[0].engine.read_frame(&frame).expect("a frame");
-            self.servers[1..].iter().for_each(|it| it.engine.receive(&bytes).expect("taken"));
-            self.servers.iter().for_each(|it| it.engine.agree(frame.number));
+            let reached = self.servers.iter().enumerate().filter(|it| Some(it.0) != self.cut_off);
+            let engines = reached.map(|(_, server)| &server.engine);
+            engines.clone().skip(1).for_each(|engine| engine.receive(&bytes).expect("taken"));
+            engines.for_each(|engine| engine.agree(frame.number));
         }
     }
 
@@ -286,6 +347,23 @@ impl World {
         }
     }
 
+    /// Lets them work until all that a server has committed can be restored.
+    pub fn run_until_archived(&mut self, at: usize) {
+        for _ in 0..1000 {
+            self.run(1);
+            let status = self.servers[at].archiver.status();
+            if status.is_restorable && status.lag_bytes == 0 {
+                return;
+            }
+        }
+        panic!("{:?}", self.servers[at].archiver.status());
+    }
+
+    /// The number of stretches without a gap in each timeline.
+    pub fn windows(&self) -> Vec<usize> {
+        histories(&self.archive()).expect("listed").iter().map(|it| it.windows.len()).collect()
+    }
+
     pub fn archive(&self) -> Archive {
         Archive::new(Arc::clone(&self.bucket) as _)
     }
@@ -316,6 +394,10 @@ impl World {
 
     pub fn restore(&mut self, target: Target) -> Result<State, String> {
         self.restore_while(target, None, |_| {}).map(|(_, state, _)| state)
+    }
+
+    pub fn refusal(&mut self, target: Target) -> String {
+        self.restore(target).expect_err("refused")
     }
 
     /// Whether some server's log had this state after this frame.

@@ -1,0 +1,86 @@
+//! Nodes that stand by, take over, receive snapshots and are recovered by force.
+
+use ferric_archive::Phase;
+use ferric_archive::restore::{Target, histories};
+use ferric_engine::history::Timeline;
+
+use crate::world::{World, archived};
+
+#[test]
+fn an_idle_cluster_sends_no_request() {
+    let mut world = World::cluster(1);
+    world.settings.retention_ms = 86_400_000;
+    (0..3).for_each(|at| world.restart(at));
+    let mut world = archived(world);
+    let requests = |world: &World| -> Vec<_> {
+        world.servers.iter().map(|server| server.archiver.status().requests).collect()
+    };
+    let before = requests(&world);
+    world.run(600);
+    assert_eq!(requests(&world), before);
+}
+
+#[test]
+fn another_node_continues_for_a_lost_archiver_without_a_gap() {
+    let mut world = archived(World::cluster(1));
+    world.servers[0].bucket.set_outage(true);
+    world.write(0, 1, Some((2, 10)));
+    world.run(8);
+    assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+    assert_eq!(histories(&world.archive()).expect("listed")[0].windows.len(), 1);
+    world.servers[0].bucket.set_outage(false);
+    world.write(0, 2, Some((2, 10)));
+    world.run(5);
+    let phases: Vec<_> = world.servers.iter().map(|it| it.archiver.status().phase).collect();
+    assert_eq!(phases, [Phase::Standby, Phase::Archiving, Phase::Standby]);
+}
+
+#[test]
+fn a_follower_that_receives_a_snapshot_can_archive_afterwards() {
+    for archiver in [0, 1] {
+        let mut world = World::cluster(1);
+        world.work(archiver);
+        let mut world = archived(world);
+        assert_eq!(world.servers[archiver].archiver.status().phase, Phase::Archiving);
+        world.cut_off = Some(1);
+        (0..6).for_each(|round| world.write(0, 1, Some((round, 30_000))));
+        world.run_until_archived(0);
+        world.compact(0);
+        assert_eq!(world.servers[0].engine.enter(0).segment_start(0), None);
+        world.install_snapshot(1);
+        world.write(0, 2, Some((2, 10)));
+        world.run_until_archived(1);
+
+        [0, 2].into_iter().for_each(|at| world.servers[at].bucket.set_outage(true));
+        world.write(0, 3, Some((3, 10)));
+        world.run_until_archived(1);
+        world.run(16);
+        let status = world.servers[1].archiver.status();
+        assert_eq!((status.phase, status.gaps, status.error), (Phase::Archiving, 0, None));
+        assert_eq!((world.windows(), world.restore(Target::Latest)), (vec![1], Ok(world.state(0))));
+        world.check(u64::midpoint);
+    }
+}
+
+#[test]
+fn a_forced_recovery_begins_a_timeline_and_the_old_one_keeps_the_lost_writes() {
+    for archiver in [0, 1] {
+        let mut world = World::cluster(1);
+        world.work(archiver);
+        let mut world = archived(world);
+        world.cut_off = Some(1);
+        world.write(0, 1, Some((2, 10)));
+        world.run_until_archived(0);
+        let lost = world.state(0);
+        world.recover(1);
+        assert!(!world.servers[0].archiver.status().is_restorable);
+        world.run_until_archived(0);
+        world.write(0, 2, Some((3, 10)));
+        world.run_until_archived(0);
+        assert_eq!(world.windows(), [1, 1]);
+        assert!(!world.state(0).contains_key(&1));
+        assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+        let old = world.restore_while(Target::Latest, Some(Timeline(0)), |_| {});
+        assert_eq!(old.expect("restored").1, lost);
+    }
+}
