@@ -14,6 +14,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::reconnect::Reconnecting;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shorter than the 20 s after which AWS closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +36,7 @@ pub(crate) fn build(
     options: &S3Options,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<AmazonS3> {
-    // Callers retry for as long as suits them. This only covers a connection that has gone stale.
+    // Callers retry for as long as suits them. This only covers a brief failure.
     let retry = RetryConfig {
         backoff: BackoffConfig::default(),
         max_retries: 2,
@@ -133,7 +135,7 @@ impl Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(HttpClient::new(Reconnecting(self.0.clone())))
     }
 }
 

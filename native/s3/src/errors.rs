@@ -35,6 +35,11 @@ pub(crate) fn classify(error: &object_store::Error, location: &str, name: &str) 
     }
 }
 
+/// Whether a request has failed without a response.
+pub(crate) fn has_no_status(error: &object_store::Error) -> bool {
+    !error.to_string().contains(STATUS_MARK)
+}
+
 fn advice(status: u16, code: &str) -> &'static str {
     match (status, code) {
         (_, "NoSuchBucket") => "; create the bucket first",

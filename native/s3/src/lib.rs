@@ -6,6 +6,7 @@
 
 mod client;
 mod errors;
+mod reconnect;
 mod requests;
 #[cfg(test)]
 mod tests;

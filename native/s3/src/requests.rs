@@ -16,7 +16,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::Runtime;
 
-use crate::errors::classify;
+use crate::errors::{classify, has_no_status};
 
 /// How long to wait for a response, or for the next part of one.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -100,8 +100,18 @@ impl S3Bucket {
         let body = Bytes::from_owner(SharedPayload(payload)).into();
         let timeout = TIMEOUT + Duration::from_secs(size as u64 / MIN_UPLOAD_RATE);
         let path = self.path(name)?;
-        self.wait(name, timeout, self.client.put_opts(&path, body, PutMode::Create.into()))
-            .map(drop)
+        let request = async {
+            match self.client.put_opts(&path, body, PutMode::Create.into()).await {
+                // A server that refuses a large upload may reset the connection before its reply
+                // has been read.
+                Err(error) if has_no_status(&error) => {
+                    self.client.head(&path).await.map(|_| false).map_err(|_| error)
+                }
+                outcome => outcome.map(|_| true),
+            }
+        };
+        let is_created = self.wait(name, timeout, request)?;
+        if is_created { Ok(()) } else { Err(Error::AlreadyExists(name.into())) }
     }
 
     fn download(&self, name: &str) -> Result<Vec<u8>> {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -94,10 +94,24 @@ fn https_needs_a_trusted_certificate() {
 
 /// Answers every request alike, and reports the requests' heads.
 fn serve(status: &'static str, body: &'static str) -> (String, mpsc::Receiver<String>) {
+    serve_unless(|_| false, status, body)
+}
+
+/// Resets the connection instead where `resets` says so for the request's first three bytes.
+fn serve_unless(
+    mut resets: impl FnMut(&[u8]) -> bool + Send + 'static,
+    status: &'static str,
+    body: &'static str,
+) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let (sender, heads) = mpsc::channel();
     let answer = move |mut stream: TcpStream| {
+        let mut method = [0; 3];
+        // Closing a socket with unread input resets it.
+        if stream.read_exact(&mut method).is_err() || resets(&method) {
+            return;
+        }
         let lines = BufReader::new(&stream).lines().map_while(Result::ok);
         let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
         let _ = sender.send(head.join("\n").to_lowercase());
@@ -137,6 +151,27 @@ fn a_conflict_with_an_unfinished_create_is_not_an_existing_object() {
     let (endpoint, _) = serve("409 Conflict", "<Code>ConditionalRequestConflict</Code>");
     let created = open_at(&endpoint, &[]).create("a", Arc::new(*b""));
     assert!(matches!(created, Err(Error::Unavailable(_))), "{created:?}");
+}
+
+#[test]
+fn a_create_is_repeated_after_connections_that_are_reset() {
+    let mut count = 0;
+    let resets = move |_: &[u8]| {
+        count += 1;
+        count <= 8
+    };
+    let (endpoint, _heads) = serve_unless(resets, "200 OK", "");
+    assert_eq!(open_at(&endpoint, &[]).create("a", Arc::new(*b"")), Ok(()));
+}
+
+#[test]
+fn an_upload_that_is_always_reset_is_refused_only_if_the_object_exists() {
+    let create = |status| {
+        let (endpoint, _heads) = serve_unless(|method| method == b"PUT", status, "");
+        open_at(&endpoint, &[]).create("a", Arc::new(*b""))
+    };
+    assert_eq!(create("200 OK"), Err(Error::AlreadyExists("a".into())));
+    assert!(matches!(create("404 Not Found"), Err(Error::Unavailable(_))));
 }
 
 #[test]
