@@ -73,7 +73,7 @@ pub use access::{
 pub use access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use clock::{Clock, ManualClock, SystemClock};
-pub use cloud::{CloudOptions, CloudStats, CloudTier, Lease, RemoteSegments};
+pub use cloud::{CloudOptions, CloudStats, CloudTier, Lease, OWNERSHIP_FILES, RemoteSegments};
 pub use damage::DamagedKey;
 pub use disk::usable_space;
 pub use engine::Engine;

@@ -374,7 +374,9 @@ impl Worker {
             // A failure has been noted.
             drop(self.checkpoint());
         }
-        self.inform_cloud(self.more_to_merge);
+        // Compaction begins once the entries have been settled.
+        let is_settling = self.background && !self.settling.is_done(&self.shared.core);
+        self.inform_cloud(self.more_to_merge || is_settling);
         if self.background && !ending {
             self.disk.hold_reserve(must_work && self.more_to_merge);
         }

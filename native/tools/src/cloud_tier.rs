@@ -1,4 +1,4 @@
-//! The cloud tier of a store that is not open, for reading only.
+//! The cloud tier of a store that is not open.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,8 +12,12 @@ use ferric_engine::{CloudOptions, CloudTier};
 /// No client is waiting, and one timeout fails the whole command.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Takes the S3 settings from the environment.
-pub(crate) fn open(location: &Location, dir: &Path) -> Result<Arc<CloudTier>, String> {
+/// Takes the S3 settings from the environment. With a `local_limit` of 0 nothing is uploaded.
+pub(crate) fn open(
+    location: &Location,
+    dir: &Path,
+    local_limit: u64,
+) -> Result<Arc<CloudTier>, String> {
     let variables = std::env::vars_os().filter_map(|(name, value)| {
         let name = name.into_string().ok().filter(|name| name.starts_with("FERRICSTORE_S3_"))?;
         Some((name, value.into_string().ok()?))
@@ -21,5 +25,6 @@ pub(crate) fn open(location: &Location, dir: &Path) -> Result<Arc<CloudTier>, St
     let s3 = Settings::load(&Environment::new(variables))?.s3_options()?;
     let bucket = location.open(&s3).map_err(|error| error.to_string())?;
     let options = CloudOptions::new(bucket, Arc::new(PosixIo), dir);
-    Ok(CloudTier::new(CloudOptions { location: location.to_string(), timeout: TIMEOUT, ..options }))
+    let location = location.to_string();
+    Ok(CloudTier::new(CloudOptions { location, local_limit, timeout: TIMEOUT, ..options }))
 }

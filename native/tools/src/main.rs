@@ -99,7 +99,8 @@ fn run(command: &Command) -> Result<u8, OpenError> {
     settings.companions = ferric_server::sidecars::NAMES;
     settings.progress = Box::new(move |progress| display.show(progress));
     if let Some(location) = &command.bucket {
-        settings.cloud = Some(cloud_tier::open(location, &command.dir).map_err(OpenError::Config)?);
+        settings.cloud =
+            Some(cloud_tier::open(location, &command.dir, 0).map_err(OpenError::Config)?);
     }
     // A node of a cluster has its store one level down.
     let dir = store_dir(&PosixIo, &command.dir);

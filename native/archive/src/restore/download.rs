@@ -4,14 +4,15 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use ferric_engine::Clock;
-use ferric_engine::history::{Appender, TIMELINE_FILE, Timeline, frames};
+use ferric_engine::history::{Appender, LogPosition, TIMELINE_FILE, Timeline, frames};
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::tools::Progress;
+use ferric_engine::tools::{Progress, is_auxiliary_file};
+use ferric_engine::{Clock, CloudTier, Options};
 
 use super::overview::histories;
 use super::plan::{Plan, plan};
 use super::stream::ChunkStream;
+use super::tiering::Tiering;
 use super::{OnProgress, Target};
 use crate::objects::{
     FileEntry, Folder, Lease, Manifest, PARALLEL, SnapshotId, frame_time_ms, is_store_file,
@@ -36,6 +37,8 @@ pub struct Request<'a> {
     pub io: Arc<dyn Io>,
     /// An existing directory without a store.
     pub dir: &'a Path,
+    /// Takes the data beyond its local limit. The restored store then needs it.
+    pub tier: Option<Arc<CloudTier>>,
     /// For leases.
     pub clock: Arc<dyn Clock>,
     /// Is told how far it is.
@@ -80,20 +83,28 @@ pub fn is_store(io: &dyn Io, dir: &Path) -> std::io::Result<bool> {
 /// # Errors
 /// What the disk says.
 pub fn remove_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
-    let others = [MANIFEST, TIMELINE_FILE, "segment.new", "checkpoint.new", "SEGMENTS.new"];
+    let is_other =
+        |name: &str| [MANIFEST, TIMELINE_FILE].contains(&name) || is_auxiliary_file(name);
     let mut files = io.list(dir)?;
-    files.retain(|path| is_store_file(name_of(path)) || others.contains(&name_of(path)));
+    files.retain(|path| is_store_file(name_of(path)) || is_other(name_of(path)));
     files.sort_by_key(|path| name_of(path) != MANIFEST);
     files.iter().try_for_each(|path| io.remove(path))?;
     io.sync_dir(dir)
 }
 
-/// Writes the requested state to the directory. The store's manifest comes last, so what a crash
-/// leaves is not taken for a store. An error may leave files: see [`remove_store`].
+/// How to open the store as far as it has been restored.
+pub type StoreOptions<'a> = dyn Fn(&Restored) -> Options + 'a;
+
+/// Writes the requested state to the directory. Without a cloud tier the store's manifest comes
+/// last, and the store is not opened. An error may leave files: see [`remove_store`].
 ///
 /// # Errors
 /// The directory has a store, the archive lacks the state, or an object is damaged.
-pub fn download(archive: &Archive, request: &mut Request<'_>) -> Result<Restored> {
+pub fn download(
+    archive: &Archive,
+    request: &mut Request<'_>,
+    options: &StoreOptions<'_>,
+) -> Result<Restored> {
     if is_store(&*request.io, request.dir)? {
         let text = format!("{} already holds a store", request.dir.display());
         return Err(std::io::Error::new(ErrorKind::AlreadyExists, text).into());
@@ -102,7 +113,8 @@ pub fn download(archive: &Archive, request: &mut Request<'_>) -> Result<Restored
     let folder = archive.folder(plan.timeline);
     let mut first_error = None;
     for id in plan.snapshots.clone().into_iter().take(MAX_SNAPSHOTS) {
-        let mut job = Job { folder: &folder, request, leases: Vec::new(), is_leasing: true };
+        let (leases, is_leasing) = (Vec::new(), true);
+        let mut job = Job { folder: &folder, request, options, tiering: None, leases, is_leasing };
         let outcome = job.run(id, &mut plan);
         // They expire anyway.
         job.leases.iter().for_each(|lease| drop(folder.delete(&lease.name)));
@@ -124,8 +136,8 @@ fn with_size(error: Error, bytes: u64) -> Error {
     match error {
         Error::Local(cause) if cause.kind() == ErrorKind::StorageFull => {
             let text = format!(
-                "{cause}: the snapshot takes up to {} MiB, including any data that was in the \
-                 cloud tier, and the log after it takes more",
+                "{cause}: the snapshot takes up to {} MiB, and the log after it takes more. With a \
+                 local limit for the cloud tier, the disk need not hold all of it",
                 bytes.div_ceil(1 << 20)
             );
             std::io::Error::new(cause.kind(), text).into()
@@ -138,6 +150,8 @@ fn with_size(error: Error, bytes: u64) -> Error {
 struct Job<'j, 'a> {
     folder: &'j Folder,
     request: &'j mut Request<'a>,
+    options: &'j StoreOptions<'j>,
+    tiering: Option<Tiering>,
     leases: Vec<Lease>,
     /// False if the credentials do not allow it.
     is_leasing: bool,
@@ -150,6 +164,11 @@ impl Job<'_, '_> {
         // Retention reads the leases after it has deleted manifests.
         if !self.folder.exists(&self.folder.manifest_name(id))? {
             return Err(ferric_bucket::Error::NotFound(self.folder.manifest_name(id)).into());
+        }
+        let (tier, dir) = (self.request.tier.as_ref(), self.request.dir);
+        self.tiering = tier.and_then(|tier| Tiering::new(tier, dir, manifest.bytes()));
+        if self.tiering.is_some() {
+            self.write_manifest(&manifest)?;
         }
         let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
         for file in &manifest.files {
@@ -172,13 +191,20 @@ impl Job<'_, '_> {
                 restored.frame,
                 crate::time::show(restored.time_ms)
             )),
-            false => error,
+            false => with_size(error, manifest.bytes()),
         })?;
+        if self.tiering.is_none() {
+            self.write_manifest(&manifest)?;
+        }
+        self.request.io.sync_dir(dir)?;
+        Ok(restored)
+    }
+
+    fn write_manifest(&self, manifest: &Manifest) -> Result<()> {
         let (io, dir) = (&*self.request.io, self.request.dir);
         io.sync_dir(dir)?;
         io.open(&dir.join(MANIFEST), OpenMode::Create)?.write_durable(&manifest.store, 0)?;
-        io.sync_dir(dir)?;
-        Ok(restored)
+        Ok(io.sync_dir(dir)?)
     }
 
     fn keep_leased(&mut self, manifest: &Manifest) -> Result<()> {
@@ -202,7 +228,8 @@ impl Job<'_, '_> {
         entry: &FileEntry,
         progress: &mut Progress,
     ) -> Result<()> {
-        let file = self.request.io.open(&self.request.dir.join(&entry.name), OpenMode::Create)?;
+        let path = self.request.dir.join(&entry.name);
+        let file = self.request.io.open(&path, OpenMode::Create)?;
         let (mut offset, len) = (0, entry.parts.iter().map(|part| part.len).sum::<u64>());
         for parts in entry.parts.chunks(PARALLEL) {
             self.keep_leased(manifest)?;
@@ -219,7 +246,40 @@ impl Job<'_, '_> {
                 (self.request.progress)(*progress)?;
             }
         }
-        Ok(file.sync_data()?)
+        file.sync_data()?;
+        drop(file);
+        self.tiering.as_mut().map_or(Ok(()), |tiering| tiering.take(&path, len))
+    }
+
+    fn open_log(
+        &mut self,
+        manifest: &Manifest,
+        at: LogPosition,
+        previous_end: u64,
+    ) -> Result<Appender> {
+        let (io, dir) = (Arc::clone(&self.request.io), self.request.dir);
+        if let Some(tiering) = &mut self.tiering {
+            tiering.begin_portion(&*io, dir, at.address);
+        }
+        Ok(Appender::open(io, dir, &manifest.store, at, previous_end)?)
+    }
+
+    /// Moves data to the cloud tier, and begins the next portion of the log.
+    fn make_space(
+        &mut self,
+        mut log: Appender,
+        manifest: &Manifest,
+        restored: &Restored,
+        progress: Progress,
+    ) -> Result<Appender> {
+        log.sync()?;
+        let position = log.position();
+        drop(log);
+        if let Some(tiering) = &mut self.tiering {
+            let report = &mut *self.request.progress;
+            tiering.make_space((self.options)(restored), &mut || report(progress))?;
+        }
+        self.open_log(manifest, position, position.address)
     }
 
     fn append_log(
@@ -228,9 +288,8 @@ impl Job<'_, '_> {
         plan: &Plan,
         restored: &mut Restored,
     ) -> Result<()> {
-        let Manifest { store, position, previous_end, .. } = manifest;
-        let (io, dir) = (Arc::clone(&self.request.io), self.request.dir);
-        let mut log = Appender::open(io, dir, store, *position, *previous_end)?;
+        let position = manifest.position;
+        let mut log = self.open_log(manifest, position, manifest.previous_end)?;
         let mut chunks = ChunkStream::new(self.folder, position.frame);
         let total = plan.end_frame.saturating_sub(position.frame);
         'log: while log.position().frame < plan.end_frame {
@@ -248,6 +307,11 @@ impl Job<'_, '_> {
                     _ => error.into(),
                 })?;
                 (restored.frame, restored.time_ms) = (frame.number(), time_ms);
+                if self.tiering.as_ref().is_some_and(|it| it.is_portion_over(frame.address())) {
+                    let done = log.position().frame - position.frame;
+                    let progress = Progress { stage: "frames", done, total };
+                    log = self.make_space(log, manifest, restored, progress)?;
+                }
             }
             if log.position().frame == next {
                 return Err(Error::damaged(&chunk.name, format!("it lacks frame {next}")));

@@ -4,9 +4,10 @@ mod download;
 mod overview;
 mod plan;
 mod stream;
+mod tiering;
 mod verify;
 
-pub use download::{Request, Restored, download, is_store, remove_store};
+pub use download::{Request, Restored, StoreOptions, download, is_store, remove_store};
 pub use overview::{History, Window, histories};
 pub use verify::{Verification, verify};
 

@@ -384,8 +384,10 @@ impl World {
                 Ok(())
             };
             let (io, clock) = (Arc::new(io.clone()), Arc::clone(&clock));
-            let mut request = Request { target, timeline, io, dir, clock, progress: &mut progress };
-            download(&archive, &mut request).map_err(|error| error.to_string())?
+            let mut request =
+                Request { target, timeline, io, dir, tier: None, clock, progress: &mut progress };
+            download(&archive, &mut request, &|_| unreachable!("there is no cloud tier"))
+                .map_err(|error| error.to_string())?
         };
         let engine = Engine::open(options(&io.snapshot(), &clock)).map_err(|it| it.to_string())?;
         assert_eq!(engine.committed().frame, restored.frame + 1);

@@ -18,7 +18,8 @@ use crate::recovery::random_u64;
 
 const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
-pub(crate) const OWNERSHIP_FILES: [&str; 2] = [FILE, NEW_FILE];
+/// The files in a data directory that name its prefix in the cloud tier.
+pub const OWNERSHIP_FILES: [&str; 2] = [FILE, NEW_FILE];
 const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER1");
 /// Words of the file before the holds, and the most that are read.
 const FIXED_WORDS: usize = 6;

@@ -58,7 +58,7 @@ pub(crate) struct Placement {
     /// 0 if segments do not leave.
     limit: u64,
     /// Bytes on the local disk without the cache, and the part that compaction has retired.
-    pub(super) local: u64,
+    pub local: u64,
     retired: u64,
     /// Bytes that should leave the local disk.
     pub excess: u64,
@@ -121,7 +121,7 @@ impl Cloud {
             return (false, None);
         }
         let placement = self.placement(core, budget);
-        let uploads = placement.next_uploads(u64::MAX).next().is_some();
+        let uploads = placement.has_uploads();
         let is_working = uploads || self.is_compacting.load(Ordering::Relaxed);
         let headroom = placement.level(CEILING).saturating_sub(placement.local);
         let pace = match placement.local > placement.level(TARGET) {
@@ -183,6 +183,10 @@ impl Placement {
             left = left.saturating_sub(segment.bytes);
             is_needed
         })
+    }
+
+    pub(crate) fn has_uploads(&self) -> bool {
+        self.next_uploads(u64::MAX).next().is_some()
     }
 
     /// Whether writers have to wait for space.

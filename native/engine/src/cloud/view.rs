@@ -120,6 +120,15 @@ impl PartialEq for RemoteSegments {
 impl Eq for RemoteSegments {}
 
 impl CloudTier {
+    /// The segment at `path` as the local file that it was, if [`CloudTier::offload`] has returned
+    /// `lease` for it. Reading its frames downloads them.
+    pub fn offloaded(self: &Arc<Self>, path: &Path, lease: &Lease) -> Option<Arc<dyn File>> {
+        let (stub, mut head) = (self.io.open(path, OpenMode::Read).ok()?, [0; HEADER_LEN as usize]);
+        stub.read_exact_at(&mut head, 0).ok()?;
+        let remote = RemoteFile::open(stub, &head, Some(self)).ok()?;
+        (remote.header.object == lease.name).then(|| whole_file(Arc::new(remote)))
+    }
+
     /// The disk `io`, on which a stub that is opened for reading is the segment that it stands
     /// for. Reading the frames downloads them; the header and the hint are local.
     pub fn view(self: &Arc<Self>, io: Arc<dyn Io>) -> Arc<dyn Io> {

@@ -108,6 +108,13 @@ impl Engine {
         }
         if options.agreement.is_some() {
             engine.core.read_lasting().map_err(OpenError::Config)?;
+        } else if options.replayable
+            && let Err(error) = engine.core.read_lasting()
+        {
+            engine
+                .core
+                .notices
+                .push(true, format!("cannot read the list of log segments: {error}"));
         }
         Ok(engine)
     }
@@ -451,6 +458,10 @@ impl Engine {
             true if self.core.log.follows() => 0,
             true => 2 * self.core.log.segments.size(),
         }
+    }
+
+    pub(crate) fn disk_budget(&self) -> crate::disk::Budget {
+        self.maintainer.disk.budget()
     }
 
     /// Disk space that was free at the last measurement, beyond the reserve.

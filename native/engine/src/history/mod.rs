@@ -5,10 +5,12 @@
 //!   them.
 //! - [Pins](PinOptions) keep compaction from removing frames that have not been read yet.
 //! - A [`Snapshot`] is the store's files at a frame boundary. An [`Appender`] adds later frames to
-//!   a copy of them, which gives the store as it was at any of those frames.
+//!   a copy of them, which gives the store as it was at any of those frames. [`offload`] makes
+//!   space in such a copy.
 
 mod append;
 mod frames;
+mod offload;
 mod pins;
 mod read;
 mod snapshot;
@@ -16,6 +18,7 @@ mod timeline;
 
 pub use append::Appender;
 pub use frames::{Flush, LogFrame, frames};
+pub use offload::offload;
 pub use pins::PinOptions;
 pub use read::{LogError, LogPosition};
 pub use snapshot::{Snapshot, SnapshotFile};
@@ -24,3 +27,6 @@ pub use timeline::{TIMELINE_FILE, Timeline};
 pub(crate) use pins::Pins;
 pub(crate) use snapshot::Snapshots;
 pub(crate) use timeline::History;
+
+/// Marks a directory whose restore has not finished.
+pub const RESTORE_MARKER: &str = "RESTORING";

@@ -11,7 +11,7 @@ use crate::stats::Counters;
 impl Core {
     /// Whether a record that is logged now may name the one at `address`.
     pub(crate) fn may_be_named(&self, address: u64) -> bool {
-        // A single server needs no list: its snapshots have every segment that it still has.
+        // Without a list, a single server's snapshots have every segment that it still has.
         !self.is_replayable || self.is_everywhere(address)
     }
 

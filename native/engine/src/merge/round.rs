@@ -269,12 +269,17 @@ impl<'m> Round<'m> {
     pub(super) fn tell_others(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
-        if !log.is_shared() || log.follows() || !inputs.iter().any(|it| is_in_log(it.start)) {
+        // The restore of a tiered store compacts as a follower does.
+        let is_tiered =
+            self.core.cloud.as_ref().and_then(|it| it.active_limit(self.core)).is_some();
+        let is_followed = log.is_shared() || self.core.is_replayable && is_tiered;
+        if !is_followed || log.follows() || !inputs.iter().any(|it| is_in_log(it.start)) {
             return Ok(());
         }
         while let Err(error) = self.core.log_segments_without(&gone) {
             if error != WriteError::Busy {
-                return Err(MergeError::Unwritten);
+                // A restore then keeps these segments until the next list.
+                return if log.is_shared() { Err(MergeError::Unwritten) } else { Ok(()) };
             }
             self.throttle.rest(PAUSE)?;
         }

@@ -29,6 +29,14 @@ const MEANINGLESS: [&str; 9] = [
     files::NEW_LIST,
     NEW_MANIFEST_FILE,
 ];
+
+/// Whether an open store makes a file of this name that has none of its data.
+pub fn is_auxiliary_file(name: &str) -> bool {
+    MEANINGLESS.contains(&name)
+        || name == crate::scrub::PROGRESS_FILE
+        || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
+}
+
 /// Longest list of segments that is read.
 const MAX_LIST: u64 = 1 << 30;
 

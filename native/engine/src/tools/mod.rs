@@ -26,6 +26,7 @@ use crate::io::{Io, LockGuard};
 use crate::recovery::LOCK_FILE;
 
 pub use check::check;
+pub use layout::is_auxiliary_file;
 pub use meter::Progress;
 pub use report::{CheckReport, Damage, Loss, Meaning, SalvageReport, StatReport, Totals};
 pub use salvage::salvage;

@@ -5,6 +5,7 @@
 //! restores, so it is created before anything is known. Only one with contents says that the files
 //! beside it are an unfinished restore's, and may be removed.
 
+use std::cell::Cell;
 use std::fmt::{Display, Formatter};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use ferric_archive::restore::{Request, Restored, Target, download, is_store, remove_store};
 use ferric_archive::{Archive, time};
-use ferric_engine::history::TIMELINE_FILE;
+use ferric_engine::history::{RESTORE_MARKER, TIMELINE_FILE};
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::tools::Progress;
 use ferric_engine::{Engine, Options};
@@ -26,7 +27,7 @@ use crate::server::Server;
 use crate::sidecars;
 
 /// The marker of a restore that has not finished.
-pub const MARKER: &str = "RESTORING";
+pub const MARKER: &str = RESTORE_MARKER;
 const BEGUN: &[u8] = b"A restore has begun to write to this directory.\n";
 /// The engine's lock on a directory.
 const STORE_LOCK: &str = "LOCK";
@@ -44,6 +45,8 @@ pub struct Summary {
     pub dir: PathBuf,
     /// Its keys, including those whose time has run out since.
     pub keys: u64,
+    /// Bytes of it that are only in the cloud tier.
+    pub remote_bytes: u64,
 }
 
 impl Display for Summary {
@@ -76,15 +79,23 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
         ErrorKind::WouldBlock => format!("another restore is writing to {}", dir.display()),
         _ => at(error),
     })?;
-    let store_lock = begin(&*io, dir).map_err(at)?;
+    let store_lock = Cell::new(Some(begin(&*io, dir).map_err(at)?));
     remove_store(&*io, dir).map_err(at)?;
-    let outcome = download(archive, &mut request).map_err(Into::into);
+    let mut template = Options::new(dir, Arc::clone(&io));
+    (template.cloud, template.clock) = (request.tier.clone(), Arc::clone(&request.clock));
+    template.max_memory = memory.max(budget::MIN);
+    let options = |restored: &Restored| {
+        // The engine is about to take it.
+        drop(store_lock.take());
+        let options = Server::for_values(template.clone(), restored.spaces);
+        Options { shards: restored.shards, ..options }
+    };
+    let outcome = download(archive, &mut request, &options).map_err(Into::into);
     if outcome.is_err() {
         // So that a directory which was empty is empty again. The first error says more.
         drop(io.remove(&dir.join(STORE_LOCK)));
     }
-    drop(store_lock);
-    let outcome = outcome.and_then(|restored| finish(&request, restored, memory));
+    let outcome = outcome.and_then(|restored| finish(options(&restored), restored));
     // The marker stays for as long as anything else does.
     if outcome.is_ok() || remove_store(&*io, dir).is_ok() {
         io.remove(&dir.join(MARKER)).and_then(|()| io.sync_dir(dir)).map_err(at)?;
@@ -125,14 +136,13 @@ fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
 }
 
 /// Opens the store, which proves that it can be, and makes the first start quick.
-fn finish(request: &Request<'_>, restored: Restored, memory: u64) -> Outcome<Summary> {
-    let (io, dir) = (&request.io, request.dir);
-    let mut options = Server::for_values(Options::new(dir, Arc::clone(io)), restored.spaces);
-    (options.shards, options.max_memory) = (restored.shards, memory.max(budget::MIN));
+fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
+    let (io, dir) = (&Arc::clone(&options.io), options.dir.clone());
     (options.maintenance, options.spare_segments) = (false, false);
-    (options.scrub_interval, options.clock) = (Duration::ZERO, Arc::clone(&request.clock));
+    options.scrub_interval = Duration::ZERO;
     let engine = Engine::open(options)?;
-    let (keys, recovered) = (engine.stats().keys, engine.committed().frame - 1);
+    let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
+    let (keys, remote_bytes) = (stats.keys, stats.cloud.map_or(0, |cloud| cloud.remote_bytes));
     let files = stored_files(&engine);
     let (sender, checkpointed) = mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
@@ -151,7 +161,7 @@ fn finish(request: &Request<'_>, restored: Restored, memory: u64) -> Outcome<Sum
     // Each server that is started on this directory, or on a copy of it, gets its own.
     match io.remove(&dir.join(TIMELINE_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(Summary { restored, dir: dir.to_owned(), keys }),
+        _ => Ok(Summary { restored, dir, keys, remote_bytes }),
     }
 }
 
@@ -169,7 +179,7 @@ pub(super) fn at_start(archive: &Archive, target: Target, engine: &Options) -> O
         }
     };
     let (io, clock) = (Arc::clone(&engine.io), Arc::clone(&engine.clock));
-    let request =
-        Request { target, timeline: None, io, dir: &engine.dir, clock, progress: &mut progress };
+    let (dir, tier) = (&engine.dir, engine.cloud.clone());
+    let request = Request { target, timeline: None, io, dir, tier, clock, progress: &mut progress };
     restore(archive, request, engine.max_memory)
 }

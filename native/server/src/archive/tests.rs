@@ -1,3 +1,5 @@
+mod tiered;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

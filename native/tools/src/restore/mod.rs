@@ -10,10 +10,10 @@ use std::sync::Arc;
 use ferric_archive::Archive;
 use ferric_archive::restore::{Request, Target, histories, verify};
 use ferric_bucket::Location;
-use ferric_config::{Environment, Settings};
+use ferric_config::{Environment, Settings, parse_size};
 use ferric_engine::history::Timeline;
 use ferric_engine::io::PosixIo;
-use ferric_engine::{Clock, SystemClock, tools};
+use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
 use ferric_server::archive::restore::{MARKER, restore};
 use lexopt::{Parser, ValueExt};
 
@@ -35,6 +35,9 @@ it restores the latest state. A server may go on archiving meanwhile.
     --frame N        the state after that frame of the log
     --before-flush   the state just before the last FLUSHALL or FLUSHDB that deleted keys
     --timeline ID    use this timeline, if there are several
+    --local-limit SIZE
+                     keep about so much in DIR, and put the rest into the cloud tier
+    --bucket URL     that cloud tier; by default FERRICSTORE_CLOUD_TIER, or else ARCHIVE
     --list           show the timelines, the times that can be restored, gaps and flushes
     --verify         download and check every object; with DIR, check the restored store
     --progress       show progress on the standard error even if it is not a terminal
@@ -44,6 +47,7 @@ Exit status: 0 = done, 1 = --verify has found damage, 2 = nothing was restored o
 
 /// The memory budget for opening the restored store. Its index may exceed that.
 const MEMORY: u64 = 512 << 20;
+const MIN_LOCAL_LIMIT: u64 = 16 << 20;
 
 #[derive(Debug, Default, PartialEq)]
 struct Options {
@@ -51,6 +55,8 @@ struct Options {
     dir: Option<PathBuf>,
     target: Option<Target>,
     timeline: Option<Timeline>,
+    local_limit: Option<u64>,
+    bucket: Option<String>,
     lists: bool,
     verifies: bool,
     shows_progress: bool,
@@ -88,6 +94,8 @@ fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
             "--frame" => target = Some(Target::Frame(value_of(&option, &mut parser)?)),
             "--before-flush" => target = Some(Target::BeforeFlush),
             "--timeline" => options.timeline = Some(value_of(&option, &mut parser)?),
+            "--local-limit" => options.local_limit = Some(local_limit(&parser.value()?.string()?)?),
+            "--bucket" => options.bucket = Some(parser.value()?.string()?),
             "--list" => options.lists = true,
             "--verify" => options.verifies = true,
             "--progress" => options.shows_progress = true,
@@ -107,8 +115,32 @@ fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
         }
         _ => return Err("expected ARCHIVE DIR; see --help".into()),
     }
+    if options.bucket.is_some() && options.local_limit.is_none() {
+        return Err("--bucket needs --local-limit".into());
+    }
+    if options.local_limit.is_some() && options.dir.is_none() {
+        return Err("--local-limit needs DIR".into());
+    }
     options.archive = others.swap_remove(0).string()?;
     Ok(Some(options))
+}
+
+/// Accepts what the server's setting does, except no limit.
+fn local_limit(text: &str) -> Outcome<u64> {
+    let limit = parse_size(text).filter(|bytes| *bytes >= MIN_LOCAL_LIMIT);
+    Ok(limit.ok_or_else(|| format!("--local-limit takes a size of at least 16mb, not {text:?}"))?)
+}
+
+/// The cloud tier for a restore to `dir`, and its location, if there is a local limit.
+fn open_tier(options: &Options, dir: &Path) -> Outcome<Option<(Arc<CloudTier>, Location)>> {
+    let Some(limit) = options.local_limit else { return Ok(None) };
+    let of_server = || std::env::var("FERRICSTORE_CLOUD_TIER").ok().filter(|it| !it.is_empty());
+    let bucket = options.bucket.clone().or_else(of_server);
+    let location = Location::parse(bucket.as_ref().unwrap_or(&options.archive))?;
+    if matches!(&location, Location::Directory(path) if path.starts_with(dir)) {
+        return Err("the cloud tier cannot be inside the data directory".into());
+    }
+    Ok(Some((crate::cloud_tier::open(&location, dir, limit)?, location)))
 }
 
 /// Opens an archive that exists.
@@ -155,11 +187,13 @@ fn execute(options: &Options) -> Outcome<u8> {
         return Ok(print(&listing::show_verification(&found), status));
     };
     let is_new = check_empty(dir)?;
+    let (tier, tier_location) = open_tier(options, dir)?.unzip();
     let request = Request {
         target: options.target.unwrap_or(Target::Latest),
         timeline: options.timeline,
         io: Arc::new(PosixIo),
         dir,
+        tier: tier.clone(),
         clock: Arc::new(SystemClock),
         progress: &mut progress,
     };
@@ -167,11 +201,20 @@ fn execute(options: &Options) -> Outcome<u8> {
         // The first error says more. A directory that is not empty stays.
         drop(is_new.then(|| std::fs::remove_dir(dir)));
     })?;
-    let status = print(&format!("{summary}\n"), WELL);
+    let mut text = format!("{summary}\n");
+    if let Some((location, limit)) = tier_location.zip(options.local_limit) {
+        text += &format!(
+            "{} of it are in the cloud tier: start the server with \
+             FERRICSTORE_CLOUD_TIER={location} FERRICSTORE_CLOUD_TIER_LOCAL_LIMIT={limit}\n",
+            show::size(summary.remote_bytes)
+        );
+    }
+    let status = print(&text, WELL);
     if !options.verifies {
         return Ok(status);
     }
     let mut settings = tools::Settings::new(Arc::new(PosixIo));
+    settings.cloud = tier;
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
@@ -188,7 +231,10 @@ fn check_empty(dir: &Path) -> Outcome<bool> {
     for entry in entries {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
-    match names.iter().find(|name| !["lost+found", "LOCK"].contains(&name.as_str())) {
+    // A restore that has failed leaves the cloud tier's prefix for the next one to clean up.
+    let is_harmless =
+        |name: &str| ["lost+found", "LOCK"].contains(&name) || OWNERSHIP_FILES.contains(&name);
+    match names.iter().find(|name| !is_harmless(name)) {
         Some(name) if !names.iter().any(|name| name == MARKER) => Err(format!(
             "{} is not empty (it has {name}), and a restore never overwrites anything",
             dir.display()
@@ -217,6 +263,15 @@ mod tests {
             ["a", "a d e", "--list a d", "--verify --frame 3 a", "--frame 1 --before-flush a d"]
         {
             assert!(parse_line(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn options_of_the_cloud_tier_are_never_ignored() {
+        let options = parse_line("a /d --local-limit 1gb --bucket /b").expect("valid");
+        assert_eq!((options.local_limit, options.bucket), (Some(1 << 30), Some("/b".into())));
+        for line in ["a d --bucket b", "a d --local-limit 0", "--list a --local-limit 1gb"] {
+            assert!(parse_line(line).is_err_and(|it| it.contains("--local-limit")), "{line}");
         }
     }
 }

@@ -1,0 +1,67 @@
+//! Keeps a restore within the cloud tier's local limit.
+//!
+//! The snapshot's merged segments go to the tier one by one. The log after it is appended in
+//! portions, between which the store is opened to compact and move what it can.
+
+use std::io::Error as IoError;
+use std::path::Path;
+use std::sync::Arc;
+
+use ferric_engine::io::Io;
+use ferric_engine::{CloudTier, Lsn, Options, history};
+
+use crate::Result;
+
+/// A portion of the log is at least this part of the limit, unless the disk is smaller.
+const USUAL_PORTION_PART: u64 = 8;
+/// On a disk that nothing can free, ever smaller portions would only delay the error.
+const MIN_PORTION_PART: u64 = 64;
+
+pub(super) struct Tiering {
+    tier: Arc<CloudTier>,
+    limit: u64,
+    offloads_snapshot: bool,
+    /// Bytes on the local disk before the current portion.
+    local: u64,
+    /// Where that portion ends.
+    portion_end: Lsn,
+}
+
+impl Tiering {
+    /// For a snapshot of `bytes`. `None` without a local limit.
+    pub(super) fn new(tier: &Arc<CloudTier>, dir: &Path, bytes: u64) -> Option<Tiering> {
+        let (limit, offloads_snapshot) = (tier.local_limit()?, tier.must_offload(dir, bytes));
+        Some(Tiering { tier: Arc::clone(tier), limit, offloads_snapshot, local: 0, portion_end: 0 })
+    }
+
+    /// Takes a complete file of the snapshot.
+    pub(super) fn take(&mut self, path: &Path, bytes: u64) -> Result<()> {
+        // Only an open store deletes objects, and it has its own leases.
+        if !self.offloads_snapshot || self.tier.offload(path).map_err(IoError::other)?.is_none() {
+            self.local += bytes;
+        }
+        Ok(())
+    }
+
+    /// Begins a portion of the log. Half of the free space is left for compacting it.
+    pub(super) fn begin_portion(&mut self, io: &dyn Io, dir: &Path, address: Lsn) {
+        let allowed = self.limit.saturating_sub(self.local).max(self.limit / USUAL_PORTION_PART);
+        let free = io.settle_removals(dir).and_then(|()| io.free_space(dir)).unwrap_or(u64::MAX);
+        let portion = allowed.min(free / 2).max(self.limit / MIN_PORTION_PART);
+        self.portion_end = address.saturating_add(portion);
+    }
+
+    pub(super) fn is_portion_over(&self, address: Lsn) -> bool {
+        address > self.portion_end
+    }
+
+    /// Moves data of the closed store to the tier.
+    pub(super) fn make_space(
+        &mut self,
+        options: Options,
+        check: &mut dyn FnMut() -> std::io::Result<()>,
+    ) -> Result<()> {
+        self.local = history::offload(options, check).map_err(IoError::other)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Restores to a disk that is smaller than the data.
+
+use std::time::Instant;
+
+use ferric_bucket::SimulatedBucket;
+use ferric_engine::{CloudOptions, CloudTier};
+
+use super::*;
+
+const LIMIT: u64 = 2 << 20;
+const DISK: u64 = 5 << 20;
+
+struct Node {
+    disk: SimIo,
+    bucket: Arc<SimulatedBucket>,
+}
+
+impl Node {
+    fn new() -> Node {
+        Node { disk: SimIo::new(), bucket: Arc::new(SimulatedBucket::new(1)) }
+    }
+
+    fn small() -> Node {
+        let node = Node::new();
+        node.disk.disk_full_after(DISK);
+        node
+    }
+
+    fn tier(&self) -> Option<Arc<CloudTier>> {
+        let options = CloudOptions::new(self.bucket.clone(), Arc::new(self.disk.clone()), DIR);
+        Some(CloudTier::new(CloudOptions { local_limit: LIMIT, timeout: TIMEOUT, ..options }))
+    }
+
+    fn start(&self, options: ServerOptions) -> Fixture {
+        Fixture::over_with(self.disk.clone(), options, |engine| {
+            (engine.dir, engine.segment_size, engine.cloud) = (DIR.into(), 1 << 16, self.tier());
+        })
+    }
+
+    fn restore(&self, from: &Fixture, tier: Option<Arc<CloudTier>>) -> Result<u64, String> {
+        assert!(from.server.flush_archive(TIMEOUT), "{:?}", from.server.archive_status());
+        let archive = from.server.archive().expect("an archive");
+        let options = Options { cloud: tier, ..Options::new(DIR, Arc::new(self.disk.clone())) };
+        let summary = at_start(&archive, Target::Latest, &options);
+        summary.map(|it| it.remote_bytes).map_err(|error| error.to_string())
+    }
+}
+
+/// New strings, among changes of values that are logged as deltas on older records.
+/// A hundred commands write about a megabyte.
+fn write(fixture: &mut Fixture, seed: u64, commands: u32) {
+    let mut random = fastrand::Rng::with_seed(seed);
+    for number in 0..commands {
+        let mut text = |len| (0..len).map(|_| random.alphanumeric()).collect::<String>();
+        let (long, short, key) = (text(12_000), text(600), random.u32(..6));
+        let command = match random.u32(..100) {
+            0..60 => format!("SET {seed}:{number} {long}"),
+            60..68 => format!("HSET hash:{key} {} {short}", number % 50),
+            68..76 => format!("RPUSH list:{key} {short}"),
+            76..84 => format!("APPEND string:{key} {short}"),
+            84..90 => format!("XADD stream:{key} * field {short}"),
+            90..98 => format!("DEL {seed}:{}", random.u32(..=number)),
+            _ => format!("SET large:{key} {}", long.repeat(7)),
+        };
+        let reply = fixture.run(&command);
+        assert!(!reply.starts_with('-'), "{reply}");
+        if number % 100 == 99 {
+            await_limit(fixture);
+        }
+    }
+}
+
+/// A restore needs as much disk as the server's log has taken, so that must not depend on how far
+/// the archive and compaction lag.
+fn await_limit(Fixture { server, .. }: &Fixture) {
+    assert!(server.archive().is_none() || server.flush_archive(TIMEOUT));
+    let deadline = Instant::now() + TIMEOUT;
+    while server.engine().stats().cloud.is_none_or(|cloud| cloud.local_bytes > LIMIT) {
+        assert!(Instant::now() < deadline, "{:?}", server.engine().stats());
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+fn assert_restores_to_a_small_disk(mut original: Fixture) {
+    let node = Node::small();
+    let refusal = node.restore(&original, None).expect_err("it does not fit");
+    assert!(refusal.contains("local limit"), "{refusal}");
+    assert!(node.restore(&original, node.tier()).expect("restored") > LIMIT);
+    let digest = node.start(ServerOptions::default()).run("DEBUG DIGEST");
+    assert!(digest.starts_with('+') && digest == original.run("DEBUG DIGEST"), "{digest}");
+}
+
+#[test]
+fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
+    let (place, node) = (Place::new(), Node::new());
+    let mut fixture = node.start(place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    write(&mut fixture, 1, 800);
+    assert_restores_to_a_small_disk(fixture);
+}
+
+#[test]
+fn a_snapshot_that_is_larger_than_the_disk_is_restored_into_the_cloud_tier() {
+    let (place, node) = (Place::new(), Node::new());
+    let mut fixture = node.start(ServerOptions::default());
+    write(&mut fixture, 2, 700);
+    fixture.server.engine().close().expect("closed");
+    let mut fixture = node.start(place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    write(&mut fixture, 3, 200);
+    assert_restores_to_a_small_disk(fixture);
+}
