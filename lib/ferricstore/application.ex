@@ -82,7 +82,7 @@ defmodule FerricStore.Application do
       if(cluster,
         do:
           {FerricStore.Cluster,
-           [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace) ++ segment_size()}
+           [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace) ++ cloud_tier()}
       ),
       if(cluster, do: {FerricStore.Cluster.Supervisor, Keyword.take(cluster, [:auto_replace])}),
       {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
@@ -94,10 +94,8 @@ defmodule FerricStore.Application do
     |> Enum.reject(&is_nil/1)
   end
 
-  defp segment_size do
-    store = Application.fetch_env!(:ferricstore, :store)
-    FerricStore.Store.CloudTier.cluster_options(store[:cloud_tier])
-  end
+  defp cloud_tier,
+    do: FerricStore.Store.CloudTier.cluster_options(Application.fetch_env!(:ferricstore, :store))
 
   # The start script names the socket.
   defp control do

@@ -124,8 +124,9 @@ defmodule FerricStore.Cluster do
     {on_error, options} = options |> Map.new() |> Map.pop(:on_error)
     defaults = %{segment_size: 16 * 1024 * 1024, read_index: false, announced: ""}
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
+    {bucket, options} = Map.pop(options, :bucket, fn -> %{cloud_tier: nil, s3: []} end)
 
-    case Native.cluster_start(options) do
+    case Native.cluster_start(Map.merge(options, bucket.())) do
       {:ok, node} ->
         :persistent_term.put(__MODULE__, node)
         {:ok, %{name: options.name, standing: nil}}

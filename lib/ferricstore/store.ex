@@ -598,7 +598,9 @@ defmodule FerricStore.Store do
   end
 
   # The message must not show the options, since they include the credentials.
-  defp s3_settings(options) do
+  @doc false
+  @spec s3_settings(keyword()) :: [{String.t(), String.t()}]
+  def s3_settings(options) do
     plain? = fn {_name, value} -> is_binary(value) or is_atom(value) end
 
     unless Keyword.keyword?(options) and Enum.all?(options, plain?),

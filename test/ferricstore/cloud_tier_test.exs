@@ -14,11 +14,18 @@ defmodule FerricStore.CloudTierTest do
   defp metrics(store), do: IO.iodata_to_binary(Metrics.render(Store.stats(store)))
 
   test "a new cluster gets segments that suit a small limit" do
-    options = &Store.CloudTier.cluster_options(location: "/bucket", local_limit: &1)
-    assert options.("16mb") == [segment_size: 262_144]
-    assert options.("1gb") == []
-    assert options.(0) == []
-    assert Store.CloudTier.cluster_options(nil) == []
+    options = &Store.CloudTier.cluster_options(cloud_tier: [location: "/b", local_limit: &1])
+    assert options.("16mb")[:segment_size] == 262_144
+    assert options.("1gb")[:segment_size] == nil
+    assert options.(0)[:segment_size] == nil
+    assert Store.CloudTier.cluster_options([]) == []
+  end
+
+  test "a supervisor's report of a node's options does not show the bucket's credentials" do
+    store = [cloud_tier: [location: "s3://b"], s3: [secret_access_key: "hunter2"]]
+    options = Store.CloudTier.cluster_options(store)
+    refute inspect(options) =~ "hunter2"
+    assert options[:bucket].().s3 == [{"secret_access_key", "hunter2"}]
   end
 
   test "remote values answer TRYAGAIN in the API and over HTTP until the bucket is back" do

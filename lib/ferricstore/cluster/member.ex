@@ -55,7 +55,7 @@ defmodule FerricStore.Cluster.Member do
     check!(Keyword.get(store, :name, FerricStore) == FerricStore, "needs the default store name")
     check!(store[:data_dir] not in [nil, :memory], "needs a :data_dir on disk")
     node = [data_dir: to_string(store[:data_dir])] ++ node_options(cluster)
-    node = node ++ Store.CloudTier.cluster_options(store[:cloud_tier])
+    node = node ++ Store.CloudTier.cluster_options(store)
     store = Keyword.put(store, :clustered, true)
     # Supervisors report their arguments, which include secrets.
     Supervisor.start_link(__MODULE__, {Resident.conceal(node), Resident.conceal(store)})

@@ -2,7 +2,7 @@ defmodule FerricStore.Store.CloudTier do
   @moduledoc false
   # The store option `:cloud_tier`, and the tier's metrics.
 
-  alias FerricStore.Native
+  alias FerricStore.{Native, Resident, Store}
 
   @settings [
     location: {"FERRICSTORE_CLOUD_TIER", :cloud_tier},
@@ -61,19 +61,25 @@ defmodule FerricStore.Store.CloudTier do
   end
 
   @doc """
-  The options for a node of a cluster whose store has this `:cloud_tier`. The stores of a cluster
-  share a segment size, so the engine cannot fit it to the limit as it does for a single server.
+  The options for the node of a cluster whose store has these. The stores of a cluster share a
+  segment size, so the engine cannot fit it to the limit as it does for a single server.
   """
-  @spec cluster_options(keyword() | nil) :: keyword()
-  def cluster_options(options) do
-    case options(options) do
-      %{local_limit: limit} when limit > 0 and limit < @small_limit ->
-        [segment_size: div(limit, @segments_per_limit)]
-
-      _other ->
+  @spec cluster_options(keyword()) :: keyword()
+  def cluster_options(store) do
+    case options(store[:cloud_tier]) do
+      nil ->
         []
+
+      tier ->
+        bucket = %{cloud_tier: tier, s3: Store.s3_settings(store[:s3] || [])}
+        [bucket: Resident.conceal(bucket)] ++ segment_size(tier.local_limit)
     end
   end
+
+  defp segment_size(limit) when limit > 0 and limit < @small_limit,
+    do: [segment_size: div(limit, @segments_per_limit)]
+
+  defp segment_size(_limit), do: []
 
   @doc "The name, type, help text and value of each metric. None if the tier is not in use."
   @spec metrics(map() | nil) :: [{String.t(), :gauge | :counter, String.t(), non_neg_integer()}]

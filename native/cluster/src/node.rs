@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Agreement, Identity};
-use ferric_engine::{Engine, OpenError};
+use ferric_engine::{CloudTier, Engine, OpenError};
 
 use crate::channel::Channel;
 use crate::driver::{self, Driver, Input};
@@ -107,9 +107,10 @@ impl Node {
         Arc::clone(&self.shared) as _
     }
 
-    /// Lets the node receive snapshots that are larger than its local limit.
-    pub fn use_cloud_tier(&self, tier: &Arc<ferric_engine::CloudTier>) {
-        self.shared.snapshots.offload.set_tier(tier);
+    /// Lets the node receive snapshots that are larger than its local limit. Returns the first
+    /// tier that it was given, which its store must use: two would compete for one prefix.
+    pub fn use_cloud_tier(&self, tier: Arc<CloudTier>) -> Arc<CloudTier> {
+        self.shared.snapshots.offload.set_tier(tier)
     }
 
     /// The store is open: the node takes part from now on.

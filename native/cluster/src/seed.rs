@@ -3,6 +3,7 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use ferric_engine::history::RESTORE_MARKER;
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::replica::{Identity, OWNER_FILE};
 use sha2::{Digest, Sha256};
@@ -12,17 +13,9 @@ use crate::ownership::MANIFEST;
 const LOG_PREFIX: &str = "segment-";
 const MERGED_PREFIX: &str = "merged-";
 /// How the names of a store's other files begin; see the engine's FORMAT.md.
-const OTHER_PREFIXES: [&str; 9] = [
-    "checkpoint",
-    "segment.",
-    "merged.",
-    "SEGMENTS",
-    "STORE.",
-    "spare",
-    "reserve-",
-    "TIMELINE",
-    "TIER",
-];
+/// `TIER` stays in the data directory, where a node looks for it.
+const OTHER_PREFIXES: [&str; 8] =
+    ["checkpoint", "segment.", "merged.", "SEGMENTS", "STORE.", "spare", "reserve-", "TIMELINE"];
 /// Bytes that are read at once.
 const PIECE: u64 = 1 << 20;
 
@@ -40,6 +33,11 @@ impl Seed {
         let mut files = io.list(dir)?;
         if !files.contains(&dir.join(MANIFEST)) {
             return Ok(None);
+        }
+        if files.contains(&dir.join(RESTORE_MARKER)) {
+            return Err(Error::other(
+                "a restore has not finished; run `ferricstore restore` again",
+            ));
         }
         let lock = io.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => Error::other("a running server uses it"),
@@ -140,4 +138,33 @@ fn read(io: &dyn Io, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {
         take(piece);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ferric_engine::io::sim::SimIo;
+
+    use super::*;
+
+    fn disk_with(names: &[&str]) -> SimIo {
+        let io = SimIo::new();
+        io.create_dir(Path::new("/node")).expect("created");
+        for name in names {
+            io.open(&Path::new("/node").join(name), OpenMode::Create).expect("created");
+        }
+        io
+    }
+
+    #[test]
+    fn a_converted_server_keeps_its_prefix_in_the_cloud_tier() {
+        let io = disk_with(&[MANIFEST, "TIER"]);
+        move_into(&io, Path::new("/node"), "store").expect("moved");
+        assert_eq!(io.file_names(), ["/node/TIER", "/node/store/STORE"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn an_unfinished_restore_seeds_no_cluster() {
+        let found = Seed::find(&disk_with(&[MANIFEST, RESTORE_MARKER]), Path::new("/node"));
+        assert!(found.is_err_and(|error| error.to_string().contains("restore has not finished")));
+    }
 }

@@ -1,10 +1,12 @@
 //! The cloud tier's options and metrics.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_bucket::{Location, S3Options};
-use ferric_engine::{CloudOptions, CloudStats, CloudTier, Options};
+use ferric_engine::io::Io;
+use ferric_engine::{CloudOptions, CloudStats, CloudTier};
 use rustler::NifMap;
 
 /// The store option `:cloud_tier`.
@@ -18,11 +20,16 @@ pub(crate) struct CloudTierTerm {
 }
 
 impl CloudTierTerm {
-    /// The tier of the store whose data directory is `engine.dir`.
-    pub(crate) fn open(&self, engine: &Options, s3: &S3Options) -> Result<Arc<CloudTier>, String> {
+    /// The tier of the store whose data directory is `data_dir`.
+    pub(crate) fn open(
+        &self,
+        io: &Arc<dyn Io>,
+        data_dir: &Path,
+        s3: &S3Options,
+    ) -> Result<Arc<CloudTier>, String> {
         let location =
             Location::parse(&self.location).map_err(|why| format!("cloud tier: {why}"))?;
-        let dir = std::path::absolute(&engine.dir).unwrap_or_else(|_| engine.dir.clone());
+        let dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
         if self.local_limit > 0
             && matches!(&location, Location::Directory(path) if path.starts_with(&dir))
         {
@@ -34,7 +41,7 @@ impl CloudTierTerm {
             local_limit: self.local_limit,
             timeout: Duration::from_millis(self.timeout),
             delete_delay: Duration::from_secs(self.delete_delay),
-            ..CloudOptions::new(bucket, Arc::clone(&engine.io), &engine.dir)
+            ..CloudOptions::new(bucket, Arc::clone(io), data_dir)
         }))
     }
 }

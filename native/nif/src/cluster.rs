@@ -8,9 +8,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ferric_bucket::S3Options;
 use ferric_cluster::{Channel, Host, Listed, Node, Roll, Settings, Standing};
-use ferric_engine::Options;
-use ferric_engine::io::{Backend, open_backend};
+use ferric_engine::io::{Backend, Io, open_backend};
+use ferric_engine::{CloudTier, Options};
 use ferric_net::Links;
 use ferric_server::Server;
 use ferric_server::discovery::{Member, Members};
@@ -21,6 +22,7 @@ use rustler::types::LocalPid;
 use rustler::{Atom, Encoder, Env, NifMap, OwnedEnv, Resource, ResourceArc, Term};
 use sha2::Sha256;
 
+use crate::cloud_tier::CloudTierTerm;
 use crate::{atoms, waiting};
 use operations::Responder;
 
@@ -59,6 +61,17 @@ struct NodeOptions {
     election_ms: u64,
     read_index: bool,
     segment_size: u64,
+    /// The store's, which a node without data needs for its first snapshot.
+    cloud_tier: Option<CloudTierTerm>,
+    s3: Vec<(String, String)>,
+}
+
+impl NodeOptions {
+    fn open_cloud_tier(&self, io: &Arc<dyn Io>) -> Result<Option<Arc<CloudTier>>, String> {
+        let Some(tier) = &self.cloud_tier else { return Ok(None) };
+        let s3 = self.s3.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        tier.open(io, self.data_dir.as_ref(), &S3Options::from_pairs(s3)?).map(Some)
+    }
 }
 
 /// Tells the process that has started the node.
@@ -172,7 +185,7 @@ impl ClusterNode {
     pub(crate) fn join(&self, options: &mut Options) -> Result<(), String> {
         let place = self.node.wait_for_cluster(Duration::ZERO)?;
         options.dir = place.dir;
-        options.cloud.iter().for_each(|tier| self.node.use_cloud_tier(tier));
+        options.cloud = options.cloud.take().map(|tier| self.node.use_cloud_tier(tier));
         options.agreement = Some(self.node.agreement());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
         Ok(())
@@ -239,6 +252,10 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         Ok(signer) => signer,
         Err(error) => return (atoms::error(), error.to_string()).encode(env),
     };
+    let tier = match options.open_cloud_tier(&io) {
+        Ok(tier) => tier,
+        Err(error) => return (atoms::error(), error).encode(env),
+    };
     let settings = Settings {
         name: options.name.clone(),
         nodes: options.nodes,
@@ -255,6 +272,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     };
     match Node::start(settings, Arc::new(host)) {
         Ok(node) => {
+            drop(tier.map(|tier| node.use_cloud_tier(tier)));
             let node = ClusterNode {
                 node: Arc::new(node),
                 server,

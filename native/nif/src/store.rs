@@ -292,7 +292,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let s3 = options.s3.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let s3 = ferric_bucket::S3Options::from_pairs(s3).map_err(|why| (atoms::config(), why))?;
     let mut engine = Options::new(&options.data_dir, disk(options.io)?);
-    let cloud = options.cloud_tier.map(|tier| tier.open(&engine, &s3)).transpose();
+    let cloud = options.cloud_tier.map(|tier| tier.open(&engine.io, &engine.dir, &s3)).transpose();
     engine.cloud = cloud.map_err(|why| (atoms::config(), why))?;
     engine.shards = shards(options.shards);
     engine.durability = durability;

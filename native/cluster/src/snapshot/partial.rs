@@ -113,6 +113,18 @@ impl Partial {
         Ok((opened(file), Vec::new()))
     }
 
+    /// Replaces a stub by the contents of its remote segment.
+    pub(super) fn replace(&self, name: &str, remote: &dyn File) -> Result<PartialFile> {
+        let path = self.path(name)?;
+        let mut bytes = vec![0; remote.len().map_err(Error::disk(&path))? as usize];
+        let read = remote.read_exact_at(&mut bytes, 0);
+        // Also after a failure, so that the next attempt does not need the object.
+        self.io.remove(&path).and(read).map_err(Error::disk(&path))?;
+        let (mut file, _) = self.open(name, bytes.len() as u64)?;
+        file.write(&bytes, 0)?;
+        Ok(file)
+    }
+
     /// Reads all files back as `ferricstore check` does.
     pub(super) fn verify(&self) -> Result<()> {
         let mut settings = tools::Settings::new(Arc::clone(&self.io));

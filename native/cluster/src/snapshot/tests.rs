@@ -1,3 +1,5 @@
+mod offload;
+
 use std::sync::mpsc::channel;
 
 use ferric_engine::io::OpenMode;
