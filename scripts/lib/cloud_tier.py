@@ -263,9 +263,12 @@ def bench(server):
     began = time.monotonic()
     verify(client, sample)
     rate = len(sample) / (time.monotonic() - began)
+    read, began = client.info(), time.monotonic()
+    verify(client, range(KEYS))
+    scan_seconds = time.monotonic() - began
     expect("DBSIZE", client("DBSIZE"), KEYS + hot)
     expect("refused writes", loaded["disk_refused_writes"], 0)
-    read, latencies = client.info(), sorted(latencies) or [0]
+    latencies = sorted(latencies) or [0]
     percentile = lambda part: latencies[int(len(latencies) * part)]
     rows = {
         "Data": f"{args.data} MiB in values of {args.value} bytes",
@@ -273,8 +276,9 @@ def bench(server):
         "Load": f"{args.data / seconds:.0f} MiB/s, {loaded['put_requests']} PUTs",
         "Hot GETs, without / with remote data": f"{usual:,.0f} / {tiered:,.0f} per second",
         "Miss, median / 99th percentile": f"{percentile(0.5):.1f} / {percentile(0.99):.1f} ms",
-        "Random reads, all verified": f"{len(sample)} at {rate:,.0f} per second",
+        "Random reads": f"{len(sample)} at {rate:,.0f} per second",
         "Misses / GET requests": f"{read['misses']} / {read['get_requests']}",
+        "Every value read and verified, in order": f"{args.data / scan_seconds:.0f} MiB/s",
     }
     print("| Measure | Result |\n|---|---|")
     print("\n".join(f"| {name} | {result} |" for name, result in rows.items()))
