@@ -272,14 +272,15 @@ impl Server {
             session.touch(now_ms);
         }
         let has_lapsed = needs_lease && !self.serves();
+        // A read that has stopped is still in the input, behind those that are given back.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
-            && matches!(next, Next::Read | Next::Again)
+            && matches!(next, Next::Read | Next::Again | Next::Cold | Next::Long)
             && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
             && bytes.len() <= MAX_REPEATED
         {
             reads.extend_from_slice(bytes);
             reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));
-            session.forward.reads = reads;
+            session.forward.reads = Some(reads);
         }
         if has_lapsed {
             // Another node may lead by now, and know better than what was read here. What was written may stay or not: an error

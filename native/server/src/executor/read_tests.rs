@@ -18,6 +18,9 @@ use crate::testing::Fixture;
 struct Node {
     leads: bool,
     has_lapsed: AtomicBool,
+    /// It stops leading just after a command has checked the lease.
+    is_resigning: AtomicBool,
+    has_resigned: AtomicBool,
     sealed: Mutex<Vec<FrameAt>>,
     written: AtomicU64,
 }
@@ -34,10 +37,11 @@ impl Agreement for Node {
 
 impl Gate for Node {
     fn serves(&self) -> bool {
-        self.leads
+        self.leads && !self.has_resigned.load(SeqCst)
     }
 
     fn has_read_lease(&self) -> bool {
+        self.has_resigned.fetch_or(self.is_resigning.swap(false, SeqCst), SeqCst);
         self.leads && !self.has_lapsed.load(SeqCst)
     }
 
@@ -257,6 +261,20 @@ fn a_leader_without_its_read_lease_waits_for_a_confirmation() {
     engine.take_barrier().expect("a request");
     engine.grant_barrier(0);
     assert_eq!(feed(&mut pair.leader, ""), ":0 1");
+}
+
+#[test]
+fn a_pipeline_of_reads_that_stops_while_the_leader_changes_is_repeated() {
+    for (pipeline, replies) in [("GET a\nKEYS b\nGET b\n", "1 b 1"), ("KEYS b\n", "b")] {
+        let mut pair = Pair::new();
+        pair.node.is_resigning.store(true, SeqCst);
+        let (Fixture { server, session, .. }, mut out) = (&mut pair.leader, Vec::new());
+        // KEYS stops for a thread that may block, as a cold key stops for the disk.
+        let progress = server.execute(session, pipeline.as_bytes(), &mut out, false);
+        assert_eq!((progress.next, out.len()), (Next::Again, 0), "{pipeline}");
+        assert!(pair.node.has_resigned.swap(false, SeqCst));
+        assert_eq!(feed(&mut pair.leader, ""), replies);
+    }
 }
 
 #[test]

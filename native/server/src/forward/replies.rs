@@ -45,7 +45,7 @@ impl Server {
         takes_mail: bool,
     ) -> Resumed {
         session.forward.held = None;
-        session.forward.reads.clear();
+        session.forward.reads = None;
         if !leads && let Some(waiter) = session.resuming() {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.words());
@@ -146,12 +146,9 @@ impl Server {
 impl Session {
     /// Gives back the commands of the last call, if they only read.
     pub(crate) fn repeat_reads(&mut self) -> bool {
-        let reads = std::mem::take(&mut self.forward.reads);
-        let repeats = !reads.is_empty();
-        if repeats {
-            self.give_back(reads, false, Wait::default());
-        }
-        repeats
+        let Some(reads) = self.forward.reads.take() else { return false };
+        self.give_back(reads, false, Wait::default());
+        true
     }
 }
 

@@ -174,7 +174,7 @@ pub(crate) struct Forward {
     /// Commands that have not run, and come before the session's input.
     pub again: Vec<u8>,
     /// The commands of the last call, if they only read and their replies await the log.
-    pub reads: Vec<u8>,
+    pub reads: Option<Vec<u8>>,
     /// A CLIENT UNBLOCK for the command in `again`.
     pub(super) unblock: Option<bool>,
     pub(super) stream: Option<Stream>,
