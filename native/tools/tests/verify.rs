@@ -1,12 +1,13 @@
-//! `verify` between two redis-servers, and against a server that changes between readings.
+//! `verify` between two redis-servers, and against servers that change or fail meanwhile.
 
 mod support;
 
+use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use ferric_resp::Value;
 use support::common::redis::Redis;
@@ -111,38 +112,112 @@ fn a_server_without_absolute_expiry_times_is_compared_by_its_clock() {
     assert!(status == 1 && text.contains("2 differ"), "{text}");
 }
 
-/// A server with the key `k`, whose value is `value(n)` when it is read for the n-th time.
-fn changing_server(value: fn(u32) -> u32) -> u16 {
+/// A server with the string `k`, unless `answer` says otherwise. It gets each command and how often
+/// one of that name has come before. A reply without a line end closes the connection.
+fn scripted(answer: impl Fn(&[String], u32) -> Option<String> + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let (port, reads) = (listener.local_addr().expect("bound").port(), Arc::new(AtomicU32::new(0)));
+    let (port, counts) = (listener.local_addr().expect("bound").port(), Mutex::new(HashMap::new()));
+    let answer = Arc::new(move |words: &[String]| {
+        let mut counts = counts.lock().expect("no panic");
+        let count = counts.entry(words[0].clone()).and_modify(|it| *it += 1).or_insert(0);
+        answer(words, *count)
+    });
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
-            let reads = Arc::clone(&reads);
-            std::thread::spawn(move || {
-                serve(socket, || value(reads.fetch_add(1, Ordering::SeqCst)))
-            });
+            let answer = Arc::clone(&answer);
+            std::thread::spawn(move || serve(socket, &*answer));
         }
     });
     port
 }
 
-fn serve(mut socket: TcpStream, value: impl Fn() -> u32) {
+fn serve(mut socket: TcpStream, answer: &dyn Fn(&[String]) -> Option<String>) {
     let (mut input, mut part) = (Vec::new(), [0; 1024]);
     while let Ok(count @ 1..) = socket.read(&mut part) {
         input.extend_from_slice(&part[..count]);
         while let Ok(Some((Value::Array(words), used))) = Value::parse(&input) {
             input.drain(..used);
-            let Value::Bulk(name) = &words[0] else { return };
-            let reply = match &name[..] {
-                b"SCAN" => "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nk\r\n".into(),
-                b"TYPE" => "+string\r\n".into(),
-                b"EXISTS" => ":1\r\n".into(),
-                b"PEXPIRETIME" => ":-1\r\n".into(),
-                b"GETRANGE" => format!("$3\r\n{:03}\r\n", value()),
+            let text =
+                |word| if let Value::Bulk(it) = word { String::from_utf8(it).ok() } else { None };
+            let words: Vec<_> = words.into_iter().filter_map(text).collect();
+            let reply = answer(&words).unwrap_or_else(|| match &*words[0] {
+                "SCAN" => page(0, "k"),
+                "TYPE" => "+string\r\n".into(),
+                "EXISTS" => ":1\r\n".into(),
+                "PEXPIRETIME" => ":-1\r\n".into(),
+                "GETRANGE" => bulk("value"),
                 _ => "*0\r\n".into(),
-            };
-            socket.write_all(reply.as_bytes()).expect("the tool reads");
+            });
+            if socket.write_all(reply.as_bytes()).is_err() || !reply.ends_with('\n') {
+                return;
+            }
         }
+    }
+}
+
+fn bulk(text: impl ToString) -> String {
+    let text = text.to_string();
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+/// A reply to SCAN.
+fn page(cursor: u32, key: &str) -> String {
+    format!("*2\r\n{}*1\r\n{}", bulk(cursor), bulk(key))
+}
+
+/// The value of `k` is `value(n)` when it is read for the n-th time.
+fn changing_server(value: fn(u32) -> u32) -> u16 {
+    scripted(move |words, count| (words[0] == "GETRANGE").then(|| bulk(value(count))))
+}
+
+#[test]
+fn a_lost_or_unavailable_server_is_asked_again() {
+    let unsteady = || {
+        scripted(|words, count| match (&*words[0], count) {
+            ("GETRANGE", 0) => Some("$5\r\nva".into()),
+            ("GETRANGE", 1) => Some("-CLUSTERDOWN no leader\r\n".into()),
+            ("SCAN", 0) => Some("*2".into()),
+            _ => None,
+        })
+    };
+    let steady = scripted(|_, _| None);
+    let (status, text) = verify(&format!("{steady} {}", unsteady()));
+    assert!(status == 0 && text.starts_with("equal: 1 keys compared"), "{text}");
+    let (status, text) = verify(&format!("{steady} {} --retry-seconds 0", unsteady()));
+    assert!(status == 2 && text.contains("closed the connection"), "{text}");
+}
+
+#[test]
+fn a_scan_starts_over_if_redis_has_restarted() {
+    let has_restarted = AtomicBool::new(false);
+    let restarting = scripted(move |words, count| match (&*words[0], count) {
+        ("INFO", _) => Some(bulk(format!("run_id:{}", has_restarted.load(Ordering::SeqCst)))),
+        ("SCAN", 0) => Some(page(7, "k")),
+        ("SCAN", 1) => {
+            has_restarted.store(true, Ordering::SeqCst);
+            Some(String::new())
+        }
+        ("SCAN", _) => Some(page(0, if words[1] == "0" { "moved" } else { "k" })),
+        ("GETRANGE", _) if words[1] == "moved" => Some(bulk("other")),
+        _ => None,
+    });
+    let (status, text) = verify(&format!("{restarting} {}", scripted(|_, _| None)));
+    assert!(status == 1 && text.starts_with("db 0 \"moved\": contents differ"), "{text}");
+}
+
+#[test]
+fn a_store_is_not_compared_with_itself() {
+    let node =
+        |info: &'static str| scripted(move |words, _| (words[0] == "INFO").then(|| bulk(info)));
+    for (a, b) in [
+        ("run_id:1", "run_id:1"),
+        ("run_id:1\r\nferricstore_cluster_id:9", "run_id:2\r\nferricstore_cluster_id:9"),
+    ] {
+        let both = format!("{} {}", node(a), node(b));
+        let (status, text) = verify(&both);
+        assert!(status == 2 && text.contains("the same server or cluster"), "{text}");
+        assert_eq!(verify(&format!("{both} --db 0:1")).0, 0);
+        assert_eq!(verify(&format!("{both} --allow-same")).0, 0);
     }
 }
 

@@ -349,6 +349,10 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
     if ctx.caller.server.is_clustered() {
         let role = if ctx.caller.server.serves() { "leader" } else { "follower" };
         text.field("ferricstore_cluster_role", role);
+        // A node that is reopening its store does not know it.
+        if ctx.caller.server.is_open() {
+            text.field("ferricstore_cluster_id", ctx.access.timeline());
+        }
     }
 }
 

@@ -52,12 +52,13 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 
 fn connect(options: &Options) -> Result<[Side<'_>; 2], String> {
     let [a, b] = &options.endpoints;
-    Ok([Side::open(a)?, Side::open(b)?])
+    Ok([Side::open(a, options.retry)?, Side::open(b, options.retry)?])
 }
 
 fn compare(options: &Options) -> Outcome<Report> {
     let mut scanners = connect(options)?;
     scanners.iter_mut().try_for_each(Side::detect_features)?;
+    refuse_one_store(options, &scanners)?;
     let is_current = scanners.iter().all(|side| side.features.expiry_time);
     let default_tolerance_ms = if is_current { 0 } else { REDIS_6_TOLERANCE_MS };
     let tolerance_ms = options.expiry_tolerance_ms.unwrap_or(default_tolerance_ms);
@@ -95,6 +96,18 @@ fn compare(options: &Options) -> Outcome<Report> {
     Ok(report)
 }
 
+/// A database always equals itself, which would look like a successful migration.
+fn refuse_one_store(options: &Options, [a, b]: &[Side<'_>; 2]) -> Result<(), String> {
+    let pairs = &options.databases;
+    let has_twins = pairs.is_empty() || pairs.iter().any(|(of_a, of_b)| of_a == of_b);
+    match a.is_same_store(b) && has_twins && !options.allows_same {
+        true => {
+            Err("A and B are the same server or cluster; --allow-same compares them anyway".into())
+        }
+        false => Ok(()),
+    }
+}
+
 fn scan(
     options: &Options,
     [a, b]: &mut [Side<'_>; 2],
@@ -125,7 +138,7 @@ fn work(
 ) -> Result<(), String> {
     let next = || batches.lock().ok()?.recv().ok().filter(|_| !failed.load(Relaxed));
     while let Some(Batch { databases, keys, is_of_b }) = next() {
-        let keys = if is_of_b { comparer.sides[0].missing(databases.0, keys)? } else { keys };
+        let keys = if is_of_b { comparer.sides[0].missing(databases.0, &keys)? } else { keys };
         comparer.compare(databases, keys)?;
     }
     if failed.load(Relaxed) { Ok(()) } else { comparer.settle() }

@@ -33,6 +33,9 @@ Options:
                             Redis 6)
     --recheck-ms MS         pause before each further reading of keys that differ (default 1000).
                             Make it longer than the replication lag
+    --retry-seconds N       for how long to reconnect to a server that is lost or unavailable,
+                            as in a restart or a failover (default 60)
+    --allow-same            compare even if A and B identify themselves as one server or cluster
     --show N                list at most N keys (default 100); all are counted
     --json                  print the result as one JSON object
     --progress              show progress on the standard error even if it is not a terminal
@@ -47,6 +50,8 @@ pub(super) struct Options {
     pub databases: BTreeMap<u64, u64>,
     pub expiry_tolerance_ms: Option<u64>,
     pub recheck: Duration,
+    pub retry: Duration,
+    pub allows_same: bool,
     pub show: usize,
     pub json: bool,
     pub progress: bool,
@@ -59,6 +64,8 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
         databases: BTreeMap::new(),
         expiry_tolerance_ms: None,
         recheck: Duration::from_secs(1),
+        retry: Duration::from_secs(60),
+        allows_same: false,
         show: 100,
         json: false,
         progress: false,
@@ -82,6 +89,10 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
             "--recheck-ms" => {
                 options.recheck = Duration::from_millis(value_of(&option, &mut parser)?);
             }
+            "--retry-seconds" => {
+                options.retry = Duration::from_secs(value_of(&option, &mut parser)?)
+            }
+            "--allow-same" => options.allows_same = true,
             "--show" => options.show = value_of(&option, &mut parser)?,
             "--json" => options.json = true,
             "--progress" => options.progress = true,

@@ -102,7 +102,8 @@ fn read(
         [] => return Err(closed()),
         [0x15, 3, ..] => return Err(io::Error::other("the server expects TLS: use rediss://")),
         [kind, text @ .., b'\r', b'\n'] => (*kind, text),
-        _ => return Err(invalid()),
+        [.., b'\n'] => return Err(invalid()),
+        cut => return Err(if (cut.len() as u64) < MAX_LINE { closed() } else { invalid() }),
     };
     let number = str::from_utf8(text).ok().and_then(|digits| digits.parse::<i64>().ok());
     Ok(match (kind, number) {
@@ -169,7 +170,8 @@ mod tests {
         assert_eq!((whole.hash(), whole.size()), (pieces.hash(), 1000));
         assert_eq!((whole.at(0).bytes().len(), pieces.at(0).bytes().len()), (1000, 0));
         for cut in 0..bytes.len() {
-            assert!(Reply::read(&mut &bytes.as_bytes()[..cut], Keep::ALL).is_err(), "{cut}");
+            let error = Reply::read(&mut &bytes.as_bytes()[..cut], Keep::ALL).expect_err("cut");
+            assert_eq!(error.kind(), ErrorKind::UnexpectedEof, "{cut}");
         }
     }
 }

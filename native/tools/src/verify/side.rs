@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::probe::{Features, Probe};
 use super::reply::{Keep, Reply};
@@ -16,49 +16,143 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// About the most bytes of replies that one pipeline asks for.
 const PIPELINE_BYTES: u64 = 32 << 20;
 const SCAN_COUNT: &[u8] = b"500";
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// Errors that end by themselves, as in a restart or a failover.
+const TEMPORARY: [&str; 5] = ["BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "TRYAGAIN "];
 
 pub(super) type Keys = Vec<Vec<u8>>;
 
-/// An error names the server.
-type Result<T> = std::result::Result<T, String>;
+/// Its text names the server.
+struct Error {
+    text: String,
+    /// The question may be answered later, over a new connection.
+    is_temporary: bool,
+}
+
+type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Who answers, as far as the user may ask INFO.
+#[derive(Clone, Default)]
+struct Identity {
+    run_id: Option<String>,
+    /// The same on all nodes of a FerricStore cluster.
+    cluster_id: Option<String>,
+    is_ferricstore: bool,
+}
+
+impl Identity {
+    fn is_same_process(&self, other: &Identity) -> bool {
+        self.run_id.is_some() && self.run_id == other.run_id
+    }
+}
 
 pub(super) struct Side<'e> {
     endpoint: &'e Endpoint,
     connection: Connection,
+    identity: Identity,
+    /// Counts the reconnections after which an earlier cursor of SCAN would skip keys.
+    restarts: u64,
+    retry: Duration,
     pub features: Features,
     /// The selected database; `None` if the server does not have the one that was asked for.
     db: Option<u64>,
 }
 
 impl<'e> Side<'e> {
-    pub(super) fn open(endpoint: &'e Endpoint) -> Result<Side<'e>> {
+    /// Later, a lost server is tried for as long as `retry`.
+    pub(super) fn open(endpoint: &'e Endpoint, retry: Duration) -> Result<Side<'e>, String> {
         let connection = Connection::open(endpoint).map_err(|error| error.to_string())?;
         connection.set_timeout(Some(TIMEOUT)).map_err(|error| error.to_string())?;
-        let mut side = Side { endpoint, connection, features: Features::default(), db: Some(0) };
-        // Keeps the comparison from changing what is evicted. Older servers refuse it.
-        side.call(&[b"CLIENT", b"NO-TOUCH", b"ON"])?;
+        let (identity, features) = Default::default();
+        let mut side =
+            Side { endpoint, connection, identity, restarts: 0, retry, features, db: Some(0) };
+        side.greet().map_err(|error| error.text)?;
         Ok(side)
     }
 
-    pub(super) fn detect_features(&mut self) -> Result<()> {
-        self.ask(&[b"PING"])?;
-        self.features.expiry_time = !is_unknown(&self.call(&[b"PEXPIRETIME"])?);
-        self.features.field_expiry = !is_unknown(&self.call(&[b"HPEXPIRETIME"])?);
+    fn greet(&mut self) -> Result<()> {
+        // Keeps the comparison from changing what is evicted. Older servers refuse it.
+        self.call(&[b"CLIENT", b"NO-TOUCH", b"ON"])?;
+        let info = self.call(&[b"INFO"])?;
+        let info = String::from_utf8_lossy(info.bytes());
+        let field = |name| info.lines().find_map(|it| it.strip_prefix(name)).map(String::from);
+        self.identity = Identity {
+            run_id: field("run_id:"),
+            cluster_id: field("ferricstore_cluster_id:"),
+            is_ferricstore: field("ferricstore_version:").is_some(),
+        };
         Ok(())
     }
 
-    fn failure(&self, error: impl std::fmt::Display) -> String {
-        format!("{}: {error}", self.endpoint)
+    pub(super) fn is_same_store(&self, other: &Side<'_>) -> bool {
+        let (own, theirs) = (&self.identity, &other.identity);
+        own.is_same_process(theirs)
+            || own.cluster_id.is_some() && own.cluster_id == theirs.cluster_id
+            || self.endpoint == other.endpoint
+    }
+
+    fn reconnect(&mut self) -> Result<()> {
+        let new = Side::open(self.endpoint, self.retry);
+        let new = new.map_err(|text| Error { text, is_temporary: true })?;
+        // FerricStore's cursors are valid on any node and after a restart.
+        let keeps_cursors = new.identity.is_same_process(&self.identity)
+            || new.identity.is_ferricstore && self.identity.is_ferricstore;
+        let restarts = self.restarts + u64::from(!keeps_cursors);
+        *self = Side { features: self.features, restarts, ..new };
+        Ok(())
+    }
+
+    /// Repeats a question from its beginning until it is answered, or the server is given up.
+    fn retrying<T>(&mut self, mut ask: impl FnMut(&mut Self) -> Result<T>) -> Result<T, String> {
+        let mut failed_at = None;
+        loop {
+            // Its idle timeout may have passed while the other server was read.
+            let is_lost = failed_at.is_some() || self.connection.has_ended();
+            let connected = if is_lost { self.reconnect() } else { Ok(()) };
+            let error = match connected.and_then(|()| ask(self)) {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let is_first = failed_at.is_none();
+            let waited = failed_at.get_or_insert_with(Instant::now).elapsed();
+            if !error.is_temporary || waited >= self.retry {
+                return Err(error.text);
+            }
+            if is_first {
+                eprintln!("ferricstore verify: {}; trying again", error.text);
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    pub(super) fn detect_features(&mut self) -> Result<(), String> {
+        self.retrying(|side| {
+            side.ask(&[b"PING"])?;
+            side.features.expiry_time = !is_unknown(&side.call(&[b"PEXPIRETIME"])?);
+            side.features.field_expiry = !is_unknown(&side.call(&[b"HPEXPIRETIME"])?);
+            Ok(())
+        })
+    }
+
+    fn failure(&self, error: impl std::fmt::Display, is_temporary: bool) -> Error {
+        Error { text: format!("{}: {error}", self.endpoint), is_temporary }
+    }
+
+    fn refusal(&self, subject: impl std::fmt::Display, why: &str) -> Error {
+        let is_temporary = TEMPORARY.iter().any(|start| why.starts_with(start));
+        self.failure(format!("{subject}: {why}"), is_temporary)
     }
 
     fn send(&mut self, commands: &[u8]) -> Result<()> {
-        self.connection.send(commands).map_err(|error| self.failure(error))
+        self.connection.send(commands).map_err(|error| self.failure(error, true))
     }
 
     fn read(&mut self, keep: Keep) -> Result<Reply> {
         Reply::read(self.connection.input(), keep).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock => self.failure("no reply in time"),
-            _ => self.failure(error),
+            ErrorKind::WouldBlock => self.failure("no reply in time", false),
+            // The reply is malformed.
+            ErrorKind::Other => self.failure(error, false),
+            _ => self.failure(error, true),
         })
     }
 
@@ -75,17 +169,13 @@ impl<'e> Side<'e> {
 
     fn accept(&self, command: &[u8], reply: Reply) -> Result<Reply> {
         match reply {
-            Reply::Error(text) => Err(self.failure(format!("{}: {text}", command.escape_ascii()))),
+            Reply::Error(text) => Err(self.refusal(command.escape_ascii(), &text)),
             reply => Ok(reply),
         }
     }
 
     /// False if the server has no such database, which then counts as empty.
     fn select(&mut self, db: u64) -> Result<bool> {
-        // Its idle timeout may have passed while the other server was read.
-        if self.connection.has_ended() {
-            *self = Side { features: self.features, ..Side::open(self.endpoint)? };
-        }
         if self.db != Some(db) {
             self.db = match self.call(&[b"SELECT", db.to_string().as_bytes()])? {
                 Reply::Error(text) if text.contains("out of range") => None,
@@ -96,33 +186,48 @@ impl<'e> Side<'e> {
     }
 
     /// The databases that have keys.
-    pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>> {
-        let info = self.ask(&[b"INFO", b"keyspace"])?;
+    pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>, String> {
+        let info = self.retrying(|side| side.ask(&[b"INFO", b"keyspace"]))?;
         let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
         Ok(String::from_utf8_lossy(info.bytes()).lines().filter_map(number).collect())
     }
 
     /// Calls `each` with the keys of a database, some at a time, while it returns true.
-    pub(super) fn scan(&mut self, db: u64, mut each: impl FnMut(Keys) -> bool) -> Result<()> {
-        let mut cursor = b"0".to_vec();
-        while self.select(db)? {
-            let reply = self.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
+    pub(super) fn scan(
+        &mut self,
+        db: u64,
+        mut each: impl FnMut(Keys) -> bool,
+    ) -> Result<(), String> {
+        let (mut cursor, mut restarts) = (b"0".to_vec(), self.restarts);
+        loop {
+            let reply = self.retrying(|side| {
+                if std::mem::replace(&mut restarts, side.restarts) != side.restarts {
+                    cursor = b"0".to_vec();
+                }
+                side.select(db)?
+                    .then(|| side.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT]))
+                    .transpose()
+            })?;
+            let Some(reply) = reply else { return Ok(()) };
             cursor = reply.at(0).bytes().to_vec();
             let keys: Keys = reply.at(1).items().iter().map(|key| key.bytes().to_vec()).collect();
             if !keys.is_empty() && !each(keys) || cursor == b"0" {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
     }
 
     /// Those of `keys` that the database does not have.
-    pub(super) fn missing(&mut self, db: u64, keys: Keys) -> Result<Keys> {
+    pub(super) fn missing(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Keys, String> {
+        self.retrying(|side| side.try_missing(db, keys))
+    }
+
+    fn try_missing(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Keys> {
         if !self.select(db)? {
-            return Ok(keys);
+            return Ok(keys.to_vec());
         }
         let mut commands = Vec::new();
-        for key in &keys {
+        for key in keys {
             put_count(&mut commands, 2);
             put_word(&mut commands, b"EXISTS");
             put_word(&mut commands, key);
@@ -132,14 +237,18 @@ impl<'e> Side<'e> {
         for key in keys {
             let reply = self.read(Keep::ALL)?;
             if self.accept(b"EXISTS", reply)? != Reply::Integer(1) {
-                missing.push(key);
+                missing.push(key.clone());
             }
         }
         Ok(missing)
     }
 
     /// Reads keys, with one step of each in every pipeline.
-    pub(super) fn summarize(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Summary>> {
+    pub(super) fn summarize(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Summary>, String> {
+        self.retrying(|side| side.try_summarize(db, keys))
+    }
+
+    fn try_summarize(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Summary>> {
         if !self.select(db)? {
             let missing = Summary { kind: super::summary::MISSING.into(), ..Summary::default() };
             return Ok(vec![missing; keys.len()]);
@@ -163,20 +272,25 @@ impl<'e> Side<'e> {
             for (keep, probe) in asked {
                 let taken = probe.take(&self.read(keep)?);
                 taken
-                    .map_err(|why| self.failure(format!("db {db} {}: {why}", quoted(probe.key))))?;
+                    .map_err(|why| self.refusal(format!("db {db} {}", quoted(probe.key)), &why))?;
             }
         }
     }
 
     /// The hash of each function library's code, by its name.
-    pub(super) fn libraries(&mut self) -> Result<BTreeMap<Vec<u8>, u128>> {
+    pub(super) fn libraries(&mut self) -> Result<BTreeMap<Vec<u8>, u128>, String> {
+        self.retrying(Side::try_libraries)
+    }
+
+    fn try_libraries(&mut self) -> Result<BTreeMap<Vec<u8>, u128>> {
         self.select(0)?;
         let reply = self.call(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
         if is_unknown(&reply) {
             return Ok(BTreeMap::new());
         }
         let reply = self.accept(b"FUNCTION LIST", reply);
-        let reply = reply.map_err(|error| format!("{error}; --db compares keys only"))?;
+        let reply =
+            reply.map_err(|it| Error { text: it.text + "; --db compares keys only", ..it })?;
         let library = |library: &Reply| {
             (library.field("library_name").bytes().to_vec(), library.field("library_code").hash())
         };
