@@ -1,37 +1,14 @@
 //! Large values in a store that release 1eb4713 has written.
 
-use std::path::Path;
-
 use ferric_engine::Format;
-use ferric_engine::io::sim::SimIo;
-use ferric_engine::io::{Io, OpenMode};
 
+use crate::packed::unpack;
 use crate::store::Store;
 use crate::{bulk, meter};
 
-/// The store's files, each as the lengths of its name and its bytes (4 bytes each), then both. It
-/// has a list and a stream of 9.6 MB each, a hash and a bitmap with a base in parts and later
+/// It has a list and a stream of 9.6 MB each, a hash and a bitmap with a base in parts and later
 /// deltas, and a long string.
 const FILES: &[u8] = include_bytes!("format-4.zst");
-
-fn unpack() -> SimIo {
-    let (disk, dir) = (SimIo::new(), Path::new("store"));
-    disk.create_dir(dir).expect("created");
-    let files = zstd::bulk::decompress(FILES, 64 << 20).expect("intact");
-    let mut rest = &files[..];
-    while let Some((lengths, more)) = rest.split_first_chunk::<8>() {
-        let length = |at: usize| u32::from_le_bytes(lengths[at..at + 4].try_into().expect("four"));
-        let (name, more) = more.split_at(length(0) as usize);
-        let (bytes, more) = more.split_at(length(4) as usize);
-        let path = dir.join(std::str::from_utf8(name).expect("text"));
-        disk.open(&path, OpenMode::Create)
-            .and_then(|it| it.write_durable(bytes, 0))
-            .expect("space");
-        rest = more;
-    }
-    disk.sync_dir(dir).expect("synced");
-    disk
-}
 
 fn element(number: usize, len: usize) -> String {
     format!("{number:05}{}", "x".repeat(len - 5))
@@ -69,7 +46,7 @@ fn check(store: &mut Store, more: usize) {
 #[test]
 fn a_store_of_format_4_opens_whole_and_goes_on_in_format_5() {
     let _shared = meter::shared();
-    let mut store = Store::over(unpack());
+    let mut store = Store::over(unpack(FILES));
     assert_eq!(store.engine().format(), Format::V5);
     check(&mut store, 0);
     for command in [

@@ -3,7 +3,9 @@
 mod changes;
 mod expiry;
 mod format_4;
+mod format_5;
 mod meter;
+mod packed;
 mod replicated;
 mod resident;
 #[path = "../data/store.rs"]
