@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ferric_engine::Malformed;
 
@@ -76,6 +77,17 @@ pub struct Group {
     /// How many pending entries are released, and the place of the next in their order.
     released: usize,
     next_release: u64,
+    /// See [`Group::earliest_delivery_ms`].
+    earliest_ms: CachedTime,
+}
+
+/// A time that readers may update.
+struct CachedTime(AtomicU64);
+
+impl Clone for CachedTime {
+    fn clone(&self) -> CachedTime {
+        CachedTime(self.0.load(Relaxed).into())
+    }
 }
 
 /// The counter of a group that does not know it.
@@ -88,13 +100,28 @@ impl Group {
     /// A group without consumers.
     pub fn new(last: Id, read: i64) -> Group {
         let (pending, names) = (Runs::default(), BTreeMap::new());
-        let (consumers, free) = (Vec::new(), Vec::new());
-        Group { last, read, pending, names, consumers, free, released: 0, next_release: 0 }
+        let (consumers, free, earliest_ms) = (Vec::new(), Vec::new(), CachedTime(u64::MAX.into()));
+        let (released, next_release) = (0, 0);
+        Group { last, read, pending, names, consumers, free, released, next_release, earliest_ms }
     }
 
     /// All pending entries.
     pub fn pending(&self) -> &Runs<Pending> {
         &self.pending
+    }
+
+    /// No consumer has a pending entry that was delivered before this time. Acknowledgements leave
+    /// it too low until the next [`Group::scan_pending`], and so need no index by time.
+    pub fn earliest_delivery_ms(&self) -> u64 {
+        self.earliest_ms.0.load(Relaxed)
+    }
+
+    /// Visits all pending entries, and makes [`Group::earliest_delivery_ms`] exact.
+    pub fn scan_pending(&self, visit: impl FnMut(&&Pending)) {
+        let owned = self.pending.iter().inspect(visit).filter(|it| !it.is_released());
+        self.earliest_ms
+            .0
+            .store(owned.map(|it| it.delivered_ms).min().unwrap_or(u64::MAX), Relaxed);
     }
 
     /// Number of pending entries that are released.
@@ -207,6 +234,8 @@ impl Group {
             self.next_release = self.next_release.max(pending.delivered_ms.saturating_add(1));
         } else {
             self.consumer_mut(owner).ok_or(Malformed)?.pending.insert(id);
+            let earliest_ms = self.earliest_ms.0.get_mut();
+            *earliest_ms = pending.delivered_ms.min(*earliest_ms);
         }
         let before = self.pending.insert(pending);
         if let Some(before) = before.filter(|it| it.is_released() || it.owner != owner) {
@@ -251,5 +280,28 @@ impl Group {
 
     fn consumer_mut(&mut self, number: u32) -> Option<&mut Consumer> {
         self.consumers.get_mut(number as usize)?.as_mut().map(Arc::make_mut)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_earliest_delivery_is_never_too_late_and_exact_after_a_scan() {
+        let mut group = Group::new(Id::MIN, 0);
+        let owner = group.set_consumer(b"c", 0, 0).expect("a number");
+        let pending =
+            |n, delivered_ms| Pending { id: Id::new(n, 0), delivered_ms, deliveries: 1, owner };
+        for (n, delivered_ms) in [(1, 500), (2, 700), (3, 900)] {
+            group.deliver(pending(n, delivered_ms)).expect("its consumer");
+        }
+        group.acknowledge(Id::new(1, 0));
+        group.release(Id::new(2, 0), 1).expect("no consumer");
+        assert_eq!(group.earliest_delivery_ms(), 500);
+        group.scan_pending(|_| ());
+        assert_eq!(group.clone().earliest_delivery_ms(), 900);
+        group.deliver(pending(4, 100)).expect("its consumer");
+        assert_eq!(group.earliest_delivery_ms(), 100);
     }
 }

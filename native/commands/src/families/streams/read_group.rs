@@ -225,16 +225,24 @@ impl Delivery<'_, '_> {
         group: &Group,
     ) -> Result<Idle, Fault> {
         let Some(min_idle_ms) = self.request.claim_ms else { return Ok(Idle::new()) };
+        // A consumer's loop asks with every read, and mostly nothing is idle.
+        let max_idle_ms = self.now_ms.saturating_sub(group.earliest_delivery_ms());
+        if max_idle_ms < min_idle_ms && group.released_count() == 0 {
+            if !group.pending().is_empty() {
+                self.next_claim_ms = self.next_claim_ms.min(Some(min_idle_ms - max_idle_ms));
+            }
+            return Ok(Idle::new());
+        }
         self.lookup.bound(group.pending().len(), MAX_SCANNED)?;
         let mut idle = Vec::new();
-        for pending in group.pending().iter() {
+        group.scan_pending(|pending| {
             let idle_ms = self.now_ms.saturating_sub(pending.delivered_ms);
             if pending.is_released() || idle_ms >= min_idle_ms {
                 idle.push(Reverse((!pending.is_released(), pending.delivered_ms, pending.id)));
             } else {
                 self.next_claim_ms = self.next_claim_ms.min(Some(min_idle_ms - idle_ms));
             }
-        }
+        });
         let mut idle = Idle::from(idle);
         self.skip_deleted((view, pages), &mut idle)?;
         Ok(idle)
