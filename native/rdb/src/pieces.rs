@@ -85,6 +85,7 @@ enum State {
 #[derive(Default)]
 struct Stream {
     state: StreamState,
+    has_entries: bool,
     group: Vec<u8>,
     consumer: Vec<u8>,
 }
@@ -254,11 +255,21 @@ impl<O: Output> Sink for Pieces<'_, O> {
         let mut words: Vec<&[u8]> = vec![b"XADD", &key.name, &id];
         words.extend(texts.iter().map(|text| &text[..]));
         self.add_command("XADD", encode(&words));
+        self.stream.has_entries = true;
         self.send_if_large()
     }
 
     fn state(&mut self, state: &StreamState) -> Result<(), O::Error> {
         self.stream.state = state.clone();
+        if !self.stream.has_entries {
+            // The commands that follow need the key, and an entry would change its counters.
+            let key = &self.key.name[..];
+            self.add_command(
+                "XGROUP",
+                encode(&[b"XGROUP", b"CREATE", key, b"-", b"0", b"MKSTREAM"]),
+            );
+            self.add_command("XGROUP", encode(&[b"XGROUP", b"DESTROY", key, b"-"]));
+        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use ferric_rdb::encode::{NodeSize, Writer};
 
 use super::summary::{Losses, key_name};
 use super::{Error, Request, Summary};
+use crate::replicaof::is_partial_copy;
 use crate::scripts::stored;
 
 /// Redis's default for `list-max-listpack-size`.
@@ -41,6 +42,14 @@ impl Source {
         sink: Box<dyn Write + Send>,
     ) -> Result<Summary, Error> {
         let (engine, now_ms, target) = (self.store.engine(), self.now_ms, request.target);
+        // A server checks this too, but before it has caught up and made its copy.
+        let unknown = |why| Error::Failed(format!("cannot read the migration's state: {why:?}"));
+        if is_partial_copy(engine, now_ms).map_err(unknown)? {
+            return Err(Error::failed(
+                "the full sync of the live migration is incomplete; let the server finish it, or \
+                 keep the incomplete data with FERRICSTORE.FOLLOW STOP FORCE",
+            ));
+        }
         let mut writer = Writer::file(target.flavor.file_version(), sink);
         writer.auxiliary("ferricstore-ver", env!("CARGO_PKG_VERSION"));
         writer.auxiliary("ctime", &(now_ms / 1000).to_string());

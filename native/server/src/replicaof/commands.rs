@@ -122,7 +122,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     }
     let status = server.migration_status();
     let position = status.map(|it| it.position).unwrap_or_default();
-    let is_complete = matches!(position.data, Data::Own | Data::Copy);
+    let is_complete = !position.data.is_partial();
     // Whoever ends a stopped migration has been told what is missing.
     if !is_complete && !is_forced && position.link != Link::Stopped {
         return Err(INCOMPLETE);

@@ -34,6 +34,7 @@ use parking_lot::{Condvar, Mutex};
 pub(crate) use apply::{Work, run_work};
 pub(crate) use commands::{FUNCTIONS, store_login};
 pub use connection::Tls;
+pub(crate) use records::is_partial_copy;
 pub(crate) use status::as_replica;
 pub use status::{Field, Status};
 

@@ -6,7 +6,7 @@
 
 use ferric_commands::slot;
 use ferric_engine::history::Timeline;
-use ferric_engine::{Access, Key, Locked, Op, SOURCE_KEY};
+use ferric_engine::{Access, Engine, Key, Locked, Op, ReadError, SOURCE_KEY};
 use ferric_resp::{Encoder, Protocol, Value};
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 use ferric_values::string;
@@ -148,6 +148,13 @@ named! {
         Mixed = "mixed",
         /// The source's data at the offset.
         Copy = "copy",
+    }
+}
+
+impl Data {
+    /// Whether a full sync has begun to change them, and has not finished.
+    pub(super) fn is_partial(self) -> bool {
+        matches!(self, Data::Partial | Data::Mixed)
     }
 }
 
@@ -368,4 +375,23 @@ pub(super) fn load(server: &Server) -> Option<Records> {
         Ok(records)
     });
     loaded.ok().flatten()
+}
+
+/// Whether a store that no server has open is in the middle of a full sync. Waits for the disk.
+///
+/// # Errors
+/// The position cannot be read.
+pub(crate) fn is_partial_copy(engine: &Engine, now_ms: u64) -> Result<bool, ReadError> {
+    let (mut access, mut attempts) = (engine.enter(now_ms), 0);
+    access.set_blocking(true);
+    let shard = slot::shard_of(POSITION_KEY, engine.shards() as u16);
+    let key = access.key(engine.reserved_space(), shard, POSITION_KEY);
+    loop {
+        let read = access.acquire(&key)?.peek(&key).map(|it| Position::decode(&it?.image()));
+        match read {
+            Err(ReadError::Cold) => access.wait_for_missing(attempts),
+            read => return Ok(read?.is_some_and(|position| position.data.is_partial())),
+        }
+        attempts += 1;
+    }
 }

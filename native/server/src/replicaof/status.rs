@@ -96,7 +96,7 @@ impl Status {
 
     /// Whether a full sync has begun to change the data, and has not finished.
     pub(crate) fn is_partial(&self) -> bool {
-        !matches!(self.position.data, Data::Own | Data::Copy)
+        self.position.data.is_partial()
     }
 
     fn is_up(&self) -> bool {

@@ -15,6 +15,7 @@ use ferric_resp::{Decoder, Limits, Step};
 use super::Hooks;
 use super::records::{Link, Position, encode};
 use crate::executor::Next;
+use crate::export::{Flavor, Request, Target, export_directory};
 use crate::testing::local_peer;
 use crate::{Server, ServerOptions};
 
@@ -23,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const ID: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const OTHER_ID: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
 const START: u64 = 1000;
+/// Idempotence records expire by the time in their entry's ID, so with this one they never do.
+const FUTURE: u64 = 1 << 50;
 const OK: &str = "+OK\r\n";
 const READ_ONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
 
@@ -383,6 +386,13 @@ fn an_interrupted_full_sync_starts_over_and_is_not_taken_for_the_data() {
     rig.until(|it| it.sync_keys > 0);
     assert!(rig.run("REPLICAOF NO ONE").starts_with("-ERR the full sync is incomplete"));
     assert!(rig.run("FERRICSTORE.EXPORT redis7").starts_with("-NOMASTERLINK"));
+    // The reply waits until the first batch is on disk.
+    assert_eq!(rig.run("GET k0"), "$1\r\n1\r\n");
+    let target = Target { flavor: Flavor::Redis8, has_modules: false };
+    let request = Request { target, skips_unsupported: false, is_functions_only: false };
+    let stopped = Options::new("store", Arc::new(rig.disk.snapshot()));
+    let refused = export_directory(stopped, request, Box::new(std::io::sink()));
+    assert!(refused.expect_err("a part of the data").to_string().contains("is incomplete"));
     let rig = rig.restarted();
     let (mut source, seen) = rig.accept("");
     assert_eq!(seen.last().map(String::as_str), Some("PSYNC ? -1"));
@@ -546,8 +556,6 @@ fn large_stream(commands: &str) -> (Rig, Vec<u8>) {
 
 #[test]
 fn a_stream_in_pieces_keeps_its_idempotence_and_its_groups() {
-    // Records expire by the time in their entry's ID, so these never do.
-    const FUTURE: u64 = 1 << 50;
     let (original, snapshot) = large_stream(&format!(
         "XGROUP CREATE s ahead 0 ENTRIESREAD 50, XGROUP CREATE s g 0, \
          XREADGROUP GROUP g c STREAMS s >, XNACK s g FAIL IDS 1 2-0, \
@@ -569,6 +577,22 @@ fn a_stream_in_pieces_keeps_its_idempotence_and_its_groups() {
         let id = rig.run(&format!("XADD s IDMP {token} * f v"));
         assert!(id.ends_with(&format!("{FUTURE}-{seq}\r\n")), "{token}: {id}");
     }
+}
+
+#[test]
+fn a_stream_in_pieces_may_consist_of_idempotence_records_alone() {
+    let mut random = fastrand::Rng::with_seed(2);
+    let name: String = (0..4000).map(|_| random.alphanumeric()).collect();
+    let add = format!("XADD s IDMP p {name} * f v");
+    let (original, snapshot) =
+        large_stream(&format!("XADD s {FUTURE}-0 f v, {add}, XTRIM s MAXLEN 0"));
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let _source = rig.full_sync(ID, &snapshot);
+    assert_eq!(rig.until(|it| matches!(it.link, Link::Stopped | Link::Streaming)).error, "");
+    assert!(rig.run("INFO commandstats").contains("cmdstat_xcfgset"), "it was loaded whole");
+    assert_eq!(rig.run("XINFO STREAM s"), original.run("XINFO STREAM s"));
+    assert!(rig.run(&format!("REPLICAOF NO ONE, {add}")).ends_with(&format!("{FUTURE}-1\r\n")));
 }
 
 #[test]
