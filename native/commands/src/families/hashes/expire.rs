@@ -1,12 +1,12 @@
 //! Expiries of single fields: HEXPIRE, HTTL and their relatives, HGETEX, HSETEX and HGETDEL.
 //!
-//! Checks and texts are those of Redis 7.4 and, for the last three, 8.0.
+//! Checks and texts are those of Redis 7.4 and, for the last three, 8.8.
 
 use ferric_values::hash::{Edit, Field};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::{change, view, wrong_number_of_arguments};
+use super::{change, view};
 use crate::arguments::{Unit, invalid_expire_time, parse_i64_or_fault};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -274,19 +274,94 @@ fn time_unit(word: &[u8]) -> Option<Unit> {
     units.into_iter().find(|(name, _)| is_option(word, name)).map(|(_, unit)| unit)
 }
 
+/// How the arguments of HGETEX and HSETEX differ.
+struct Syntax {
+    /// The option that takes the place of a time.
+    flag: &'static str,
+    /// Whether each field has a value, and there are conditions.
+    sets: bool,
+}
+
+const GETTING: Syntax = Syntax { flag: "PERSIST", sets: false };
+const SETTING: Syntax = Syntax { flag: "KEEPTTL", sets: true };
+
+/// What follows the key of HGETEX or HSETEX, in any order.
+#[derive(Default)]
+struct Options<'a> {
+    /// FXX (true) or FNX: only if all fields exist, or none.
+    exist: Option<bool>,
+    /// XX (true) or NX, which Valkey has: only if the key exists, or does not.
+    key_exists: Option<bool>,
+    /// See [`Syntax::flag`].
+    is_flagged: bool,
+    expiry_ms: Option<u64>,
+    /// With their values, if they have any.
+    fields: Args<'a>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(
+        mut words: Args<'a>,
+        &Syntax { flag, sets }: &Syntax,
+        now_ms: u64,
+        command: &str,
+    ) -> Result<Options<'a>, Fault> {
+        let arity =
+            || Fault::from(format!("ERR wrong number of arguments for '{command}' command"));
+        let only_one =
+            |of: &str| Err(format!("ERR Only one of {of} arguments can be specified").into());
+        let mut options = Options::default();
+        while let [word, rest @ ..] = words {
+            words = rest;
+            let unit = time_unit(word);
+            if is_option(word, "FIELDS") {
+                if !options.fields.is_empty() {
+                    return Err(Fault::error("ERR FIELDS keyword specified multiple times"));
+                }
+                let (count, rest) = rest.split_first().ok_or_else(arity)?;
+                let count = parse_i64(count).filter(|it| (1..=i64::from(i32::MAX)).contains(it));
+                let count = count.ok_or(Fault::error("ERR invalid number of fields"))? as usize;
+                let parts = rest.split_at_checked(if sets { 2 * count } else { count });
+                (options.fields, words) =
+                    parts.ok_or(Fault::error("ERR wrong number of arguments"))?;
+            } else if unit.is_some() || is_option(word, flag) {
+                if options.is_flagged || options.expiry_ms.is_some() {
+                    return only_one(&format!("EX, PX, EXAT, PXAT or {flag}"));
+                }
+                options.is_flagged = unit.is_none();
+                if let Some(unit) = unit {
+                    let (time, rest) =
+                        rest.split_first().ok_or(Fault::error("ERR missing expire time"))?;
+                    options.expiry_ms = Some(parse_time(unit, time, now_ms, command)?);
+                    words = rest;
+                }
+            } else if sets && (is_option(word, "FXX") || is_option(word, "FNX")) {
+                if options.exist.replace(is_option(word, "FXX")).is_some() {
+                    return only_one("FXX or FNX");
+                }
+            } else if sets && (is_option(word, "XX") || is_option(word, "NX")) {
+                if options.key_exists.replace(is_option(word, "XX")).is_some() {
+                    return Err(Fault::error("ERR syntax error"));
+                }
+            } else {
+                let word = crate::families::as_c_string(word);
+                return Err(Fault::Bytes([b"ERR unknown argument: ", word].concat()));
+            }
+        }
+        if options.fields.is_empty() { Err(arity()) } else { Ok(options) }
+    }
+}
+
 /// `HGETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds |
 /// PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field ...]`
 pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let (now_ms, passed_ms, command) = (ctx.now_ms(), ctx.expiry_clock_ms(), ctx.name);
     change(ctx, args[1], args.len() - 4, |edit, ctx| {
-        let (expiry, words) = match time_unit(args[2]) {
-            // Zero stands for PERSIST, and the next millisecond is just as long ago.
-            Some(unit) => (Some(parse_time(unit, args[3], now_ms, command)?.max(1)), &args[4..]),
-            None if is_option(args[2], "PERSIST") => (Some(0), &args[3..]),
-            None => (None, &args[2..]),
-        };
-        let fields = parse_fields(words, NO_NUMBER)?;
+        let Options { expiry_ms, is_flagged, fields, .. } =
+            Options::parse(&args[2..], &GETTING, now_ms, command)?;
+        // Zero stands for PERSIST, and the next millisecond is just as long ago.
+        let expiry = expiry_ms.map(|at| at.max(1)).or(is_flagged.then_some(0));
         ctx.reply.array(fields.len());
         let (start, mut done) = (ctx.reply.len(), Done::default());
         for name in fields {
@@ -307,88 +382,15 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// What HSETEX is to do.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct SetOptions<'a> {
-    /// FXX (true) or FNX: only if all fields exist, or none.
-    exist: Option<bool>,
-    /// XX (true) or NX, which Valkey has: only if the key exists, or does not.
-    key_exists: Option<bool>,
-    keep: bool,
-    expiry_ms: Option<u64>,
-    pairs: Pairs<'a>,
-}
-
-type Pairs<'a> = &'a [[&'a [u8]; 2]];
-
-/// Reads what follows the key; `None` when the number of arguments is wrong.
-fn parse_hsetex<'a>(
-    mut words: Args<'a>,
-    now_ms: u64,
-    command: &str,
-) -> Result<Option<SetOptions<'a>>, Fault> {
-    const CONDITIONS: Fault = Fault::error("ERR Only one of FXX or FNX arguments can be specified");
-    const EXPIRIES: Fault =
-        Fault::error("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified");
-    let mut options = SetOptions::default();
-    while let [word, rest @ ..] = words {
-        words = rest;
-        let unit = time_unit(word);
-        if is_option(word, "FIELDS") && options.pairs.is_empty() {
-            let Some((pairs, rest)) = parse_pairs(rest)? else { return Ok(None) };
-            (options.pairs, words) = (pairs, rest);
-        } else if unit.is_some() || is_option(word, "KEEPTTL") {
-            if options.keep || options.expiry_ms.is_some() {
-                return Err(EXPIRIES);
-            }
-            options.keep = unit.is_none();
-            if let Some(unit) = unit {
-                let [time, rest @ ..] = rest else {
-                    return Err(Fault::error("ERR missing expire time"));
-                };
-                options.expiry_ms = Some(parse_time(unit, time, now_ms, command)?);
-                words = rest;
-            }
-        } else if is_option(word, "FXX") || is_option(word, "FNX") {
-            if options.exist.is_some() {
-                return Err(CONDITIONS);
-            }
-            options.exist = Some(is_option(word, "FXX"));
-        } else if is_option(word, "XX") || is_option(word, "NX") {
-            if options.key_exists.replace(is_option(word, "XX")).is_some() {
-                return Err(Fault::error("ERR syntax error"));
-            }
-        } else if !options.pairs.is_empty() {
-            return Ok(None);
-        } else {
-            let word = crate::families::as_c_string(word);
-            return Err(Fault::Bytes([b"ERR unknown argument: ", word].concat()));
-        }
-    }
-    Ok(Some(options).filter(|options| !options.pairs.is_empty()))
-}
-
-/// The fields and values that follow FIELDS, and the options after them, which Redis 8 allows.
-fn parse_pairs(words: Args<'_>) -> Result<Option<(Pairs<'_>, Args<'_>)>, Fault> {
-    const INVALID: Fault = Fault::error("ERR invalid number of fields");
-    let [number, rest @ ..] = words else { return Ok(None) };
-    if rest.len() < 2 {
-        return Ok(None);
-    }
-    let number = parse_i64(number).filter(|number| (1..=i64::from(i32::MAX)).contains(number));
-    let number = number.ok_or(INVALID)? as usize;
-    Ok(rest.split_at_checked(2 * number).map(|(pairs, rest)| (pairs.as_chunks().0, rest)))
-}
-
 /// `HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds |
 /// PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]`
 pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let passed_ms = ctx.expiry_clock_ms();
-    let options = parse_hsetex(&args[2..], ctx.now_ms(), ctx.name)?;
-    let Some(options) = options else { return Err(wrong_number_of_arguments(ctx)) };
-    change(ctx, args[1], options.pairs.len(), |edit, ctx| {
-        let mut names = options.pairs.iter().map(|[name, _]| name);
+    let options = Options::parse(&args[2..], &SETTING, ctx.now_ms(), ctx.name)?;
+    let pairs = options.fields.as_chunks().0;
+    change(ctx, args[1], pairs.len(), |edit, ctx| {
+        let mut names = pairs.iter().map(|[name, _]| name);
         let met =
             options.exist.is_none_or(|wanted| names.all(|name| edit.get(name).is_some() == wanted));
         let met = met && options.key_exists.is_none_or(|wanted| edit.existed() == wanted);
@@ -397,7 +399,7 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Ok(());
         }
         let mut longest = 0;
-        for [name, value] in options.pairs {
+        for [name, value] in pairs {
             longest = longest.max(name.len()).max(value.len());
             match options.expiry_ms {
                 Some(at) if at <= passed_ms => {
@@ -407,7 +409,7 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                     edit.set(name, value, at);
                 }
                 None => {
-                    let kept = edit.get(name).filter(|_| options.keep);
+                    let kept = edit.get(name).filter(|_| options.is_flagged);
                     edit.set(name, value, kept.map_or(0, |field| field.expiry_ms));
                 }
             }

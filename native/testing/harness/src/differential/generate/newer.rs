@@ -44,7 +44,7 @@ pub fn session(seed: u64, peer: Peer) -> Session {
         }
         let mut commands: Vec<Command> =
             (0..rng.between(1, 6)).map(|_| template::any_of(rng, family, damage)).collect();
-        commands.retain(|command| !is_unpredictable(command));
+        commands.retain(|command| peer == Peer::Valkey || !is_unpredictable(command));
         if rng.chance(15) {
             commands.insert(0, words::command(&["MULTI"]));
             commands.push(words::command(&["EXEC"]));
@@ -60,7 +60,7 @@ pub fn session(seed: u64, peer: Peer) -> Session {
 }
 
 /// Whether damage has made a command depend on the clock, or given SET a second condition, which
-/// Redis accepts in some orders.
+/// Redis accepts in some orders, or HSETEX one that only Valkey has.
 fn is_unpredictable(command: &Command) -> bool {
     let is = |at: usize, names: &[&str]| {
         command
@@ -69,7 +69,7 @@ fn is_unpredictable(command: &Command) -> bool {
     };
     let has = |name: &str| (0..command.len()).find(|at| is(*at, &[name]));
     is(0, &["XADD"]) && has("*").is_some() && !is(1, &["idempotent"])
-        || is(0, &["SET"]) && has("NX").or(has("XX")).is_some()
+        || is(0, &["SET", "HSETEX"]) && has("NX").or(has("XX")).is_some()
         || is(0, &["XREADGROUP"]) && has("CLAIM").is_some_and(|at| !is(at + 1, &["1000000"]))
 }
 
@@ -223,8 +223,10 @@ const ODD_FIELDS: &[Template] = &[
     intact(30, &[W("HSET"), HASH, Repeat(&[MEMBER, VALUE])]),
     intact(20, &[W("HPEXPIREAT"), HASH, OneOf(&[&[AT_MS], &[ODD_TIME]]), WHEN, ODD_NAMES]),
     intact(20, &[one_of!("HTTL", "HPERSIST", "HGETDEL", "HGETEX"), HASH, ODD_NAMES]),
-    intact(10, &[W("HGETEX"), HASH, W("PXAT"), OneOf(&[&[AT_MS], &[ODD_TIME]]), ODD_NAMES]),
+    often(20, &[W("HGETEX"), HASH, W("PXAT"), OneOf(&[&[AT_MS], &[ODD_TIME]]), ODD_NAMES]),
+    often(20, &[W("HGETEX"), HASH, NAMES, Options(&[&[FIELD_EXPIRY], &[W("PERSIST")], &[NAMES]])]),
     intact(10, &[W("HSETEX"), HASH, FIELDS_EXIST, FIELDS_EXIST, W("PXAT"), ODD_TIME, ASSIGNED]),
+    often(20, &[W("HSETEX"), HASH, ASSIGNED, Options(&[&[FIELD_EXPIRY], &[W("KEEPTTL")]])]),
 ];
 const ODD_TIME: Arg = one_of!("-1", "x", "70368744177663", "70368744177664", "9223372036854775807");
 const ODD_NAMES: Arg = OneOf(&[&[NAMES], &[W("FIELDS"), Text("2"), MEMBER, MEMBER]]);

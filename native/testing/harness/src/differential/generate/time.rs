@@ -62,7 +62,9 @@ enum Unit {
 /// Replaces every time in `command` that would come due soon, or that another command may also use,
 /// by one that is far away; random words can have made it one.
 pub(super) fn keep_away_from_now(rng: &mut Rng, command: &mut Command) {
-    let is_set = command.first().is_some_and(|name| name.eq_ignore_ascii_case(b"set"));
+    let is_named =
+        |name: &str| command.first().is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let is_set = is_named("set") || is_named("msetex");
     for index in 1..command.len() {
         if let Some(unit) = unit(command, index)
             && let Some(value) = std::str::from_utf8(&command[index]).ok()
@@ -97,8 +99,8 @@ fn unit(command: &[Vec<u8>], index: usize) -> Option<Unit> {
 
 /// A time far away instead of `value`, unless it is in the past or invalid anyway.
 ///
-/// SET keeps a key whose time is over until it is met again, and until then DBSIZE counts it; with
-/// `is_set` such times are moved as well.
+/// SET and MSETEX keep a key whose time is over until it is met again, and until then DBSIZE counts
+/// it; with `is_set` such times are moved as well.
 fn far(rng: &mut Rng, is_set: bool, unit: Unit, value: i64) -> Option<i64> {
     const MAX_MS: i64 = 1 << 62;
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
