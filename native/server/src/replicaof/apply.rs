@@ -11,16 +11,16 @@ use std::time::Duration;
 use ferric_commands::table::{CommandEntry, keys_of};
 
 use super::connection::Connection;
+use super::prefetch::{self, Reads};
 use super::records::{Keys, Link, Position, Records, Source};
 use super::{End, Hooks, State, shown};
 use crate::clients::{Peer, Transport};
-use crate::cold::{self, Keyspace};
 use crate::context::{Args, Context, Fault, Outcome};
 use crate::executor::Next;
 use crate::nested::nested;
 use crate::server::Server;
 use crate::session::Session;
-use crate::transactions::{Multi, Words};
+use crate::transactions::Multi;
 
 /// A batch locks all shards, so it is kept to about a millisecond of work.
 const MAX_COMMANDS: usize = 512;
@@ -58,6 +58,11 @@ impl Batch {
     pub(super) fn end_unit(&mut self, offset: u64) {
         let skipped = std::mem::take(&mut self.skipped);
         self.units.push(Unit { end: self.commands.len(), offset, skipped });
+    }
+
+    /// See [`Reads::start`].
+    pub(super) fn start_reads(&self, server: &Server, db: u16) -> (Reads, u16) {
+        Reads::start(server, db, &self.commands)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -375,7 +380,7 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
 
 fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Failure>, Fault> {
     let queue = work.commands.queue().enumerate().take(work.range.end).skip(work.range.start);
-    prefetch(ctx, queue.clone().map(|(_, command)| command));
+    prefetch::fetch(ctx.caller.server, ctx.access, ctx.db, queue.clone().map(|(_, it)| it));
     ctx.access.begin(None)?;
     ctx.access.let_transaction_wait();
     work.skipped.clear();
@@ -413,27 +418,6 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     ctx.access.commit()?;
     work.position = position;
     Ok(Ok(()))
-}
-
-/// Fetches the commands' cold keys, many at a time, before anything is locked.
-fn prefetch<'w>(
-    ctx: &mut Context<'_, '_>,
-    queue: impl Iterator<Item = (&'static CommandEntry, Words<'w>)>,
-) {
-    let mut keyspace = Keyspace { db: ctx.db, shards: ctx.shards };
-    for (entry, words) in queue {
-        if cold::selects(words[0]) {
-            let db = str::from_utf8(words[1]).ok().and_then(|it| it.parse().ok());
-            keyspace.db = db.filter(|db| *db < ctx.caller.server.databases()).unwrap_or(0);
-        }
-        cold::note_command(ctx.access, keyspace, (entry, &words), cold::MAX_KEYS);
-        if ctx.access.is_note_full() {
-            ctx.access.wait_for_missing(0);
-        }
-    }
-    if ctx.access.misses_anything() {
-        ctx.access.wait_for_missing(0);
-    }
 }
 
 /// The name by which a failed command can be skipped, and a message about it.

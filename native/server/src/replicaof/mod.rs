@@ -14,6 +14,7 @@ mod apply;
 mod commands;
 mod connection;
 mod handshake;
+mod prefetch;
 mod records;
 mod snapshot;
 mod spool;

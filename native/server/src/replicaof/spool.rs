@@ -206,6 +206,11 @@ impl<'s> Input<'s> {
     pub(super) fn new(spool: &'s Spool) -> Input<'s> {
         Input { spool, part: Vec::new(), at: 0 }
     }
+
+    /// Whether more bytes can be read without waiting for the source.
+    pub(super) fn has_more(&self) -> bool {
+        self.at < self.part.len() || !self.spool.queue.lock().parts.is_empty()
+    }
 }
 
 impl BufRead for Input<'_> {

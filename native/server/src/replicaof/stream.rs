@@ -1,4 +1,7 @@
 //! The source's command stream.
+//!
+//! While there is a backlog, a full batch waits for one turn: its cold keys are read while the batch
+//! before it is applied. Otherwise this thread and the fetching one would wait for each other.
 
 use std::io::BufRead;
 use std::sync::Arc;
@@ -9,6 +12,7 @@ use ferric_values::pattern::is_option;
 
 use super::apply::{Applier, Batch};
 use super::connection::Connection;
+use super::prefetch::Reads;
 use super::spool::Input;
 use super::{End, is_about_store, shown};
 use crate::context::Args;
@@ -19,8 +23,9 @@ pub(super) fn apply(
     connection: &Arc<Connection>,
     input: &mut Input<'_>,
 ) -> End {
-    let batch = Batch::default();
-    let mut stream = Stream { applier, connection, batch, is_in_multi: false, is_asked: true };
+    let (batch, waiting) = (Batch::default(), None);
+    let mut stream =
+        Stream { applier, connection, batch, waiting, is_in_multi: false, is_asked: true };
     let Err(end) = stream.run(input);
     // What came before the end is not asked for again: the source may be gone for good.
     stream.flush().err().unwrap_or(end)
@@ -30,9 +35,18 @@ struct Stream<'s, 'h> {
     applier: &'s mut Applier<'h>,
     connection: &'s Arc<Connection>,
     batch: Batch,
+    /// The batch before that one, if it is not applied yet.
+    waiting: Option<Waiting>,
     is_in_multi: bool,
     /// The source waits for an acknowledgement.
     is_asked: bool,
+}
+
+struct Waiting {
+    batch: Batch,
+    reads: Reads,
+    /// The database that is selected after it.
+    db: u16,
 }
 
 impl Stream<'_, '_> {
@@ -40,7 +54,7 @@ impl Stream<'_, '_> {
         let (mut decoder, mut slices) = (Decoder::new(), ArgSlices::new());
         let mut received = self.applier.position().offset;
         loop {
-            if !self.is_in_multi {
+            if !self.is_in_multi && !input.has_more() {
                 self.flush()?;
             }
             let bytes = input.fill_buf()?;
@@ -58,7 +72,7 @@ impl Stream<'_, '_> {
                 if !self.is_in_multi {
                     self.batch.end_unit(received - feed.remaining() as u64);
                     if self.batch.is_full() {
-                        self.flush()?;
+                        self.advance()?;
                     }
                 }
             }
@@ -89,10 +103,37 @@ impl Stream<'_, '_> {
         self.applier.skip(&mut self.batch, name, message)
     }
 
+    /// Starts the reads of the full batch, and applies the one before it meanwhile.
+    fn advance(&mut self) -> Result<(), End> {
+        // If the earlier one fails, this one is dropped.
+        let batch = std::mem::take(&mut self.batch);
+        let db = self.waiting.as_ref().map_or(self.applier.position().db, |it| it.db);
+        let (reads, db) = batch.start_reads(&*self.applier.store().get()?, db);
+        if let Some(mut earlier) = self.waiting.take() {
+            earlier.reads.wait();
+            self.apply(&mut earlier.batch)?;
+            self.batch = earlier.batch;
+        }
+        self.waiting = Some(Waiting { batch, reads, db });
+        Ok(())
+    }
+
+    /// Applies all complete units, up to the first that fails.
     fn flush(&mut self) -> Result<(), End> {
+        let mut batch = std::mem::take(&mut self.batch);
+        if let Some(mut earlier) = self.waiting.take() {
+            earlier.reads.wait();
+            self.apply(&mut earlier.batch)?;
+        }
+        self.apply(&mut batch)?;
+        (self.batch, self.is_asked) = (batch, false);
+        Ok(())
+    }
+
+    fn apply(&mut self, batch: &mut Batch) -> Result<(), End> {
         let position = self.applier.position().clone();
-        let outcome = self.applier.apply(&mut self.batch, &position);
-        self.applier.acknowledge(self.connection, std::mem::take(&mut self.is_asked))?;
+        let outcome = self.applier.apply(batch, &position);
+        self.applier.acknowledge(self.connection, self.is_asked)?;
         outcome
     }
 }

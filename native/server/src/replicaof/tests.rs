@@ -175,8 +175,7 @@ impl Source {
 
     /// Sends commands, separated by commas, and returns the offset after them.
     fn send(&mut self, commands: &str) -> u64 {
-        let words = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
-        let bytes: Vec<u8> = commands.split(", ").flat_map(words).collect();
+        let bytes = encoded(commands);
         self.raw(&bytes);
         self.offset += bytes.len() as u64;
         self.offset
@@ -205,6 +204,11 @@ impl Source {
         }
         None
     }
+}
+
+fn encoded(commands: &str) -> Vec<u8> {
+    let words = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
+    commands.split(", ").flat_map(words).collect()
 }
 
 /// A snapshot without a checksum, of keys with values as `Writer` has them.
@@ -347,6 +351,22 @@ fn a_command_that_cannot_be_applied_stops_before_its_transaction_until_it_is_ski
         assert_eq!(rig.run(&format!("FERRICSTORE.FOLLOW RESUME SKIP {}*", &name[..2])), OK);
         rig.continued(offset).commit(&rest);
         assert_eq!((rig.run("GET a").as_str(), rig.until(|_| true).skipped), ("$1\r\n4\r\n", 1));
+    }
+}
+
+#[test]
+fn a_backlog_of_many_batches_is_applied_in_order_up_to_a_failure() {
+    for failing in ["LPUSH n 1", "TS.ADD t * 1"] {
+        let (rig, mut source) = Rig::following(&[]);
+        let counting = ["INCR n"; 1300].join(", ");
+        let rest = format!("{failing}, {counting}");
+        let offset = START + encoded(&format!("SELECT 2, {counting}")).len() as u64;
+        source.send(&format!("SELECT 2, {counting}, {rest}"));
+        assert_eq!(rig.until_stopped().offset, offset);
+        assert_eq!(rig.run("SELECT 2, GET n"), "$4\r\n1300\r\n");
+        rig.run("FERRICSTORE.FOLLOW RESUME SKIP *");
+        rig.continued(offset).commit(&rest);
+        assert_eq!(rig.run("SELECT 2, GET n"), "$4\r\n2600\r\n");
     }
 }
 

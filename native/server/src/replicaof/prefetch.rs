@@ -1,0 +1,91 @@
+//! Brings the keys of a batch into memory together, before anything is locked.
+
+use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
+
+use ferric_commands::slot;
+use ferric_commands::table::CommandEntry;
+use ferric_engine::{Access, Hint};
+use smallvec::SmallVec;
+
+use crate::clock::wall_clock_us;
+use crate::cold::{self, Keyspace};
+use crate::server::Server;
+use crate::transactions::{Multi, Words};
+
+/// Commands whose index slots are loaded into the processor's caches together.
+const WINDOW: usize = 16;
+/// Fetching ahead is optional, so it waits no longer than this for a lock or for its reads.
+const TIMEOUT: Duration = Duration::from_millis(100);
+
+type Command<'w> = (&'static CommandEntry, Words<'w>);
+
+/// Fetches the cold keys of commands that begin in the database `db`, and waits for them.
+pub(super) fn fetch<'w>(
+    server: &Server,
+    access: &mut Access<'_>,
+    db: u16,
+    commands: impl Iterator<Item = Command<'w>>,
+) {
+    note(server, access, db, commands, |access| access.wait_for_missing(0));
+    if access.misses_anything() {
+        access.wait_for_missing(0);
+    }
+}
+
+/// Reads that have been started for a later batch.
+pub(super) struct Reads(Receiver<()>);
+
+impl Reads {
+    /// Starts as many as a client's pipeline may have at a time, which leaves the rest to
+    /// [`fetch`]. Also returns the database that the commands end in.
+    pub(super) fn start(server: &Server, db: u16, commands: &Multi) -> (Reads, u16) {
+        let mut access = server.engine().enter(wall_clock_us() / 1000);
+        access.set_patience(TIMEOUT);
+        access.set_replaying(true);
+        let db = note(server, &mut access, db, commands.queue(), |_| ());
+        let (sender, receiver) = mpsc::channel();
+        if access.misses_anything() {
+            server.engine().fetch(access.take_missing(), Box::new(move || _ = sender.send(())));
+        }
+        (Reads(receiver), db)
+    }
+
+    pub(super) fn wait(self) {
+        let _ = self.0.recv_timeout(TIMEOUT);
+    }
+}
+
+/// Notes what the commands need from disk, and calls `when_full` if no more can be noted. Returns
+/// the database that they end in.
+fn note<'w>(
+    server: &Server,
+    access: &mut Access<'_>,
+    db: u16,
+    mut commands: impl Iterator<Item = Command<'w>>,
+    when_full: impl Fn(&mut Access<'_>),
+) -> u16 {
+    let mut keyspace = Keyspace { db, shards: server.shards() };
+    let mut window = Vec::with_capacity(WINDOW);
+    loop {
+        window.extend(commands.by_ref().take(WINDOW));
+        if window.is_empty() {
+            return keyspace.db;
+        }
+        let Keyspace { db, shards } = keyspace;
+        let hint = |key: &&[u8]| access.key(db, slot::shard_of(key, shards), key).into();
+        let keys = window.iter().filter_map(|(_, words)| words.get(1));
+        let hints: SmallVec<[Hint; WINDOW]> = keys.map(hint).collect();
+        access.warm_up(&hints);
+        for (entry, words) in window.drain(..) {
+            if cold::selects(words[0]) {
+                let db = str::from_utf8(words[1]).ok().and_then(|it| it.parse().ok());
+                keyspace.db = db.filter(|db| *db < server.databases()).unwrap_or(0);
+            }
+            cold::note_command(access, keyspace, (entry, &words), cold::MAX_KEYS);
+            if access.is_note_full() {
+                when_full(access);
+            }
+        }
+    }
+}
