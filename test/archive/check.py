@@ -7,7 +7,8 @@ import signal
 import subprocess
 import time
 
-from servers import Client, Server, free_port, wait_for_archive, wait_until
+import faults
+from servers import Server, free_port, leader_of, node_with, wait_for_archive, wait_until
 
 LIBRARY = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)"
 
@@ -69,20 +70,13 @@ def record(client, moment):
     return second, digest
 
 
-def node_with(nodes, field, value):
-    def find():
-        return next((it for it in nodes if Client(it.port).info()[field] == value), None)
-
-    return wait_until(f"a node is {value}", find)
-
-
 class Check:
     def __init__(self, options):
         self.options, self.count = options, 0
 
     def server(self, name, **settings):
         # Little memory makes for small segments.
-        settings = {"max_memory": "32mb", **settings}
+        settings = {"max_memory": "32mb", "archive_shutdown_timeout": 20, **settings}
         return Server(self.options.program, f"{self.options.dir}/{name}", **settings)
 
     def restore(self, *arguments):
@@ -127,7 +121,7 @@ class Check:
             node.launch()
         client = nodes[0].connect()
         prepare(client)
-        wait_for_archive(client)
+        wait_for_archive(leader_of(nodes))
         moments = []
         for moment in range(self.options.moments):
             moments.append(record(client, moment))
@@ -138,7 +132,7 @@ class Check:
                 client = nodes[nodes.index(victim) - 1].connect()
                 wait_for_archive(client)
                 victim.launch().connect()
-        wait_for_archive(client)
+        wait_for_archive(leader_of(nodes))
         for node in nodes:
             node.stop(signal.SIGKILL)
             shutil.rmtree(node.directory)
@@ -148,19 +142,23 @@ class Check:
         for node in nodes[1:]:
             node.launch()
         client = self.expect(nodes[0], moments[-1][1])
-        wait_for_archive(client)
-        assert self.restore("--list", archive).stdout.count("timeline ") == 2
+        client("SET", "seeded", 1)
+        faults.expect_restorable(self, archive, leader_of(nodes), 2)
         for node in nodes:
             node.stop(signal.SIGKILL)
         print("a restored node has seeded a cluster, which archives again", flush=True)
 
     def single(self):
         archive = f"{self.options.archive}/single"
-        server = self.server("single", archive=archive, archive_restore="true")
+        server = self.server("single", archive=archive, archive_restore="true", feed_retention=0)
         client = server.launch().connect()
-        prepare(client)
         wait_for_archive(client)
-        moments = [record(client, moment) for moment in range(3)]
+        consumer = faults.Consumer(client)
+        consumer.write(client)
+        prepare(client)
+        moments = [record(client, moment) for moment in range(2)]
+        consumer.expect_from_archive(server, client)
+        moments.append(record(client, 2))
         # The write shares a group commit with the flush unless the server separates them.
         client.pipeline([("SET", "last", 1), ("FLUSHALL",), ("FLUSHALL",), ("SET", "after", 1)])
         server.stop()
@@ -171,6 +169,8 @@ class Check:
         server = self.server(self.restored(archive, "--before-flush"), archive=archive)
         client = server.launch().connect()
         assert client("DEL", "last") == "1" and client("DEBUG", "DIGEST") == moments[-1][1]
+        consumer.expect_refusal(client)
+        wait_for_archive(client)
         server.stop()
         print("a FLUSHALL was undone", flush=True)
 
@@ -186,7 +186,12 @@ def main():
     for name in ["--program", "--dir", "--archive"]:
         parser.add_argument(name, required=True)
     parser.add_argument("--moments", type=int, default=20)
+    parser.add_argument("--faults", action="store_true")
     check = Check(parser.parse_args())
+    if check.options.faults:
+        faults.refusal_of_writes(check)
+        faults.feed_and_recovery(check)
+        return
     check.single()
     if check.options.moments:
         check.cluster()

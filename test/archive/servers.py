@@ -1,12 +1,16 @@
 """Servers and a client for the archive's check and benchmark. They use loopback only."""
 
+import contextlib
 import os
+import random
 import signal
 import socket
 import subprocess
 import time
 
 TIMEOUT = 120
+# Below those that the kernel gives to clients, one of which could take a stopped server's port.
+PORTS = iter(random.sample(range(20000, 32000), 12000))
 
 
 class Refused(Exception):
@@ -46,9 +50,11 @@ class Client:
 
 
 def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
+    for port in PORTS:
+        with socket.socket() as listener, contextlib.suppress(OSError):
+            listener.bind(("127.0.0.1", port))
+            return port
+    raise SystemExit("no port is free")
 
 
 def wait_until(what, condition):
@@ -94,6 +100,18 @@ class Server:
     def stop(self, how=signal.SIGTERM):
         self.process.send_signal(how)
         self.process.wait(TIMEOUT)
+
+
+def node_with(nodes, field, value):
+    def find():
+        return next((it for it in nodes if Client(it.port).info().get(field) == value), None)
+
+    return wait_until(f"a node is {value}", find)
+
+
+def leader_of(nodes):
+    """A client of the leader. A follower may not know yet of all that is committed."""
+    return node_with(nodes, "ferricstore_cluster_role", "leader").connect()
 
 
 def wait_for_archive(client):
