@@ -8,7 +8,14 @@ import subprocess
 import time
 
 import faults
-from servers import Server, free_port, leader_of, node_with, wait_for_archive, wait_until
+from servers import (
+    Server,
+    free_port,
+    leader_of,
+    node_with,
+    wait_for_archive,
+    wait_until,
+)
 
 LIBRARY = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)"
 
