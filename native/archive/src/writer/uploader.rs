@@ -325,7 +325,9 @@ impl Session {
         let Some(Pending { header, object, flushes }) = &self.pending else { return Ok(false) };
         let now_ms = shared.steady_ms();
         // A name that retention has deleted can be created again, so success proves nothing alone.
-        if self.confirmed_ms.is_none_or(|at| now_ms >= at + CONFIRM_INTERVAL_MS) {
+        let is_due = self.confirmed_ms.is_none_or(|at| now_ms >= at + CONFIRM_INTERVAL_MS);
+        // A copy of this store begins its run at another frame, so their chunks would not collide.
+        if is_due || end.chunk.is_none() && shared.settings.node.is_none() {
             self.folder.confirm(&claim.epoch)?;
             self.confirmed_ms = Some(now_ms);
         }
