@@ -8,6 +8,7 @@ import subprocess
 import time
 
 import faults
+import small_disks
 from servers import (
     Server,
     free_port,
@@ -194,7 +195,11 @@ def main():
         parser.add_argument(name, required=True)
     parser.add_argument("--moments", type=int, default=20)
     parser.add_argument("--faults", action="store_true")
+    parser.add_argument("--small-disks", action="store_true")
     check = Check(parser.parse_args())
+    if check.options.small_disks:
+        small_disks.Scenario(check).run()
+        return
     if check.options.faults:
         faults.refusal_of_writes(check)
         faults.feed_and_recovery(check)
