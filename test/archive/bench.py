@@ -48,10 +48,10 @@ def main():
     parser = argparse.ArgumentParser()
     for name in ["--program", "--dir"]:
         parser.add_argument(name, required=True)
-    parser.add_argument("--seconds", type=float, default=6)
-    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=5)
+    parser.add_argument("--runs", type=int, default=5)
     options = parser.parse_args()
-    print("| Pipeline | SET/s without | with | Ratio | Server µs per SET without | with |", end="")
+    print("| Pipeline | SET/s without | with | Ratio (range) | Server µs per SET without | with |", end="")
     print(" S3 server, cores | Requests/s | Highest lag |\n|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
     for pipeline in [1, 16]:
         pairs = [
@@ -59,10 +59,11 @@ def main():
             for run in range(options.runs)
         ]
         plain, archived = ([*map(statistics.median, zip(*side))] for side in zip(*pairs))
-        ratio = statistics.median(second[0] / first[0] for first, second in pairs)
+        ratios = sorted(second[0] / first[0] for first, second in pairs)
+        ratio = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})"
         lag = max(second[4] for _, second in pairs) / 1000
         print(
-            f"| {pipeline} | {plain[0]:,.0f} | {archived[0]:,.0f} | {ratio:.2f} | {plain[1]:.2f} "
+            f"| {pipeline} | {plain[0]:,.0f} | {archived[0]:,.0f} | {ratio} | {plain[1]:.2f} "
             f"| {archived[1]:.2f} | {archived[2]:.2f} | {archived[3]:.1f} | {lag:.2f} s |",
             flush=True,
         )
