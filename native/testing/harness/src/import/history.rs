@@ -44,7 +44,8 @@ const STEPS: &[&str] = &[
     "HPEXPIRE $h $ms FIELDS 2 $f $f",
     "HPEXPIRE $h $ms GT FIELDS 2 $f $f",
     "HPEXPIRE $h $ms FIELDS 1 $f NX",
-    "HSETEX $h PX $ms FIELDS 1 a $n; HPERSIST $same FIELDS 2 a $f",
+    // One field at a time: Redis also logs those that had expired, which no reader can tell.
+    "HSETEX $h PX $ms FIELDS 1 a $n; HPERSIST $same FIELDS 1 a; HPERSIST $same FIELDS 1 $f",
     "HSETEX $h FIELDS 1 $f $n PX $ms",
     "HSETEX $h FXX KEEPTTL FIELDS 1 $f $n",
     "HGETEX $h PX $ms FIELDS 1 $f",
