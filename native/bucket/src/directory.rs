@@ -74,13 +74,15 @@ impl DirectoryBucket {
         let incoming = self.root.join(INCOMING);
         self.cleanup.call_once(|| remove_abandoned(&incoming));
         let temporary = incoming.join(format!("{:032x}", fastrand::u128(..)));
-        let written = create_folder(&incoming).and_then(|()| {
+        let written = self.create_folder(&incoming).and_then(|()| {
             let mut options = OpenOptions::new();
             let mut file = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
             file.write_all(bytes)?;
             file.sync_all()
         });
         self.check_root()?;
+        let written =
+            written.and_then(|()| path.parent().map_or(Ok(()), |it| self.create_folder(it)));
         let result = match written {
             Ok(()) => link(&temporary, &path, name),
             Err(error) => Err(failure(&path, &error)),
@@ -88,6 +90,11 @@ impl DirectoryBucket {
         // What cannot be removed now goes at a later start.
         let _ = fs::remove_file(&temporary);
         result
+    }
+
+    /// A root that disappears during a write must not come back empty.
+    fn create_folder(&self, folder: &Path) -> io::Result<()> {
+        create_folder(folder, self.has_existed.load(Relaxed).then_some(&self.root))
     }
 
     /// Adds the names of the files under `folder` to `names`, until it holds `limit`.
@@ -236,7 +243,6 @@ fn failure(path: &Path, error: &io::Error) -> Error {
 
 fn link(temporary: &Path, path: &Path, name: &str) -> Result<()> {
     let failed = |error: io::Error| failure(path, &error);
-    path.parent().map_or(Ok(()), create_folder).map_err(failed)?;
     let result = match fs::hard_link(temporary, path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -252,14 +258,17 @@ fn link(temporary: &Path, path: &Path, name: &str) -> Result<()> {
     result
 }
 
-/// Creates a folder and those above it durably. Only the owner may enter them, since objects hold
-/// data and password hashes.
-fn create_folder(folder: &Path) -> io::Result<()> {
-    let is_absent = |path: &&Path| !path.as_os_str().is_empty() && !path.is_dir();
+/// Creates a folder and those above it durably, but none from `root` up. Only the owner may enter
+/// them, since objects hold data and password hashes.
+fn create_folder(folder: &Path, root: Option<&Path>) -> io::Result<()> {
+    let is_absent =
+        |path: &&Path| !path.as_os_str().is_empty() && Some(*path) != root && !path.is_dir();
     let missing: Vec<&Path> = folder.ancestors().take_while(is_absent).collect();
     for path in missing.into_iter().rev() {
-        DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        sync_parent(path)?;
+        match DirBuilder::new().mode(0o700).create(path) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => sync_parent(path)?,
+        }
     }
     Ok(())
 }
@@ -276,5 +285,19 @@ fn remove_abandoned(incoming: &Path) {
         if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_AFTER)) {
             let _ = fs::remove_file(entry.path());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_root_that_disappears_during_a_write_is_not_created_again() {
+        let root = std::env::temp_dir().join(format!("ferric-bucket-{:x}", fastrand::u64(..)));
+        let bucket = DirectoryBucket::new(&root);
+        bucket.write("a", b"1").expect("created");
+        fs::remove_dir_all(&root).expect("removed");
+        assert!(bucket.create_folder(&root.join(INCOMING)).is_err() && !root.exists());
     }
 }
