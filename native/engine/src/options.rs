@@ -94,6 +94,9 @@ pub struct Options {
     pub last_frame: Option<u64>,
     /// The store's pins, at most 15. They are set before anything is compacted.
     pub pins: Vec<PinOptions>,
+    /// Whether a [write ceiling](crate::Engine::set_write_ceiling) will be set. The pins then hold
+    /// all of their log from the start.
+    pub has_write_ceiling: bool,
     /// Whether the frames must be valid on top of any earlier [`crate::history::Snapshot`], as those
     /// of a cluster are. A large value that compaction has moved is then rewritten when it changes.
     pub replayable: bool,
@@ -140,6 +143,7 @@ impl Options {
             identity: None,
             last_frame: None,
             pins: Vec::new(),
+            has_write_ceiling: false,
             replayable: false,
             is_read_only: false,
             cloud: None,

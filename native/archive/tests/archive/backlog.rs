@@ -164,6 +164,18 @@ fn refusing_writes_leaves_no_gap_and_ends_with_the_outage() {
 }
 
 #[test]
+fn refusing_writes_keeps_a_long_backlog_before_the_archiver_is_attached() {
+    let mut world = refusing();
+    world.add(SimIo::new(), BTreeMap::new());
+    let mut options = crate::world::options(&SimIo::new(), &world.clock);
+    world.servers[0].archiver.prepare(&mut options);
+    world.servers[0].engine = ferric_engine::Engine::open(options).expect("the store opens");
+    (0..30).for_each(|round| world.write(0, 1, Some((round, 30_000))));
+    world.compact(0);
+    assert!(world.servers[0].engine.enter(0).segment_start(0).is_some());
+}
+
+#[test]
 fn refusing_writes_leaves_no_gap_on_a_full_disk_either() {
     let (mut world, io) = (refusing(), SimIo::new());
     (world.compacts, world.settings.max_backlog) = (true, 100 * SEGMENT);

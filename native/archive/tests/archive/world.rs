@@ -75,7 +75,7 @@ pub fn archived(mut world: World) -> World {
     world
 }
 
-fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
+pub fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
     let mut options = Options::new("/store", Arc::new(io.clone()));
     (options.segment_size, options.spaces, options.clock) = (SEGMENT, 1, Arc::clone(clock) as _);
     (options.maintenance, options.spare_segments) = (false, false);

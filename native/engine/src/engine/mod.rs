@@ -98,6 +98,9 @@ impl Engine {
             log_end,
             history,
         });
+        if options.has_write_ceiling {
+            engine.set_write_ceiling(u64::MAX);
+        }
         // Nothing may expire before it is known whether the store follows a source.
         engine.set_has_source(true);
         // If not all can be started, dropping the engine stops the others.
