@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
-use ferric_engine::history::RESTORE_MARKER;
+use ferric_engine::history::refuse_unfinished_restore;
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::replica::{Identity, OWNER_FILE};
 use sha2::{Digest, Sha256};
@@ -34,11 +34,7 @@ impl Seed {
         if !files.contains(&dir.join(MANIFEST)) {
             return Ok(None);
         }
-        if files.contains(&dir.join(RESTORE_MARKER)) {
-            return Err(Error::other(
-                "a restore has not finished; run `ferricstore restore` again",
-            ));
-        }
+        refuse_unfinished_restore(io, dir).map_err(Error::other)?;
         let lock = io.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => Error::other("a running server uses it"),
             _ => error,
@@ -142,6 +138,7 @@ fn read(io: &dyn Io, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use ferric_engine::history::RESTORE_MARKER;
     use ferric_engine::io::sim::SimIo;
 
     use super::*;
@@ -165,6 +162,6 @@ mod tests {
     #[test]
     fn an_unfinished_restore_seeds_no_cluster() {
         let found = Seed::find(&disk_with(&[MANIFEST, RESTORE_MARKER]), Path::new("/node"));
-        assert!(found.is_err_and(|error| error.to_string().contains("restore has not finished")));
+        assert!(found.is_err_and(|error| error.to_string().contains("has not finished")));
     }
 }

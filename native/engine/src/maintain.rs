@@ -366,6 +366,7 @@ impl Worker {
                 true => self.checkpoint(),
                 false => Err(NO_SPACE_FOR_CHECKPOINT.into()),
             };
+            self.inform_cloud(self.has_compaction_work());
             requests.into_iter().for_each(|done| done(outcome.clone()));
         } else if (may_work && self.is_due() || ending && self.has_changed())
             && !self.checkpoint_would_waste_reserve()
@@ -374,9 +375,7 @@ impl Worker {
             // A failure has been noted.
             drop(self.checkpoint());
         }
-        // Compaction begins once the entries have been settled.
-        let is_settling = self.background && !self.settling.is_done(&self.shared.core);
-        self.inform_cloud(self.more_to_merge || is_settling);
+        self.inform_cloud(self.has_compaction_work());
         if self.background && !ending {
             self.disk.hold_reserve(must_work && self.more_to_merge);
         }

@@ -248,7 +248,8 @@ impl Job<'_, '_> {
         }
         file.sync_data()?;
         drop(file);
-        self.tiering.as_mut().map_or(Ok(()), |tiering| tiering.take(&path, len))
+        let mut check = || (self.request.progress)(*progress);
+        self.tiering.as_mut().map_or(Ok(()), |tiering| tiering.take(&path, len, &mut check))
     }
 
     fn open_log(

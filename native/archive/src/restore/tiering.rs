@@ -6,6 +6,7 @@
 use std::io::Error as IoError;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_engine::io::Io;
 use ferric_engine::{CloudTier, Lsn, Options, history};
@@ -16,6 +17,12 @@ use crate::Result;
 const USUAL_PORTION_PART: u64 = 8;
 /// On a disk that nothing can free, ever smaller portions would only delay the error.
 const MIN_PORTION_PART: u64 = 64;
+/// The pause after a failed upload doubles between these, which makes about a minute.
+const FIRST_PAUSE: Duration = Duration::from_millis(25);
+const LAST_PAUSE: Duration = Duration::from_secs(30);
+
+/// Called while waiting. An error ends the restore.
+type Check<'a> = dyn FnMut() -> std::io::Result<()> + 'a;
 
 pub(super) struct Tiering {
     tier: Arc<CloudTier>,
@@ -35,12 +42,26 @@ impl Tiering {
     }
 
     /// Takes a complete file of the snapshot.
-    pub(super) fn take(&mut self, path: &Path, bytes: u64) -> Result<()> {
-        // Only an open store deletes objects, and it has its own leases.
-        if !self.offloads_snapshot || self.tier.offload(path).map_err(IoError::other)?.is_none() {
+    pub(super) fn take(&mut self, path: &Path, bytes: u64, check: &mut Check<'_>) -> Result<()> {
+        if !self.offloads_snapshot || !self.offload(path, check)? {
             self.local += bytes;
         }
         Ok(())
+    }
+
+    /// False if the file stays local. A failure would discard the restore, so it is retried.
+    fn offload(&self, path: &Path, check: &mut Check<'_>) -> Result<bool> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            match self.tier.offload(path) {
+                // Only an open store deletes objects, and it has its own leases.
+                Ok(lease) => return Ok(lease.is_some()),
+                Err(error) if pause > LAST_PAUSE => return Err(IoError::other(error).into()),
+                Err(_) => check()?,
+            }
+            std::thread::sleep(pause);
+            pause *= 2;
+        }
     }
 
     /// Begins a portion of the log. Half of the free space is left for compacting it.
@@ -56,11 +77,7 @@ impl Tiering {
     }
 
     /// Moves data of the closed store to the tier.
-    pub(super) fn make_space(
-        &mut self,
-        options: Options,
-        check: &mut dyn FnMut() -> std::io::Result<()>,
-    ) -> Result<()> {
+    pub(super) fn make_space(&mut self, options: Options, check: &mut Check<'_>) -> Result<()> {
         self.local = history::offload(options, check).map_err(IoError::other)?;
         Ok(())
     }

@@ -16,6 +16,10 @@ mod read;
 mod snapshot;
 mod timeline;
 
+use std::path::Path;
+
+use crate::error::OpenError;
+use crate::io::{Io, OpenMode};
 pub use append::Appender;
 pub use frames::{Flush, LogFrame, frames};
 pub use offload::offload;
@@ -30,3 +34,17 @@ pub(crate) use timeline::History;
 
 /// Marks a directory whose restore has not finished.
 pub const RESTORE_MARKER: &str = "RESTORING";
+
+/// Such a directory can look like a store, but has an earlier state than was asked for.
+///
+/// # Errors
+/// `dir` has the marker.
+pub fn refuse_unfinished_restore(io: &dyn Io, dir: &Path) -> Result<(), OpenError> {
+    if io.open(&dir.join(RESTORE_MARKER), OpenMode::Read).is_err() {
+        return Ok(());
+    }
+    let dir = dir.display();
+    Err(OpenError::Config(format!(
+        "a restore to {dir} has not finished; run `ferricstore restore` again"
+    )))
+}

@@ -81,7 +81,7 @@ fn settle(
         engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
         drop(done.recv());
         let (mut now, mut usable_ms) = (placement(), core.time.steady_ms());
-        if now.excess == 0 || now.local >= before && !now.has_uploads() && cloud.can_upload() {
+        if now.excess == 0 || now.local >= before && !is_working(&now) && cloud.can_upload() {
             return Ok(now.local);
         }
         before = now.local;

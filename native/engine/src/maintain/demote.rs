@@ -58,6 +58,11 @@ impl Worker {
         self.merger.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
     }
 
+    /// Compaction begins only once the entries have been settled, so that counts too.
+    pub(super) fn has_compaction_work(&self) -> bool {
+        self.more_to_merge || self.background && !self.settling.is_done(&self.shared.core)
+    }
+
     /// Tells the cloud tier what compaction has retired, and whether it `is_compacting`.
     pub(super) fn inform_cloud(&self, is_compacting: bool) {
         let Some(cloud) = &self.shared.core.cloud else { return };

@@ -56,6 +56,7 @@ impl ReadOnlyStore {
     /// # Errors
     /// See [`OpenError`]. The directory must have a store, which no server has open.
     pub fn open(mut options: Options) -> Result<ReadOnlyStore, OpenError> {
+        crate::history::refuse_unfinished_restore(&*options.io, &options.dir)?;
         let manifest = options.dir.join(MANIFEST_FILE);
         options.io.open(&manifest, OpenMode::Read).map_err(OpenError::io("open", &manifest))?;
         options.io = Arc::new(io::ReadOnlyIo(options.io));

@@ -82,8 +82,9 @@ impl<'s> Settings<'s> {
 /// Keeps everybody else out of the store, `None` on a file system where nobody can write.
 ///
 /// # Errors
-/// The store is in use, or the lock cannot be taken.
+/// The store is in use or being restored, or the lock cannot be taken.
 fn lock(io: &dyn Io, dir: &Path) -> Result<Option<Box<dyn LockGuard>>, OpenError> {
+    crate::history::refuse_unfinished_restore(io, dir)?;
     let path = dir.join(LOCK_FILE);
     match io.lock(&path) {
         Ok(guard) => Ok(Some(guard)),

@@ -130,11 +130,9 @@ pub(crate) fn before_opening(
     data_dir: &Path,
 ) -> Result<(), String> {
     let is_interrupted = restore::is_interrupted(&*engine.io, data_dir);
-    if is_interrupted && !archiving.is_some_and(|archiving| archiving.restores) {
-        return Err(format!(
-            "a restore to {} has not finished; run `ferricstore restore` again",
-            data_dir.display()
-        ));
+    if !archiving.is_some_and(|archiving| archiving.restores) {
+        ferric_engine::history::refuse_unfinished_restore(&*engine.io, data_dir)
+            .map_err(|error| error.to_string())?;
     }
     let Some(archiving) = archiving.filter(|_| engine.agreement.is_none()) else { return Ok(()) };
     // Opening the store reports a directory that cannot be listed.

@@ -5,9 +5,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_archive::restore::Target;
-use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::{Options, ReadOnlyStore, tools};
 
 use super::restore::{MARKER, at_start};
 use crate::options::ServerOptions;
@@ -182,4 +182,16 @@ fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
     std::fs::rename(&aside.0, &place.0).expect("it exists");
     assert!(fixture.server.flush_archive(TIMEOUT));
     assert_eq!(fixture.run(&write), "+OK\r\n");
+}
+
+#[test]
+fn no_tool_takes_an_unfinished_restore_for_a_store() {
+    let fixture = start(SimIo::new(), ServerOptions::default());
+    fixture.server.engine().close().expect("closed");
+    let (io, dir): (Arc<dyn Io>, _) = (Arc::new(fixture.disk.clone()), Path::new(DIR));
+    io.open(&dir.join(MARKER), OpenMode::Create).expect("a file");
+    let checked = tools::check(dir, &mut tools::Settings::new(Arc::clone(&io))).err();
+    for error in [checked, ReadOnlyStore::open(Options::new(dir, io)).err()] {
+        assert!(error.expect("refused").to_string().contains("has not finished"));
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use ferric_bucket::SimulatedBucket;
+use ferric_bucket::{Faults, SimulatedBucket};
 use ferric_engine::{CloudOptions, CloudTier};
 
 use super::*;
@@ -85,7 +85,9 @@ fn assert_restores_to_a_small_disk(mut original: Fixture) {
     let node = Node::small();
     let refusal = node.restore(&original, None).expect_err("it does not fit");
     assert!(refusal.contains("local limit"), "{refusal}");
+    node.bucket.set_faults(Faults { lost_request: 0.02, ..Faults::default() });
     assert!(node.restore(&original, node.tier()).expect("restored") > LIMIT);
+    node.bucket.set_faults(Faults::default());
     let digest = node.start(ServerOptions::default()).run("DEBUG DIGEST");
     assert!(digest.starts_with('+') && digest == original.run("DEBUG DIGEST"), "{digest}");
 }
