@@ -4,6 +4,7 @@ use ferric_commands::families::help;
 use ferric_engine::Format;
 use ferric_values::pattern::is_option;
 
+use super::Status;
 use super::records::{Consent, Data, Keys, Link, Position, Records, SYNTAX, Source};
 use super::status::Field;
 use crate::context::{Args, Context, Fault, Functions, Outcome};
@@ -121,8 +122,14 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
         return Err(IN_TRANSACTION);
     }
     let status = server.migration_status();
+    let awaits_snapshot = status.as_ref().is_some_and(Status::awaits_first_snapshot);
     let position = status.map(|it| it.position).unwrap_or_default();
-    let is_complete = !position.data.is_partial();
+    // A store with data of its own must be able to back out before the snapshot replaces it.
+    let has_nothing = awaits_snapshot && {
+        ctx.bound(usize::MAX, 0)?;
+        super::snapshot::holdings(server, ctx.access)? == (0, 0)
+    };
+    let is_complete = !position.data.is_partial() && !has_nothing;
     // Whoever ends a stopped migration has been told what is missing.
     if !is_complete && !is_forced && position.link != Link::Stopped {
         return Err(INCOMPLETE);

@@ -99,6 +99,13 @@ impl Status {
         self.position.data.is_partial()
     }
 
+    /// Whether the source has been reached, and nothing of its first snapshot is applied yet.
+    pub(super) fn awaits_first_snapshot(&self) -> bool {
+        let Position { data, link, error, .. } = &self.position;
+        let is_reached = *link == Link::Syncing || self.idle_s.is_some() && error.is_empty();
+        *data == Data::Own && is_reached
+    }
+
     fn is_up(&self) -> bool {
         self.position.link == Link::Streaming
     }

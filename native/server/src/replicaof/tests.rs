@@ -397,6 +397,23 @@ fn a_value_of_an_unknown_type_stops_the_full_sync_until_it_is_skipped() {
 }
 
 #[test]
+fn an_empty_store_does_not_take_over_while_the_source_makes_its_snapshot() {
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let (mut source, _) = rig.accept("");
+    assert!(rig.run("REPLICAOF NO ONE").starts_with("-ERR the full sync is incomplete"));
+    source.raw(format!("+FULLRESYNC {ID} {START}\r\n"));
+    rig.until(|it| it.link == Link::Syncing);
+    assert!(rig.run("REPLICAOF NO ONE").starts_with("-ERR the full sync is incomplete"));
+    assert_eq!(rig.run("FERRICSTORE.FOLLOW STOP FORCE, SET own 1"), OK);
+    drop(source);
+
+    rig.follow("REPLICAOF", "");
+    let _source = rig.accept("");
+    assert_eq!(rig.run("REPLICAOF NO ONE, INCR own"), ":2\r\n");
+}
+
+#[test]
 fn an_interrupted_full_sync_starts_over_and_is_not_taken_for_the_data() {
     let rig = Rig::new();
     rig.follow("REPLICAOF", "");
