@@ -410,7 +410,10 @@ impl<'c> Batch<'c> {
         }
         let ran = match outcome {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
-            Err(fault) => self.settle(fault, control, mark),
+            Err(fault) => {
+                let fault = self.give_up_on_script(entry, fault);
+                self.settle(fault, control, mark)
+            }
         };
         if matches!(ran, Ran::Stopped(_)) {
             self.access.keep_locked(false);
@@ -523,10 +526,7 @@ impl<'c> Batch<'c> {
         let text = match fault {
             Fault::Rerun(Rerun::Busy) => return Ran::Stopped(Next::Busy),
             Fault::Rerun(Rerun::Long) => return Ran::Stopped(Next::Long),
-            Fault::Rerun(Rerun::Contended) => match self.busy_script() {
-                None => return Ran::Stopped(self.after_contention(mark)),
-                Some(text) => text.as_bytes().to_vec(),
-            },
+            Fault::Rerun(Rerun::Contended) => return Ran::Stopped(self.after_contention(mark)),
             Fault::Rerun(Rerun::Cold) => return Ran::Stopped(Next::Cold),
             Fault::Rerun(Rerun::Waiting) => return Ran::Stopped(Next::Waiting),
             Fault::Blocked(timeout) => return Ran::Control(Control::Block(timeout)),
@@ -558,10 +558,16 @@ impl<'c> Batch<'c> {
         Ran::Done
     }
 
-    /// The reply to a command that needs what a script has locked for long; others are run meanwhile.
-    pub(super) fn busy_script(&self) -> Option<&'static str> {
+    /// Ends a command that needs what a script has locked for long; others are run meanwhile.
+    #[cold]
+    fn give_up_on_script(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
+        let is_contended = fault == Fault::Rerun(Rerun::Contended);
         let threshold = self.server.config().busy_threshold();
-        self.server.scripts().busy(threshold).map(Kind::busy)
+        let script = is_contended.then(|| self.server.scripts().busy(threshold)).flatten();
+        let Some(text) = script.map(Kind::busy) else { return fault };
+        let refused = Refusal { index: Some(entry.index), text: text.into() };
+        // Clients take any reply to EXEC for the end of their transaction.
+        Fault::Bytes(self.spoil_multi(refused).text)
     }
 
     /// What to do when a lock could not be had. A call that has done something lets others run, which is

@@ -104,6 +104,34 @@ fn a_script_that_is_killed_has_done_nothing() {
     assert_eq!(fixture.run("EXISTS a"), ":0\r\n");
 }
 
+#[test]
+fn an_exec_that_a_busy_script_refuses_ends_its_transaction() {
+    let mut fixture = Fixture::new();
+    fixture.run("CONFIG SET busy-reply-threshold 1");
+    let Fixture { server, session, .. } = &mut fixture;
+    let server = &*server;
+    let mut other = server.connect(local_peer(7)).expect("accepted");
+    let script = b"redis.call('SET', 'a', 1) while true do end";
+    let mut run = |input: &[u8]| {
+        let mut out = Vec::new();
+        server.execute(session, input, &mut out, true);
+        while out.is_empty() {
+            server.execute(session, b"", &mut out, true);
+        }
+        String::from_utf8_lossy(&out).into_owned()
+    };
+    let replies = std::thread::scope(|scope| {
+        let eval = encode(&[b"EVAL", script, b"1", b"a"]);
+        scope.spawn(move || server.execute(&mut other, &eval, &mut Vec::new(), true).next);
+        while !run(b"DEL a\r\n").starts_with("-BUSY") {
+            std::thread::yield_now();
+        }
+        ["MULTI", "INCR a", "EXEC", "SCRIPT KILL"].map(|it| run(format!("{it}\r\n").as_bytes()))
+    });
+    assert!(replies[2].starts_with("-EXECABORT Transaction discarded because of: BUSY"));
+    assert_eq!((&*replies[3], &*fixture.run("INCR a")), ("+OK\r\n", ":1\r\n"));
+}
+
 /// A script that takes longer than a normal scheduler has time for is run again where it may.
 #[test]
 fn a_long_script_leaves_the_normal_scheduler() {
