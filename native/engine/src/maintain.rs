@@ -113,8 +113,7 @@ pub(crate) struct Worker {
     reclaim: Reclaim,
     gather: Gather,
     manual: Option<Manual>,
-    /// The pinned address that writes have last waited for, and since when.
-    pinned_since: Option<(u64, Instant)>,
+    awaited_pin: Option<yielding::AwaitedPin>,
     files: Arc<Files>,
     /// Whether the next round of merging may begin at once.
     more_to_merge: bool,
@@ -293,7 +292,7 @@ impl Worker {
             reclaim: Reclaim::default(),
             gather: Gather::default(),
             manual: None,
-            pinned_since: None,
+            awaited_pin: None,
             files: start.files,
             more_to_merge: false,
             last: Taken { begin, sequence, bytes: 0, left_over: None },

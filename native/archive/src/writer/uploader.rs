@@ -14,6 +14,9 @@ use crate::{Error, Result};
 const MAX_RETRY_DELAY_MS: u64 = 2000;
 /// A writer confirms its epoch before a chunk if it has not done so for this long.
 const CONFIRM_INTERVAL_MS: u64 = 10_000;
+/// Log that waits for its chunk cannot move to the cloud tier, so a chunk is due at this part of
+/// the local limit.
+const LOCAL_LIMIT_PART: u64 = 16;
 /// How often a server that has stopped looks whether the archive has been emptied.
 const STOPPED_INTERVAL_MS: u64 = 60_000;
 /// A leader that still lacks archived frames after this long has been rolled back.
@@ -363,7 +366,9 @@ impl Session {
         }
         // An upper bound, because frames are padded.
         let bytes = committed.address.saturating_sub(end.position.address);
-        let is_full = bytes >= (settings.max_backlog / 2).min(settings.chunk_bytes as u64);
+        let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
+        let most = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
+        let is_full = bytes >= most.min(settings.chunk_bytes as u64);
         let is_time = self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + settings.interval_ms);
         Ok(is_full || is_time || shared.is_flushing())
     }

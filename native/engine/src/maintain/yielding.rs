@@ -6,9 +6,34 @@ use super::Worker;
 use crate::history::Pins;
 use crate::merge::{Goal, Planned};
 
-/// A reader that is this many segments behind at most is given so long to move its pin.
-const CLOSE_SEGMENTS: u64 = 2;
-const GRACE: Duration = Duration::from_secs(2);
+/// While writes wait, a reader is given so long to move its pin at all, and to move it out of its
+/// segment. Both are well below the time after which a waiting write is refused.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
+const SEGMENT_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The pin that writes have last waited for.
+#[derive(Clone, Copy)]
+pub(super) struct AwaitedPin {
+    address: u64,
+    moved_at: Instant,
+    entered_segment_at: Instant,
+}
+
+impl AwaitedPin {
+    fn observe(last: Option<AwaitedPin>, address: u64, segment: u64, now: Instant) -> AwaitedPin {
+        let in_segment = last.filter(|it| it.address / segment == address / segment);
+        let unmoved = last.filter(|it| it.address == address);
+        AwaitedPin {
+            address,
+            moved_at: unmoved.map_or(now, |it| it.moved_at),
+            entered_segment_at: in_segment.map_or(now, |it| it.entered_segment_at),
+        }
+    }
+
+    fn is_overdue(&self, now: Instant) -> bool {
+        now - self.moved_at >= MOVE_TIMEOUT || now - self.entered_segment_at >= SEGMENT_TIMEOUT
+    }
+}
 
 /// What has been done for writes that wait.
 pub(super) enum Yielded {
@@ -33,9 +58,9 @@ impl Worker {
             Planned::NotYet => return Yielded::Soon,
             Planned::Round(_) => {}
         }
-        let since = self.pinned_since.filter(|(address, _)| *address == pinned);
-        let (_, since) = *self.pinned_since.insert(since.unwrap_or((pinned, Instant::now())));
-        if open - pinned <= CLOSE_SEGMENTS * size && since.elapsed() < GRACE {
+        let now = Instant::now();
+        let awaited = AwaitedPin::observe(self.awaited_pin, pinned, size, now);
+        if !self.awaited_pin.insert(awaited).is_overdue(now) {
             return Yielded::Soon;
         }
         if Pins::are_firm(&core.log) {
@@ -46,5 +71,27 @@ impl Worker {
             core.notices.push(true, text);
         }
         Yielded::Released
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a pin that is seen at these addresses, a second apart, has to give way.
+    fn yields(addresses: &[u64]) -> bool {
+        let (start, mut last) = (Instant::now(), None);
+        addresses.iter().zip(0..).any(|(address, second)| {
+            let now = start + Duration::from_secs(second);
+            let awaited = AwaitedPin::observe(last, *address, 100, now);
+            last.insert(awaited).is_overdue(now)
+        })
+    }
+
+    #[test]
+    fn a_pin_that_keeps_freeing_segments_is_waited_for() {
+        assert!(!yields(&[0, 0, 0, 60, 60, 120, 120, 180, 180, 240, 240, 300]));
+        assert!(yields(&[0, 0, 0, 0]));
+        assert!(yields(&[0, 10, 20, 30, 40, 50, 60]));
     }
 }
