@@ -55,6 +55,10 @@ impl DirectoryBucket {
             }
             Ok(_) => Err(Error::Refused(format!("{} is not a directory", self.root.display()))),
             Err(error) if is_missing(&error) && !self.has_existed.load(Relaxed) => Ok(()),
+            Err(error) if is_missing(&error) => Err(Error::Unavailable(format!(
+                "{}: {error}; mount its file system or create the directory",
+                self.root.display()
+            ))),
             Err(error) => Err(failure(&self.root, &error)),
         }
     }
@@ -219,6 +223,10 @@ impl Bucket for DirectoryBucket {
             self.access(name, |path| fs::remove_file(path).and_then(|()| sync_parent(path)));
         let result = if matches!(removed, Err(Error::NotFound(_))) { Ok(()) } else { removed };
         self.counters.count(Request::Delete, result)
+    }
+
+    fn expect_existing(&self) {
+        self.has_existed.store(true, Relaxed);
     }
 
     fn stats(&self) -> Stats {

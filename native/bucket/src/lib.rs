@@ -99,6 +99,10 @@ pub trait Bucket: Debug + Send + Sync {
     /// Deletes an object. A missing one is not an error.
     fn delete(&self, name: &str) -> Result<()>;
 
+    /// Says that the location has been written to before. A directory that is missing then counts
+    /// as an outage, and is not created.
+    fn expect_existing(&self) {}
+
     /// The requests made through this handle.
     fn stats(&self) -> Stats;
 }

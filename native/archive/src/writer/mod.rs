@@ -95,6 +95,10 @@ impl Archiver {
 
     /// Archives this engine from now on. Call it after each opening, before any write.
     pub fn attach(&self, engine: &Arc<Engine>) {
+        if engine.saved_pin(PIN).is_some() {
+            // Else a restart without the archive's mount would begin a second archive under it.
+            self.shared.archive.bucket().expect_existing();
+        }
         // Earlier frames were written without `Options::replayable`, so they must not be uploaded.
         if self.shared.settings.node.is_none()
             && engine.saved_pin(PIN).is_none()

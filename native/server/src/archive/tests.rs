@@ -2,7 +2,7 @@ mod tiered;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_archive::restore::Target;
 use ferric_engine::io::sim::SimIo;
@@ -194,4 +194,24 @@ fn no_tool_takes_an_unfinished_restore_for_a_store() {
     for error in [checked, ReadOnlyStore::open(Options::new(dir, io)).err()] {
         assert!(error.expect("refused").to_string().contains("has not finished"));
     }
+}
+
+#[test]
+fn a_restart_without_the_archives_directory_is_an_outage() {
+    let (place, aside) = (Place::new(), Place::new());
+    let fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    fixture.server.engine().close().expect("closed");
+    let disk = fixture.disk.snapshot();
+    std::fs::rename(&place.0, &aside.0).expect("it exists");
+
+    let mut fixture = start(disk, place.options(false));
+    fixture.run("SET a 1");
+    let deadline = Instant::now() + TIMEOUT;
+    while !fixture.run("INFO").contains("mount its file system") {
+        assert!(!place.0.exists() && Instant::now() < deadline);
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    std::fs::rename(&aside.0, &place.0).expect("it exists");
+    assert_eq!(restored(&fixture, Target::Latest).run("GET a"), "$1\r\n1\r\n");
 }

@@ -1,7 +1,5 @@
 //! Restores to a disk that is smaller than the data.
 
-use std::time::Instant;
-
 use ferric_bucket::{Faults, SimulatedBucket};
 use ferric_engine::{CloudOptions, CloudTier};
 
