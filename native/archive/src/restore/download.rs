@@ -131,15 +131,21 @@ pub fn download(
     Err(first_error.unwrap_or(Error::NotRestorable("no snapshot leads to that state".into())))
 }
 
-/// Says how much space a snapshot needs, if the disk is what it has failed for.
-fn with_size(error: Error, bytes: u64) -> Error {
+/// Says how much space a restore needs, if the disk is what it has failed for.
+fn with_size(error: Error, bytes: u64, is_tiered: bool) -> Error {
     match error {
         Error::Local(cause) if cause.kind() == ErrorKind::StorageFull => {
-            let text = format!(
-                "{cause}: the snapshot takes up to {} MiB, and the log after it takes more. With a \
-                 local limit for the cloud tier, the disk need not hold all of it",
-                bytes.div_ceil(1 << 20)
-            );
+            let text = match is_tiered {
+                true => format!(
+                    "{cause}: the disk must hold the most that the archived server kept on its \
+                     own, and a quarter of the local limit more"
+                ),
+                false => format!(
+                    "{cause}: the snapshot takes up to {} MiB, and the log after it takes more. \
+                     With a local limit for the cloud tier, the disk need not hold all of it",
+                    bytes.div_ceil(1 << 20)
+                ),
+            };
             std::io::Error::new(cause.kind(), text).into()
         }
         error => error,
@@ -173,7 +179,7 @@ impl Job<'_, '_> {
         let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
         for file in &manifest.files {
             let written = self.write_file(&manifest, file, &mut progress);
-            written.map_err(|error| with_size(error, manifest.bytes()))?;
+            written.map_err(|error| with_size(error, manifest.bytes(), self.tiering.is_some()))?;
         }
         let mut restored = Restored {
             timeline: plan.timeline,
@@ -191,7 +197,7 @@ impl Job<'_, '_> {
                 restored.frame,
                 crate::time::show(restored.time_ms)
             )),
-            false => with_size(error, manifest.bytes()),
+            false => with_size(error, manifest.bytes(), self.tiering.is_some()),
         })?;
         if self.tiering.is_none() {
             self.write_manifest(&manifest)?;

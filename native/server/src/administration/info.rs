@@ -406,7 +406,8 @@ fn cloud_tier(text: &mut Text, stats: &Stats) {
     let Some(cloud) = &stats.cloud else { return };
     text.field("cloud_tier_location", cloud.location.replace(['\r', '\n'], " "));
     if let Some(error) = &cloud.error {
-        text.field("cloud_tier_error", error.replace(['\r', '\n'], " "));
+        // Clients split a value at commas.
+        text.field("cloud_tier_error", error.replace(['\r', '\n'], " ").replace(',', ";"));
     }
     for (name, number) in cloud.numbers() {
         text.line(format_args!("cloud_tier_{name}:{number}"));

@@ -189,7 +189,8 @@ impl Server {
         let Some(status) = self.archive_status() else {
             return vec![("archive_state", "off".into())];
         };
-        let error = status.error.unwrap_or_default().replace(['\r', '\n'], " ");
+        // Clients split a value at commas.
+        let error = status.error.unwrap_or_default().replace(['\r', '\n'], " ").replace(',', ";");
         let texts = [
             ("archive_state", status.phase.name().to_owned()),
             ("archive_error", error),

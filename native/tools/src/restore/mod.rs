@@ -140,6 +140,8 @@ fn open_tier(options: &Options, dir: &Path) -> Outcome<Option<(Arc<CloudTier>, L
     if matches!(&location, Location::Directory(path) if path.starts_with(dir)) {
         return Err("the cloud tier cannot be inside the data directory".into());
     }
+    // Now, and not hours later or in the restored server.
+    ferric_bucket::probe(&*location.open(&s3_settings()?.s3_options()?)?)?;
     Ok(Some((crate::cloud_tier::open(&location, dir, limit)?, location)))
 }
 
