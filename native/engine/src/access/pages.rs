@@ -301,7 +301,7 @@ impl<'e> Locked<'_, 'e> {
         let id = core.random_page(family, key.shard).ok_or(WriteError::NoObject)?;
         let len = core.page_len(&footprint);
         // A refusal would stop the writes of clients that still fit.
-        let free = core.log.admission.limit(Tier::Write).saturating_sub(core.log.position());
+        let free = core.log.admission.spill_limit().saturating_sub(core.log.position());
         let max_len = if self.access.blocking { usize::MAX } else { QUICK_SPILL.max(2 * len) };
         let max_len = max_len.min(usize::try_from(free / 2).unwrap_or(usize::MAX));
         let Some(page) = make(object, paged, PageRequest { id, len, max_len })? else {

@@ -99,6 +99,8 @@ impl State {
 /// The log's limits, and the writes that wait at them.
 pub(crate) struct Admission {
     limits: [AtomicU64; TIERS],
+    /// See [`Admission::spill_limit`].
+    spill_limit: AtomicU64,
     state: Mutex<State>,
     /// See [`Engine::set_write_ceiling`](crate::Engine::set_write_ceiling); `u64::MAX` without one.
     pub ceiling: AtomicU64,
@@ -132,6 +134,7 @@ impl Admission {
         };
         Admission {
             limits: state.ends.map(AtomicU64::new),
+            spill_limit: AtomicU64::new(state.ends[Tier::Write as usize]),
             state: Mutex::new(state),
             ceiling: AtomicU64::new(u64::MAX),
             was_at_ceiling: AtomicBool::new(false),
@@ -156,6 +159,12 @@ impl Admission {
     #[inline]
     pub(crate) fn limit(&self, tier: Tier) -> u64 {
         self.limits[tier as usize].load(Ordering::Relaxed)
+    }
+
+    /// Where a page may end. It does not wait for the cloud tier: the clients would use up every
+    /// grant first, and the list or stream that they add to would grow in memory without bound.
+    pub(crate) fn spill_limit(&self) -> u64 {
+        self.spill_limit.load(Ordering::Relaxed)
     }
 
     /// The address from which the tier is refused although there is space.
@@ -202,7 +211,7 @@ impl Admission {
             if tier == Tier::Write && state.nearly_full {
                 // Small writes must not trickle in between the refusals of larger ones.
                 self.refusing.store(true, Ordering::Release);
-                self.limits[tier as usize].store(0, Ordering::Relaxed);
+                self.close_writes();
                 state.ends[tier as usize] = 0;
             }
             Counters::add(&self.refused, 1);
@@ -256,6 +265,7 @@ impl Admission {
             let part = limits[write].saturating_sub(grant.position) / PACED_PART;
             limits[write] = limits[write].min(grant.position + part.max(need));
         }
+        self.spill_limit.store(limits[write], Ordering::Relaxed);
         if let Some(headroom) = grant.headroom {
             limits[write] = limits[write].min(grant.position + headroom);
         }
@@ -285,8 +295,13 @@ impl Admission {
 
     /// Makes ordinary writes wait for the next grant: the last one was too generous.
     pub(super) fn revoke(&self) {
-        self.limits[Tier::Write as usize].store(0, Ordering::Relaxed);
+        self.close_writes();
         self.wake();
+    }
+
+    fn close_writes(&self) {
+        self.limits[Tier::Write as usize].store(0, Ordering::Relaxed);
+        self.spill_limit.store(0, Ordering::Relaxed);
     }
 
     /// Says whether an admitted frame lacks space. While one does, everything is refused.
@@ -296,6 +311,7 @@ impl Admission {
         if stuck {
             self.refusing.store(true, Ordering::Release);
             self.limits.iter().for_each(|limit| limit.store(0, Ordering::Relaxed));
+            self.close_writes();
         }
     }
 
@@ -377,6 +393,16 @@ mod tests {
         admission.grant(&grant(200, 0));
         assert_eq!(ask(&admission, Tier::Write, 50, 8), Ok(()));
         assert!(!admission.is_refusing());
+    }
+
+    #[test]
+    fn pages_are_written_while_clients_wait_for_the_cloud_tier() {
+        let admission = admission();
+        admission.grant(&Grant { headroom: Some(0), ..grant(4000, 0) });
+        assert_eq!(ask(&admission, Tier::Write, 50, 0), Err(WriteError::Busy));
+        assert_eq!(admission.spill_limit(), 5000);
+        admission.revoke();
+        assert_eq!(admission.spill_limit(), 0);
     }
 
     #[test]

@@ -77,7 +77,9 @@ impl Log {
         is_spill: bool,
     ) -> Result<(), WriteError> {
         let span = (tail.address, self.end_of(tail, len));
-        self.admission.admit(tier, len, span, || self.client_writes())?;
+        if !is_spill || span.1 > self.admission.spill_limit() {
+            self.admission.admit(tier, len, span, || self.client_writes())?;
+        }
         match !is_spill && self.is_behind(tail, len) || !self.has_runway(tail, len) {
             true if self.overdue().is_some() => Err(WriteError::Full),
             true => Err(WriteError::Busy),
