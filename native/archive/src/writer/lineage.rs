@@ -6,6 +6,10 @@ use ferric_engine::history::{LogError, LogPosition, TIMELINE_FILE, frames};
 use crate::objects::{ChunkHeader, digest};
 use crate::{Error, Result};
 
+/// The saved pin of a single server that has diverged from its archive. Compaction removes the
+/// frames that show it, after which the server would mix its log into the archived one.
+pub(super) const DIVERGED: LogPosition = LogPosition { frame: u64::MAX, address: u64::MAX };
+
 /// The error for a store that is a copy of the archived one, and has gone its own way.
 pub(super) fn diverged(is_cluster: bool, frame: u64) -> Error {
     let (what, remedy) = match is_cluster {

@@ -168,6 +168,15 @@ impl Uploader {
             }
             end => (end?, false),
         };
+        let engine = shared.engine_of(&folder)?;
+        if engine.saved_pin(PIN) == Some(lineage::DIVERGED) {
+            match end {
+                Some(end) => return Err(lineage::diverged(false, end.position.frame - 1)),
+                // It has been given an archive of its own.
+                None => engine.save_pin(PIN, engine.committed())?,
+            }
+        }
+        drop(engine);
         let node = shared.settings.node.as_deref();
         let mut session = Session {
             folder,
@@ -231,6 +240,17 @@ impl Session {
 
     /// Compares the archive's end with the log, if that is yet to be done.
     fn check_end(&mut self, shared: &Shared) -> Result<()> {
+        let outcome = self.compare_end(shared);
+        if matches!(outcome, Err(Error::Foreign(_)))
+            && shared.settings.node.is_none()
+            && let Err(error) = shared.engine_of(&self.folder)?.save_pin(PIN, lineage::DIVERGED)
+        {
+            log::warn!("archive: cannot record that this store has diverged: {error}");
+        }
+        outcome
+    }
+
+    fn compare_end(&mut self, shared: &Shared) -> Result<()> {
         let (Some(end), Some(since_ms)) = (self.end, self.unchecked_since_ms) else {
             return Ok(());
         };

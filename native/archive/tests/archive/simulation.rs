@@ -105,6 +105,26 @@ fn a_single_server_and_its_copy_keep_the_invariants() {
 }
 
 #[test]
+fn a_diverged_copy_stays_stopped_after_compaction_and_a_restart() {
+    let mut world = World::single(1);
+    world.write(0, 0, Some((1, 100)));
+    world.run(3);
+    world.add(world.servers[0].io.snapshot(), world.servers[0].states.clone());
+    world.write(0, 0, Some((2, 100)));
+    world.pass(1000);
+    world.work(0);
+    world.write(1, 0, Some((3, 100)));
+    world.work(1);
+    assert_eq!(world.servers[1].archiver.status().phase, Phase::Stopped);
+    (0..12).for_each(|round| world.write(1, 0, Some((round, 30_000))));
+    world.compact(1);
+    world.restart(1);
+    world.run(3);
+    assert_eq!(world.servers[1].archiver.status().phase, Phase::Stopped);
+    assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+}
+
+#[test]
 fn a_cluster_keeps_the_invariants() {
     seeds().for_each(|seed| simulate(seed, World::cluster(seed)));
 }
