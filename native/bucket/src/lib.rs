@@ -103,6 +103,11 @@ pub trait Bucket: Debug + Send + Sync {
     /// as an outage, and is not created.
     fn expect_existing(&self) {}
 
+    /// Whether requests are faster when several are in flight. If not, callers send them in order.
+    fn has_latency(&self) -> bool {
+        true
+    }
+
     /// The requests made through this handle.
     fn stats(&self) -> Stats;
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     Bucket, Counters, Error, ObjectInfo, Payload, Request, Result, Stats, check_folder, check_name,
@@ -35,6 +35,8 @@ struct Client {
     faults: Faults,
     /// Requests until the outage begins.
     requests_left: Option<u64>,
+    /// Requests until a function is called, and that function.
+    interruption: Option<(u64, Box<dyn FnOnce() + Send>)>,
 }
 
 struct Service {
@@ -131,6 +133,12 @@ impl SimulatedBucket {
         self.client.lock().requests_left = Some(requests);
     }
 
+    /// Calls a function after this many further requests, before the next one is served. It
+    /// replaces the one that is waiting.
+    pub fn interrupt_after(&self, requests: u64, call: impl FnOnce() + Send + 'static) {
+        self.client.lock().interruption = Some((requests, Box::new(call)));
+    }
+
     /// Sets the time that new objects get.
     pub fn set_time(&self, now_ms: u64) {
         self.service.lock().now_ms = now_ms;
@@ -164,6 +172,11 @@ impl SimulatedBucket {
 
     fn request<T>(&self, serve: impl FnOnce(&mut Service, Faults) -> Result<T>) -> Result<T> {
         let mut client = self.client.lock();
+        match client.interruption.take() {
+            Some((0, call)) => MutexGuard::unlocked(&mut client, call),
+            Some((left, call)) => client.interruption = Some((left - 1, call)),
+            None => {}
+        }
         match &mut client.requests_left {
             Some(0) => return Err(unavailable("outage")),
             Some(left) => *left -= 1,
@@ -252,6 +265,11 @@ impl Bucket for SimulatedBucket {
 
     fn delete(&self, name: &str) -> Result<()> {
         self.counters.count(Request::Delete, self.write(name, Write::Delete(name.into())))
+    }
+
+    /// So that a seed decides which request fails.
+    fn has_latency(&self) -> bool {
+        false
     }
 
     fn stats(&self) -> Stats {

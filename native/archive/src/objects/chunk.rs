@@ -1,4 +1,4 @@
-//! Chunks: consecutive frames of the log.
+//! Chunks: consecutive frames of the log, or a gap in their place.
 
 use ferric_engine::history::{LogFrame, LogPosition, frames};
 
@@ -8,6 +8,11 @@ use crate::{Error, Result};
 const MAGIC: &[u8; 8] = b"FRCACHNK";
 /// The length of a chunk's header.
 pub(super) const HEADER: usize = ENVELOPE + 15 * 8;
+
+/// The number of databases and the writer share a number.
+const SPACES_BITS: u32 = 16;
+/// The bits of a writer's ID.
+pub(super) const WRITER_MASK: u64 = u64::MAX >> SPACES_BITS;
 
 /// Frames store their time modulo 194 days. Looking this far back from the uploader's clock dates
 /// those of the last 193 days correctly, and those of a leader whose clock is up to a day ahead.
@@ -35,14 +40,16 @@ pub(crate) struct ChunkHeader {
     /// The time of the timeline's last frame so far that has changed data, or 0.
     pub changed_ms: u64,
     /// The number of databases of the uploader.
-    pub spaces: u64,
+    pub spaces: u16,
+    /// See [`super::Epoch::writer_id`].
+    pub writer: u64,
     /// Length of the frames, and checksum of their compressed form.
     pub len: u64,
     pub crc: u64,
 }
 
 /// A hash of the frames in `bytes` that is the same on every replica.
-pub(crate) fn digest(bytes: &[u8]) -> u64 {
+fn digest(bytes: &[u8]) -> u64 {
     frames(bytes).fold(0, |sum, frame| sum.rotate_left(5).wrapping_add(frame.fingerprint()))
 }
 
@@ -53,6 +60,11 @@ pub(crate) fn frame_time_ms(frame: &LogFrame<'_>, clock_ms: u64) -> u64 {
 }
 
 impl ChunkHeader {
+    /// Whether it has no frames, and only says where the next run begins.
+    pub(crate) fn is_gap(&self) -> bool {
+        self.len == 0
+    }
+
     /// Completes the header from the frames, and returns the object.
     pub(crate) fn encode(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
         for frame in frames(bytes) {
@@ -72,7 +84,7 @@ impl ChunkHeader {
             .position(self.to)
             .numbers([self.last_address, self.last_fingerprint, self.digest])
             .numbers([self.clock_ms, self.last_ms, self.complete_ms, self.changed_ms])
-            .numbers([self.spaces, self.len, self.crc])
+            .numbers([u64::from(self.spaces) | self.writer << SPACES_BITS, self.len, self.crc])
             .finish();
         object.extend(packed);
         Ok(object)
@@ -81,7 +93,7 @@ impl ChunkHeader {
     /// Reads the header of the chunk that is named for the frame `first`.
     pub(super) fn decode(name: &str, first: u64, object: &[u8]) -> Result<ChunkHeader> {
         let mut input = Decoder::new(name, MAGIC, object.get(..HEADER).unwrap_or(object))?;
-        let header = ChunkHeader {
+        let mut header = ChunkHeader {
             run: input.number()?,
             from: input.position()?,
             to: input.position()?,
@@ -92,10 +104,11 @@ impl ChunkHeader {
             last_ms: input.number()?,
             complete_ms: input.number()?,
             changed_ms: input.number()?,
-            spaces: input.number()?,
-            len: input.number()?,
-            crc: input.number()?,
+            ..ChunkHeader::default()
         };
+        let uploader = input.number()?;
+        (header.spaces, header.writer) = (uploader as u16, uploader >> SPACES_BITS);
+        (header.len, header.crc) = (input.number()?, input.number()?);
         if header.from.frame != first || header.to.frame <= first {
             return Err(Error::damaged(name, "it holds other frames than its name says"));
         }

@@ -1,6 +1,7 @@
 //! Epochs: a writer's claim to a timeline. Only the newest may delete anything.
 
 use super::Folder;
+use super::chunk::WRITER_MASK;
 use super::codec::{Decoder, Encoder};
 use crate::error::optional;
 use crate::{Error, Result};
@@ -17,6 +18,13 @@ pub(crate) struct Epoch {
     nonce: u64,
     /// The cluster node, or empty.
     pub writer: String,
+}
+
+impl Epoch {
+    /// Identifies the claim, among those of all archives. It is not 0.
+    pub(crate) fn writer_id(&self) -> u64 {
+        (self.nonce & WRITER_MASK).max(1)
+    }
 }
 
 impl Folder {

@@ -14,8 +14,8 @@ const FLUSHES: &str = "flushes";
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Names in one request of a listing.
 const PAGE: usize = 1000;
-/// A writer that has been superseded may add chunks that overlap others. A frame is looked for in
-/// so many chunks that begin before it.
+/// A superseded writer may add chunks that overlap others, under names that have expired or after
+/// a damaged chunk. A frame is looked for in so many chunks that begin before it.
 pub(crate) const OVERLAP: usize = 16;
 
 /// A FLUSHALL or FLUSHDB that has deleted keys.
@@ -38,7 +38,7 @@ pub(crate) struct End {
     /// As in [`ChunkHeader`].
     pub run: u64,
     pub changed_ms: u64,
-    /// The last chunk, unless the run has none yet.
+    /// The last chunk. There is none at frame 1, or after a damaged one.
     pub chunk: Option<ChunkHeader>,
 }
 
@@ -106,7 +106,7 @@ impl Folder {
 
     /// A chunk that holds `frame`, of a run that began no later than `run`.
     pub(crate) fn find_chunk(&self, frame: u64, run: u64) -> Result<Option<ChunkHeader>> {
-        let fits = |chunk: &ChunkHeader| frame < chunk.to.frame && chunk.run <= run;
+        let fits = |it: &ChunkHeader| frame < it.to.frame && it.run <= run && !it.is_gap();
         if let Some(chunk) = optional(self.chunk_header(frame))?.filter(fits) {
             return Ok(Some(chunk));
         }
@@ -116,6 +116,17 @@ impl Folder {
                 // Only the nearest chunk is likely to have the frame.
                 Err(error) if tried == 0 || !error.is_loss() => return Err(error),
                 _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The last of these chunks that can be read. They come from the last to the first.
+    pub(crate) fn last_intact_chunk(&self, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
+        for first in firsts {
+            match self.chunk_header(*first) {
+                Err(error) if error.is_loss() => {}
+                chunk => return chunk.map(Some),
             }
         }
         Ok(None)

@@ -17,7 +17,7 @@ pub(crate) struct SnapshotId {
 }
 
 /// Names an object with a piece of a file. No name is ever used twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct PartId {
     pub epoch: u64,
     pub serial: u64,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ferric_bucket::Bucket;
 use ferric_engine::history::Timeline;
 
-pub(crate) use chunk::{Chunk, ChunkHeader, digest, frame_time_ms};
+pub(crate) use chunk::{Chunk, ChunkHeader, frame_time_ms};
 pub(crate) use codec::compress;
 use codec::{Decoder, Encoder};
 pub(crate) use epoch::Epoch;
@@ -185,7 +185,7 @@ impl Folder {
 
     /// Downloads a few objects at the same time.
     pub(crate) fn get_all(&self, names: &[String]) -> Vec<Result<Vec<u8>>> {
-        in_parallel(names, |name| self.get(name))
+        in_parallel(&*self.bucket, names, |name| self.get(name))
     }
 
     pub(crate) fn delete(&self, name: &str) -> Result<()> {
@@ -194,18 +194,20 @@ impl Folder {
 
     /// Deletes objects in their order. A week has 600,000 chunks, so several go at a time.
     pub(crate) fn delete_all(&self, names: &[String]) -> Result<()> {
-        let mut batches = names.chunks(PARALLEL);
-        batches.try_for_each(|batch| in_parallel(batch, |it| self.delete(it)).into_iter().collect())
+        names.chunks(PARALLEL).try_for_each(|batch| {
+            in_parallel(&*self.bucket, batch, |name| self.delete(name)).into_iter().collect()
+        })
     }
 }
 
 /// Makes each request on a thread of its own, because their latency is what takes the time.
 fn in_parallel<T: Send>(
+    bucket: &dyn Bucket,
     names: &[String],
     request: impl Fn(&str) -> Result<T> + Sync,
 ) -> Vec<Result<T>> {
-    if let [name] = names {
-        return vec![request(name)];
+    if names.len() == 1 || !bucket.has_latency() {
+        return names.iter().map(|name| request(name)).collect();
     }
     std::thread::scope(|scope| {
         let request = &request;

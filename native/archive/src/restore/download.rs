@@ -302,7 +302,7 @@ impl Job<'_, '_> {
         'log: while log.position().frame < plan.end_frame {
             self.keep_leased(manifest)?;
             let chunk = chunks.holding(log.position().frame)?;
-            restored.spaces = restored.spaces.max(chunk.header.spaces as u16);
+            restored.spaces = restored.spaces.max(chunk.header.spaces);
             let next = log.position().frame;
             for frame in frames(&chunk.bytes).skip_while(|frame| frame.number() < next) {
                 let time_ms = frame_time_ms(&frame, chunk.header.clock_ms);

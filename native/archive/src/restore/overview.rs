@@ -50,20 +50,11 @@ pub fn histories(archive: &Archive) -> Result<Vec<History>> {
 
 /// The last of these chunks, which come from the last to the first. One whose header is damaged
 /// counts with its first frame, so that a restore meets it and names it.
-fn last_chunk(folder: &Folder, firsts: Vec<u64>) -> Result<Option<ChunkHeader>> {
-    let reached = firsts.first().map(|first| first + 1);
-    for first in firsts {
-        match folder.chunk_header(first) {
-            Err(error) if error.is_loss() => {}
-            Err(error) => return Err(error),
-            Ok(mut chunk) => {
-                chunk.to.frame = chunk.to.frame.max(reached.unwrap_or(0));
-                return Ok(Some(chunk));
-            }
-        }
-    }
-    let to = |frame| ferric_engine::history::LogPosition { frame, address: 0 };
-    Ok(reached.map(|frame| ChunkHeader { to: to(frame), ..ChunkHeader::default() }))
+fn last_chunk(folder: &Folder, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
+    let Some(reached) = firsts.first().map(|first| first + 1) else { return Ok(None) };
+    let mut chunk = folder.last_intact_chunk(firsts)?.unwrap_or_default();
+    chunk.to.frame = chunk.to.frame.max(reached);
+    Ok(Some(chunk))
 }
 
 impl History {
@@ -76,7 +67,7 @@ impl History {
         let (mut last, mut changed_ms) = (None, 0);
         // From run to run, backwards.
         loop {
-            let chunk = last_chunk(folder, folder.chunks_before(before, 4)?)?;
+            let chunk = last_chunk(folder, &folder.chunks_before(before, 4)?)?;
             let (run, end) = chunk.map_or((0, 0), |chunk| (chunk.run, chunk.to.frame));
             last = last.or(chunk.map(|_| end));
             changed_ms = changed_ms.max(chunk.map_or(0, |chunk| chunk.changed_ms));
@@ -87,10 +78,9 @@ impl History {
             }
             windows.extend(Window::of(within, end, chunk.map_or(0, |chunk| chunk.complete_ms)));
             left = earlier;
-            if left.is_empty() || chunk.is_none() {
-                break;
-            }
-            before = run.min(before).saturating_sub(1);
+            let Some(chunk) = chunk.filter(|_| !left.is_empty()) else { break };
+            // A gap begins before its run.
+            before = run.min(chunk.from.frame).min(before).saturating_sub(1);
         }
         windows.reverse();
         let restorable = windows.last().map_or(0, |window| window.last_frame + 1);

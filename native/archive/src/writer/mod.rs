@@ -5,6 +5,7 @@
 //! drives. A commit never waits for either.
 
 mod lineage;
+mod pending;
 mod retention;
 mod shared;
 mod snapshotter;

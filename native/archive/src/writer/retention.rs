@@ -5,7 +5,7 @@
 //! has its lease seen, and a new writer reuses nothing that an old one is about to delete.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::shared::{Claim, Shared};
 use crate::Result;
@@ -27,7 +27,7 @@ fn read(folder: &Folder, id: SnapshotId) -> Result<Option<Manifest>> {
     }
 }
 
-fn is_complete(folder: &Folder, manifest: &Manifest, parts: &HashSet<PartId>) -> bool {
+fn is_complete(folder: &Folder, manifest: &Manifest, parts: &BTreeSet<PartId>) -> bool {
     let missing = manifest.parts().find(|part| !parts.contains(&part.id));
     if let Some(part) = missing {
         let (name, snapshot) = (folder.part_name(part.id), folder.manifest_name(manifest.id));
@@ -50,7 +50,7 @@ pub(super) struct Survey {
     /// The newest complete snapshot that is older than the retention. All before it have expired.
     floor: Option<SnapshotId>,
     expired: Vec<SnapshotId>,
-    existing: HashSet<PartId>,
+    existing: BTreeSet<PartId>,
     needed: HashSet<PartId>,
 }
 
@@ -86,7 +86,7 @@ impl Survey {
         let grace_ms = GRACE_MS.min(shared.settings.retention_ms);
         let mut has_ended = HashMap::from([(claim.epoch.number, true)]);
         let mut parts = Vec::new();
-        for part in self.existing.difference(&self.needed) {
+        for part in self.existing.iter().filter(|part| !self.needed.contains(part)) {
             if let Entry::Vacant(entry) = has_ended.entry(part.epoch) {
                 let next = folder.intact_epoch(part.epoch + 1)?;
                 let is_over = next.is_some_and(|it| it.claimed_ms + grace_ms <= shared.now_ms());

@@ -121,7 +121,7 @@ impl Work {
 
     fn is_due(&self, shared: &Shared, end: &End) -> Result<bool> {
         let (settings, committed) = (&shared.settings, shared.engine()?.committed());
-        // See `Session::is_chunk_due`.
+        // Only a chunk shows that the run is this store's, and not a copy's.
         if committed.frame < end.run || end.chunk.is_none() && settings.node.is_none() {
             return Ok(false);
         }

@@ -83,16 +83,12 @@ impl Session {
         if stalled_ms < timeout_ms {
             return Ok(false);
         }
-        // The writer may have left a gap, or begun the timeline elsewhere than was expected.
-        let end = self.folder.end(self.folder.snapshots()?.pop());
+        // The writer may have resumed after a damaged chunk, or the next chunk may have expired.
+        let end = self.read_end(self.folder.snapshots()?.pop())?;
         let known = self.end.map_or(0, |end| end.position.frame);
-        match end {
-            Ok(Some(end)) if end.position.frame > known => {
-                self.watch.reset();
-                return self.adopt(shared, end).map(|()| true);
-            }
-            Err(error) if !error.is_loss() => return Err(error),
-            _ => {}
+        if let Some(end) = end.filter(|end| end.position.frame > known) {
+            self.watch.reset();
+            return self.adopt(shared, end).map(|()| true);
         }
         self.may_skip = is_behind && !self.has_next_frame(shared)?;
         if self.may_skip && stalled_ms < WITHOUT_FRAMES * timeout_ms {
@@ -104,7 +100,7 @@ impl Session {
     /// Reads the headers of the chunks that have been added. False if there are none.
     fn follow(&mut self, shared: &Shared) -> Result<bool> {
         let Some(known) = self.end else {
-            let end = self.folder.end(self.folder.snapshots()?.pop())?;
+            let end = self.read_end(self.folder.snapshots()?.pop())?;
             return end.map_or(Ok(false), |end| self.adopt(shared, end).map(|()| true));
         };
         let (committed, mut end) = (shared.engine_of(&self.folder)?.committed(), known);

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod clusters;
+mod copies;
 mod scenarios;
 mod simulation;
 mod timelines;

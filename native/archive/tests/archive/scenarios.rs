@@ -126,19 +126,3 @@ fn what_expires_during_a_verification_is_not_damage() {
     assert_eq!(verify(&archive, None, &mut progress).expect("verified").problems, [""; 0]);
     assert!(!world.bucket.names().contains(&part));
 }
-
-#[test]
-fn a_store_and_its_copy_that_begin_together_do_not_mix_their_histories() {
-    let mut world = World::single(1);
-    world.add(world.servers[0].io.snapshot(), BTreeMap::new());
-    [0, 0, 1].into_iter().for_each(|at| world.write(at, at as u8, Some((1, 10))));
-    // Each claims the timeline, chooses the first frame of its run, and has that frame written.
-    for server in &mut world.servers {
-        assert_eq!([(); 3].map(|()| server.uploader.step()), [true, true, false]);
-    }
-    world.commit();
-    world.run(5);
-    let phases: Vec<_> = world.servers.iter().map(|it| it.archiver.status().phase).collect();
-    assert_eq!(phases, [Phase::Stopped, Phase::Archiving]);
-    assert_eq!(world.restore(Target::Latest), Ok(world.state(1)));
-}

@@ -1,6 +1,7 @@
-//! Random histories with lost replies, late writes, outages, crashes and several writers.
+//! Random histories with lost replies, late writes, outages, crashes, and writers that interrupt each other.
 //!
-//! `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number.
+//! `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number. The
+//! engine's background threads are real, so a failing seed may need several runs to fail again.
 
 use ferric_archive::Phase;
 use ferric_archive::restore::{Target, histories, verify};
@@ -45,43 +46,73 @@ fn restore_during_retention(world: &mut World) {
         }
     });
     let (restored, state, _) = restored.expect("the lease holds");
-    assert!(restored.notes.is_empty() && world.has_had(frame, &state), "{restored:?}");
+    assert!(restored.notes.is_empty() && world.has_had(&[(frame, state)]), "{restored:?}");
 }
 
-fn step(world: &mut World, random: &mut fastrand::Rng) {
+/// Writes more than the backlog, and compacts it.
+fn overflow(world: &mut World, at: usize, random: &mut fastrand::Rng) {
+    let writer = if world.is_cluster() { 0 } else { at };
+    (0..6).for_each(|_| world.write(writer, random.u8(..), Some((random.u8(..), 60_000))));
+    world.compact(at);
+}
+
+/// Something that can happen between two requests of a server.
+fn short_step(world: &mut World, random: &mut fastrand::Rng) {
     let at = random.usize(..world.servers.len());
     let writer = if world.is_cluster() { 0 } else { at };
-    match random.u32(..100) {
-        0..35 => world.write(writer, random.u8(..), value(random)),
-        35..42 => world.write_then(writer, random.u8(..), value(random), check_committed),
-        42..52 => drop(world.servers[at].uploader.step()),
-        52..60 => drop(world.servers[at].snapshotter.step()),
-        60..75 => world.run(random.u64(1..8)),
-        75..82 => world.compact(at),
-        82..85 => world.servers[at].bucket.set_outage(true),
-        85..90 => world.servers.iter().for_each(|server| server.bucket.set_outage(false)),
-        90..95 => {
-            world.pass(1000);
-            world.servers[at].bucket.fail_after(random.u64(..12));
-            world.work(at);
-            world.restart(at);
-            world.servers[at].bucket.set_faults(FAULTS);
-        }
-        95 if world.servers.len() == 1 => {
-            world.commit();
-            world.add(world.servers[0].io.snapshot(), world.servers[0].states.clone());
-        }
-        96 => restore_during_retention(world),
-        97 => world.check(|first, last| random.u64(first..=last)),
+    let server = &mut world.servers[at];
+    match random.u32(..92) {
+        0..30 => world.write(writer, random.u8(..), value(random)),
+        30..32 => world.flush(writer),
+        32..38 => world.write_then(writer, random.u8(..), value(random), check_committed),
+        38..48 if !server.is_interrupted => drop(server.uploader.step()),
+        48..56 if !server.is_interrupted => drop(server.snapshotter.step()),
+        56..72 => world.run(random.u64(1..8)),
+        72..79 => world.compact(at),
+        79..82 => overflow(world, at, random),
+        82..86 => server.bucket.set_outage(true),
+        86..92 => world.servers.iter().for_each(|server| server.bucket.set_outage(false)),
         _ => {}
     }
+}
+
+fn step(world: &mut World, random: &mut fastrand::Rng, copies: usize) {
+    let at = random.usize(..world.servers.len());
+    match random.u32(..100) {
+        0..8 => {
+            world.pass(1000);
+            world.work_interrupted(at, random.u64(..20), |world| {
+                (0..random.u32(1..6)).for_each(|_| short_step(world, random));
+            });
+        }
+        8..14 => {
+            world.pass(1000);
+            world.servers[at].bucket.fail_after(random.u64(..20));
+            world.work(at);
+            world.restart(at);
+        }
+        14..20 if world.servers.len() <= copies => {
+            world.add_copy(at);
+            // Then its log cannot tell it from the original.
+            if random.bool() {
+                world.write(at, random.u8(..), value(random));
+                overflow(world, world.servers.len() - 1, random);
+            }
+        }
+        20 if !world.is_cluster() => world.run_unarchived(random.u8(..4), (random.u8(..), 100)),
+        21 => restore_during_retention(world),
+        22 => world.check(|first, last| random.u64(first..=last)),
+        _ => short_step(world, random),
+    }
+    world.commit();
+    world.servers.iter().for_each(|server| server.bucket.set_faults(FAULTS));
 }
 
 fn simulate(seed: u64, mut world: World) {
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
-    world.servers.iter().for_each(|server| server.bucket.set_faults(FAULTS));
-    (0..STEPS).for_each(|_| step(&mut world, &mut random));
+    let copies = if world.is_cluster() { 0 } else { seed as usize % 3 };
+    (0..STEPS).for_each(|_| step(&mut world, &mut random, copies));
     world.check(|first, last| random.u64(first..=last));
     for server in &world.servers {
         server.bucket.set_outage(false);
@@ -100,28 +131,8 @@ fn simulate(seed: u64, mut world: World) {
 }
 
 #[test]
-fn a_single_server_and_its_copy_keep_the_invariants() {
+fn a_single_server_and_its_copies_keep_the_invariants() {
     seeds().for_each(|seed| simulate(seed, World::single(seed)));
-}
-
-#[test]
-fn a_diverged_copy_stays_stopped_after_compaction_and_a_restart() {
-    let mut world = World::single(1);
-    world.write(0, 0, Some((1, 100)));
-    world.run(3);
-    world.add(world.servers[0].io.snapshot(), world.servers[0].states.clone());
-    world.write(0, 0, Some((2, 100)));
-    world.pass(1000);
-    world.work(0);
-    world.write(1, 0, Some((3, 100)));
-    world.work(1);
-    assert_eq!(world.servers[1].archiver.status().phase, Phase::Stopped);
-    (0..12).for_each(|round| world.write(1, 0, Some((round, 30_000))));
-    world.compact(1);
-    world.restart(1);
-    world.run(3);
-    assert_eq!(world.servers[1].archiver.status().phase, Phase::Stopped);
-    assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
 }
 
 #[test]

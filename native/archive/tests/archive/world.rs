@@ -1,6 +1,8 @@
 //! Servers that archive to one bucket, and the states that their logs have had.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::swap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,6 +55,8 @@ pub struct Server {
     pub snapshotter: Snapshotter,
     /// The state from each frame on. A cluster's is with its leader.
     pub states: BTreeMap<u64, State>,
+    /// Whether its workers are elsewhere, waiting for a request.
+    pub is_interrupted: bool,
 }
 
 pub struct World {
@@ -95,6 +99,26 @@ pub fn put(engine: &Engine, key: u8, value: Option<(u8, usize)>) -> Result<(), W
             Err(WriteError::Cold) => access.wait_for_missing(0),
             Err(WriteError::Busy) => std::thread::yield_now(),
             outcome => return outcome,
+        }
+    }
+}
+
+/// Waits for the threads of an engine without replicas, so that a seed decides what follows.
+fn settle(engine: &Engine) {
+    while engine.undurable() > 0 {
+        engine.commit();
+        std::thread::yield_now();
+    }
+}
+
+/// Lets a server's workers do all that is due. `single` is its engine unless it has replicas.
+fn drive(uploader: &mut Uploader, snapshotter: &mut Snapshotter, single: Option<&Engine>) {
+    loop {
+        single.into_iter().for_each(settle);
+        let has_more = uploader.step();
+        single.into_iter().for_each(settle);
+        if !(has_more | snapshotter.step()) {
+            return;
         }
     }
 }
@@ -173,7 +197,22 @@ impl World {
         let (bucket, archiver) = self.archiver(self.servers.len());
         let engine = self.open(&io, &archiver);
         let (uploader, snapshotter) = archiver.workers();
-        self.servers.push(Server { io, engine, bucket, archiver, uploader, snapshotter, states });
+        self.servers.push(Server {
+            io,
+            engine,
+            bucket,
+            archiver,
+            uploader,
+            snapshotter,
+            states,
+            is_interrupted: false,
+        });
+    }
+
+    /// Starts another server on a copy of one's disk.
+    pub fn add_copy(&mut self, of: usize) {
+        self.commit();
+        self.add(self.servers[of].io.snapshot(), self.servers[of].states.clone());
     }
 
     fn open(&self, io: &SimIo, archiver: &Archiver) -> Arc<Engine> {
@@ -182,10 +221,18 @@ impl World {
         options.observer = self.observer.clone().unwrap_or(options.observer);
         if let Some(sealed) = &self.sealed {
             options.agreement = Some(Arc::clone(sealed) as _);
-            options.identity = Some(Identity::new(7, 8, SEGMENT.ilog2()));
         }
+        // Not random, since the order of a compaction depends on it.
+        let store = if self.is_cluster() { 0 } else { self.servers.len() as u64 };
+        options.identity = Some(Identity::new(7 + store, 8, SEGMENT.ilog2()));
         archiver.prepare(&mut options);
         let engine = Engine::open(options).expect("the store opens");
+        if !self.is_cluster() && engine.committed().frame > 1 {
+            // It may take one by itself after a crash, at a time that no seed decides.
+            let (sender, done) = channel();
+            engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
+            done.recv().expect("an answer").expect("a checkpoint");
+        }
         archiver.attach(&engine);
         engine
     }
@@ -224,19 +271,19 @@ impl World {
             (server.uploader, server.snapshotter) = archiver.workers();
             (server.bucket, server.archiver) = (bucket, archiver);
         } else {
-            self.commit();
-            let Server { io, states, .. } = &self.servers[at];
-            self.add(io.snapshot(), states.clone());
+            self.add_copy(at);
             self.servers.swap_remove(at);
         }
     }
 
     /// Runs a single server for a while without its archive.
     pub fn run_unarchived(&mut self, key: u8, value: (u8, usize)) {
+        self.commit();
         let Server { io, mut states, .. } = self.servers.remove(0);
         let io = io.snapshot();
         let engine = Engine::open(options(&io, &self.clock)).expect("the store opens");
         put(&engine, key, Some(value)).expect("written");
+        settle(&engine);
         engine.close().expect("closed");
         let mut state = states.last_key_value().map(|(_, it)| it.clone()).unwrap_or_default();
         state.insert(key, value);
@@ -333,8 +380,48 @@ impl World {
 
     /// Lets a server do all that is due.
     pub fn work(&mut self, at: usize) {
+        let (is_single, server) = (!self.is_cluster(), &mut self.servers[at]);
+        if !server.is_interrupted {
+            let single = is_single.then_some(&*server.engine);
+            drive(&mut server.uploader, &mut server.snapshotter, single);
+        }
+    }
+
+    /// The same, but calls `meanwhile` after so many requests. False if it has made no more.
+    pub fn work_interrupted(
+        &mut self,
+        at: usize,
+        requests: u64,
+        meanwhile: impl FnOnce(&mut World),
+    ) -> bool {
+        let (is_single, server) = (!self.is_cluster(), &mut self.servers[at]);
+        let single = is_single.then(|| Arc::clone(&server.engine));
+        let (mut uploader, mut snapshotter) = server.archiver.workers();
+        swap(&mut uploader, &mut server.uploader);
+        swap(&mut snapshotter, &mut server.snapshotter);
+        server.is_interrupted = true;
+        let ((has_paused, paused), (resume, resumed)) = (channel(), channel::<()>());
+        let (has_ended, bucket) = (has_paused.clone(), Arc::clone(&server.bucket));
+        bucket.interrupt_after(requests, move || {
+            has_paused.send(true).expect("the world waits");
+            resumed.recv().expect_err("nothing is sent");
+        });
+        let worker = std::thread::spawn(move || {
+            let work = || drive(&mut uploader, &mut snapshotter, single.as_deref());
+            let outcome = catch_unwind(AssertUnwindSafe(work));
+            has_ended.send(false).expect("the world waits");
+            outcome.map(|()| (uploader, snapshotter))
+        });
+        let is_paused = paused.recv().expect("the worker reports");
+        if is_paused {
+            meanwhile(self);
+        }
+        drop(resume);
+        let workers = worker.join().flatten().expect("the worker has not panicked");
+        bucket.interrupt_after(0, || {});
         let server = &mut self.servers[at];
-        while server.uploader.step() | server.snapshotter.step() {}
+        ((server.uploader, server.snapshotter), server.is_interrupted) = (workers, false);
+        is_paused
     }
 
     /// Lets all servers work for some seconds.
@@ -402,29 +489,33 @@ impl World {
         self.restore(target).expect_err("refused")
     }
 
-    /// Whether some server's log had this state after this frame.
-    pub fn has_had(&self, frame: u64, state: &State) -> bool {
+    /// Whether one server's log had all these states, each after its frame.
+    pub fn has_had(&self, states: &[(u64, State)]) -> bool {
         let leaders = &self.servers[..if self.is_cluster() { 1 } else { self.servers.len() }];
         leaders.iter().any(|server| {
-            let last = server.states.range(..=frame).next_back();
-            last.map_or(state.is_empty(), |(_, had)| had == state)
+            states.iter().all(|(frame, state)| {
+                let last = server.states.range(..=frame).next_back();
+                last.map_or(state.is_empty(), |(_, had)| had == state)
+            })
         })
     }
 
-    /// Invariants 1 and 3: frames that the archive advertises restore to the states they had.
+    /// Invariants 1 and 3: frames that a timeline advertises restore to the states of one history.
     pub fn check(&mut self, mut choose: impl FnMut(u64, u64) -> u64) {
         for history in histories(&self.archive()).expect("a listing") {
+            let mut states = Vec::new();
             for window in &history.windows {
                 let (first, last) = (window.first_frame, window.last_frame);
-                for frame in [first, choose(first, last), last] {
+                for frame in BTreeSet::from([first, choose(first, last), last]) {
                     let restored =
                         self.restore_while(Target::Frame(frame), Some(history.timeline), |_| {});
                     let (restored, state, _) =
                         restored.unwrap_or_else(|why| panic!("frame {frame}: {why}: {history:?}"));
                     assert!(restored.frame == frame && restored.notes.is_empty(), "{restored:?}");
-                    assert!(self.has_had(frame, &state), "frame {frame}: {state:?}");
+                    states.push((frame, state));
                 }
             }
+            assert!(self.has_had(&states), "{states:?}");
         }
     }
 

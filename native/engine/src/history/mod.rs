@@ -26,7 +26,7 @@ pub use offload::offload;
 pub use pins::PinOptions;
 pub use read::{LogError, LogPosition};
 pub use snapshot::{Snapshot, SnapshotFile};
-pub use timeline::{TIMELINE_FILE, Timeline};
+pub use timeline::{Lineage, TIMELINE_FILE, Timeline, Upload};
 
 pub(crate) use pins::Pins;
 pub(crate) use snapshot::Snapshots;

@@ -1,4 +1,4 @@
-//! The file `TIMELINE`: which history this directory continues, and its saved pins.
+//! The file `TIMELINE`: which history this directory continues, its saved pins, and its lineage.
 //!
 //! Backups omit the file, so every store that is opened from one gets a new timeline. A cluster
 //! node takes its timeline from its cluster, and has the file only for pins.
@@ -9,7 +9,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::str::FromStr;
 use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::LogPosition;
 use crate::access::Access;
@@ -28,6 +28,9 @@ const LEN: usize = 512;
 const HEADER: usize = 32;
 const ENTRY: usize = 32;
 const NAME: usize = 16;
+/// Where the pins end and the uploads begin, and the length of one of those.
+const UPLOADS: usize = 256;
+const UPLOAD: usize = 16;
 
 /// One linear history of a log. Copies of a store that go on independently have different ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,12 +52,37 @@ impl FromStr for Timeline {
     }
 }
 
+/// What tells a data directory from its copies, which have the same timeline. The archive's writer
+/// maintains it, and an opening without an archive keeps it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// From the oldest to the newest. At most [`Lineage::MAX_UPLOADS`] are saved.
+    pub uploads: Vec<Upload>,
+    /// Identifies an archive that has contradicted this log, or is 0.
+    pub diverged_from: u64,
+}
+
+impl Lineage {
+    /// So many uploads fit into the file.
+    pub const MAX_UPLOADS: usize = (LEN - UPLOADS) / UPLOAD;
+}
+
+/// Says that what a writer has sent to an archive, up to a frame, came from this directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Upload {
+    /// Its ID, which is not 0.
+    pub writer: u64,
+    /// The frame after the last one.
+    pub end: u64,
+}
+
 /// The contents of the file.
 #[derive(Clone, PartialEq, Eq)]
 struct Stored {
     timeline: Timeline,
     is_shared: bool,
     pins: Vec<([u8; NAME], LogPosition)>,
+    lineage: Lineage,
 }
 
 fn padded(name: &str) -> [u8; NAME] {
@@ -77,13 +105,17 @@ impl Stored {
         if crc32c::crc32c(&bytes[4..]) != u32_at(&bytes, 0) || u64_at(&bytes, 8) != files.log_id {
             return Ok(None);
         }
-        let entries = bytes[HEADER..].chunks_exact(ENTRY).filter(|entry| entry[0] != 0);
+        let entries = bytes[HEADER..UPLOADS].chunks_exact(ENTRY).filter(|entry| entry[0] != 0);
         let pins = entries.map(|entry| {
             let (frame, address) = (u64_at(entry, NAME), u64_at(entry, NAME + 8));
             (std::array::from_fn(|at| entry[at]), LogPosition { frame, address })
         });
         let (timeline, is_shared) = (Timeline(u64_at(&bytes, 16)), bytes[4] == 1);
-        Ok(Some(Stored { timeline, is_shared, pins: pins.collect() }))
+        let uploads = bytes[UPLOADS..].chunks_exact(UPLOAD);
+        let uploads = uploads.map(|it| Upload { writer: u64_at(it, 0), end: u64_at(it, 8) });
+        let uploads = uploads.filter(|upload| upload.writer != 0).collect();
+        let lineage = Lineage { uploads, diverged_from: u64_at(&bytes, 24) };
+        Ok(Some(Stored { timeline, is_shared, pins: pins.collect(), lineage }))
     }
 
     fn write(&self, files: &Files) -> Result<()> {
@@ -91,9 +123,14 @@ impl Stored {
         bytes[4] = self.is_shared.into();
         bytes[8..16].copy_from_slice(&files.log_id.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.timeline.0.to_le_bytes());
-        for (entry, (name, at)) in bytes[HEADER..].chunks_exact_mut(ENTRY).zip(&self.pins) {
+        bytes[24..32].copy_from_slice(&self.lineage.diverged_from.to_le_bytes());
+        for (entry, (name, at)) in bytes[HEADER..UPLOADS].chunks_exact_mut(ENTRY).zip(&self.pins) {
             let fields = [&name[..], &at.frame.to_le_bytes(), &at.address.to_le_bytes()];
             entry.copy_from_slice(&fields.concat());
+        }
+        for (entry, upload) in bytes[UPLOADS..].chunks_exact_mut(UPLOAD).zip(&self.lineage.uploads)
+        {
+            entry.copy_from_slice([upload.writer, upload.end].map(u64::to_le_bytes).as_flattened());
         }
         let crc = crc32c::crc32c(&bytes[4..]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
@@ -125,7 +162,8 @@ impl History {
         };
         let mut stored = found.clone().filter(is_current).unwrap_or_else(|| {
             let random = || Timeline(RandomState::new().hash_one(files.log_id));
-            Stored { timeline: of_cluster.unwrap_or_else(random), is_shared, pins: Vec::new() }
+            let timeline = of_cluster.unwrap_or_else(random);
+            Stored { timeline, is_shared, pins: Vec::new(), lineage: Lineage::default() }
         });
         stored.pins.retain(|(name, _)| options.pins.iter().any(|pin| padded(pin.name) == *name));
         if found.as_ref().map_or(!is_shared, |found| *found != stored) {
@@ -174,15 +212,33 @@ impl Engine {
     /// # Errors
     /// The file cannot be written, or the store is closed.
     pub fn save_pin(&self, name: &str, position: LogPosition) -> Result<()> {
-        let mut stored = self.history.stored.lock();
-        if self.core().stopped.load(Ordering::Relaxed) {
-            return Err(Error::other("the store is closed"));
-        }
+        let mut stored = self.lock_timeline_file()?;
         let mut next = stored.clone();
         next.pins.retain(|(saved, _)| *saved != padded(name));
         next.pins.push((padded(name), position));
         next.write(self.files())?;
         *stored = next;
         Ok(())
+    }
+
+    /// What [`Engine::save_lineage`] was last given.
+    pub fn lineage(&self) -> Lineage {
+        self.history.stored.lock().lineage.clone()
+    }
+
+    /// Stores the lineage. Waits for the disk.
+    ///
+    /// # Errors
+    /// The store is closed, or the file cannot be written. In that case this opening still has the
+    /// new lineage, and it is stored when the file is next written.
+    pub fn save_lineage(&self, lineage: Lineage) -> Result<()> {
+        let mut stored = self.lock_timeline_file()?;
+        stored.lineage = lineage;
+        stored.write(self.files())
+    }
+
+    fn lock_timeline_file(&self) -> Result<MutexGuard<'_, Stored>> {
+        let stored = self.history.stored.lock();
+        if self.is_closed() { Err(Error::other("the store is closed")) } else { Ok(stored) }
     }
 }

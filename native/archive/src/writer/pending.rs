@@ -1,0 +1,193 @@
+//! Makes the next chunk: the frames after the archive's end, or a gap if they cannot be sent.
+//!
+//! Either is named for the frame at that end. So of two writers that continue the same log, only
+//! one succeeds, and the archived log has no branches.
+
+use std::sync::Arc;
+
+use ferric_engine::history::{LogError, LogPosition, frames};
+
+use super::shared::{Claim, Phase, Shared};
+use super::standby::Watch;
+use super::uploader::Session;
+use super::{PIN, lineage};
+use crate::Result;
+use crate::objects::{ChunkHeader, End, FlushMark, frame_time_ms};
+
+/// Log that waits for its chunk cannot move to the cloud tier, so a chunk is due at this part of
+/// the local limit.
+const LOCAL_LIMIT_PART: u64 = 16;
+/// The end of an archive that is empty.
+const START: LogPosition = LogPosition { frame: 1, address: 0 };
+
+/// A chunk that has not been acknowledged. It is sent again as it is.
+pub(super) struct Pending {
+    pub header: ChunkHeader,
+    pub object: Arc<Vec<u8>>,
+    pub flushes: Vec<FlushMark>,
+    /// Why frames are left out, unless they are older than the archive.
+    pub gap_reason: Option<String>,
+}
+
+impl Session {
+    /// The chunk that is due, if one is. `buffer` is left empty.
+    pub(super) fn next_chunk(
+        &mut self,
+        shared: &Shared,
+        claim: &Claim,
+        buffer: &mut Vec<u8>,
+    ) -> Result<Option<Pending>> {
+        let pending = match self.end {
+            None => {
+                let committed = shared.engine_of(&self.folder)?.committed();
+                if committed.frame > START.frame {
+                    return self.gap(shared, claim, None);
+                }
+                self.set_end(shared, End::at(committed, 0));
+                self.next_chunk(shared, claim, buffer)
+            }
+            Some(end) if end.position.frame < self.first_replayable => {
+                self.gap(shared, claim, Some("the server has run without this archive".into()))
+            }
+            Some(end) if self.is_chunk_due(shared, &end)? => self.cut(shared, claim, &end, buffer),
+            Some(_) => Ok(None),
+        };
+        buffer.clear();
+        buffer.shrink_to(2 * shared.settings.chunk_bytes);
+        pending
+    }
+
+    fn is_chunk_due(&self, shared: &Shared, end: &End) -> Result<bool> {
+        let (engine, settings) = (shared.engine_of(&self.folder)?, &shared.settings);
+        let committed = engine.committed();
+        if committed.frame <= end.position.frame {
+            if end.chunk.is_none() && settings.node.is_none() && engine.undurable() == 0 {
+                // Only a chunk lets a later writer tell whether it is the same store.
+                engine.force_frame();
+            }
+            return Ok(false);
+        }
+        // An upper bound, because frames are padded.
+        let bytes = committed.address.saturating_sub(end.position.address);
+        let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
+        let most = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
+        let is_full = bytes >= most.min(settings.chunk_bytes as u64);
+        let is_time = self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + settings.interval_ms);
+        Ok(is_full || is_time || shared.is_flushing())
+    }
+
+    /// Makes a chunk of the next frames, or decides what to do because they are gone.
+    fn cut(
+        &mut self,
+        shared: &Shared,
+        claim: &Claim,
+        end: &End,
+        bytes: &mut Vec<u8>,
+    ) -> Result<Option<Pending>> {
+        let clock_ms = shared.now_ms();
+        let engine = shared.engine_of(&self.folder)?;
+        let committed = engine.committed();
+        let read = engine.read_log(end.position, shared.settings.chunk_bytes, bytes);
+        let is_closed = engine.is_closed();
+        drop(engine);
+        let to = match read {
+            Ok(to) if to.frame > end.position.frame => to,
+            // The node has reopened its store, and does not know yet that they are committed.
+            Ok(_) => return Ok(None),
+            Err(LogError::Io(error)) => return Err(error.into()),
+            Err(_) if is_closed => return Ok(None),
+            Err(error) if self.may_skip => return self.gap(shared, claim, Some(error.to_string())),
+            Err(_) => {
+                (self.claim, self.watch) = (None, Watch::default());
+                shared.update(|state| (state.phase, state.claim) = (Phase::Standby, None));
+                return Ok(None);
+            }
+        };
+        // A short chunk need not be the last: it also ends before a frame that cannot be read.
+        let is_all = to.frame >= committed.frame;
+        // A backlog is sent without pauses.
+        self.cut_ms = is_all.then(|| shared.steady_ms());
+        let header = ChunkHeader {
+            run: end.run,
+            from: end.position,
+            to,
+            clock_ms,
+            complete_ms: if is_all { clock_ms } else { 0 },
+            changed_ms: end.changed_ms,
+            ..ChunkHeader::default()
+        };
+        self.finish(shared, claim, header, bytes).map(Some)
+    }
+
+    /// Makes a chunk that begins a run at the end of the log. Nothing in that run can be restored
+    /// before it has a snapshot.
+    fn gap(
+        &mut self,
+        shared: &Shared,
+        claim: &Claim,
+        gap_reason: Option<String>,
+    ) -> Result<Option<Pending>> {
+        let (clock_ms, to) = (shared.now_ms(), shared.engine_of(&self.folder)?.committed());
+        let from = self.end.map_or(START, |end| end.position);
+        if to.frame <= from.frame {
+            return Ok(None);
+        }
+        let header = ChunkHeader {
+            run: to.frame,
+            from,
+            to,
+            clock_ms,
+            complete_ms: clock_ms,
+            changed_ms: self.changed_before(shared, to)?,
+            ..ChunkHeader::default()
+        };
+        Ok(Some(Pending { gap_reason, ..self.finish(shared, claim, header, &[])? }))
+    }
+
+    /// Encodes a chunk, and has a single server recognize it from now on.
+    fn finish(
+        &mut self,
+        shared: &Shared,
+        claim: &Claim,
+        mut header: ChunkHeader,
+        bytes: &[u8],
+    ) -> Result<Pending> {
+        (header.spaces, header.writer) = (shared.settings.spaces, claim.epoch.writer_id());
+        let object = Arc::new(header.encode(bytes)?);
+        if shared.settings.node.is_none() {
+            let (engine, previous) = (shared.engine_of(&self.folder)?, self.end);
+            let saved = lineage::record(&engine, &header, previous.and_then(|end| end.chunk));
+            // The chunk is sent anyway: when a disk fails, the archive may soon be all that is left.
+            let was_unsaved = std::mem::replace(&mut self.is_lineage_unsaved, saved.is_err());
+            if let (Err(error), false) = (saved, was_unsaved) {
+                log::warn!("archive: cannot record what is being uploaded: {error}");
+            }
+        }
+        let flushes = frames(bytes).filter_map(|frame| {
+            let (kind, timeline) = (frame.flush()?, self.folder.timeline);
+            let time_ms = frame_time_ms(&frame, header.clock_ms);
+            Some(FlushMark { time_ms, frame: frame.number(), kind, timeline })
+        });
+        Ok(Pending { header, object, flushes: flushes.collect(), gap_reason: None })
+    }
+
+    /// When data was last changed before a run, as far as is known, or 0.
+    ///
+    /// Only a snapshot will have the writes between the start of archiving and the first run, but
+    /// they count when a restore chooses a timeline. If the log cannot tell quickly, there are taken
+    /// to be some from the timeline's beginning.
+    pub(super) fn changed_before(&self, shared: &Shared, run: LogPosition) -> Result<u64> {
+        if let Some(end) = self.end {
+            return Ok(end.changed_ms);
+        }
+        let (engine, now_ms, mut bytes) = (shared.engine()?, shared.now_ms(), Vec::new());
+        let start = engine.saved_pin(PIN).filter(|_| shared.settings.node.is_none());
+        let read = start.map(|from| engine.read_log(from, shared.settings.chunk_bytes, &mut bytes));
+        drop(engine);
+        if !matches!(read, Some(Ok(to)) if to.frame >= run.frame) {
+            return Ok(self.folder.intact_epoch(1)?.map_or(0, |epoch| epoch.claimed_ms));
+        }
+        let changes = frames(&bytes).filter(|frame| frame.changes_data());
+        Ok(changes.map(|frame| frame_time_ms(&frame, now_ms)).max().unwrap_or(0))
+    }
+}
