@@ -87,9 +87,10 @@ pub(super) fn frames(
         })?;
         return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
     }
-    // A copy of a store has its original's timeline, in which the archive has other changes.
+    // A copy of a store has its original's timeline, in which the archive has other changes. So
+    // only frames that the archiver has found to be this store's are read.
     match server.archive_status().map(|status| (status.phase, status.frame)) {
-        Some((Phase::Starting, 0)) => return Err(UNCHECKED),
+        Some((Phase::Starting | Phase::Archiving, last)) if frame > last => return Err(UNCHECKED),
         None | Some((Phase::Stopped, _)) => return Ok(None),
         Some(_) => {}
     }

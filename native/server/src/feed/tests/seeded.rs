@@ -110,7 +110,8 @@ fn crash_with_lost_write(group: &mut Group, cursor: &str, seed: u64) {
     group.crash(seed);
 }
 
-/// `prepare` runs before each compaction. If it keeps the log elsewhere, `is_pinned` is false.
+/// `prepare` runs before each compaction, and after each crash: a node that has just started cannot
+/// read its archive yet. If it keeps the log elsewhere, `is_pinned` is false.
 pub(super) fn run(mut group: Group, seed: u64, is_pinned: bool, prepare: &dyn Fn(&mut Store)) {
     let mut rng = Rng::with_seed(seed);
     (0..10).for_each(|_| write_some(&mut group.leader, &mut rng));
@@ -134,7 +135,10 @@ pub(super) fn run(mut group: Group, seed: u64, is_pinned: bool, prepare: &dyn Fn
             }
             35..38 if is_pinned => cursor = store.say("FERRICSTORE.CONSUMER GET c"),
             35..38 => cursor.clone_from(&saved),
-            38..42 => crash_with_lost_write(&mut group, &cursor, rng.u64(..)),
+            38..42 => {
+                crash_with_lost_write(&mut group, &cursor, rng.u64(..));
+                prepare(&mut group.leader);
+            }
             42..47 => {
                 prepare(store);
                 store.end_leases();
