@@ -9,6 +9,7 @@ import os
 import random
 import signal
 import socket
+import statistics
 import subprocess
 import sys
 import time
@@ -21,7 +22,7 @@ parser = argparse.ArgumentParser()
 parser.add_argument("mode", choices=["check", "bench"])
 for option in ("program", "work", "data-dir", "control-group"):
     parser.add_argument("--" + option)
-for option in ("port", "health-port", "data", "limit", "value"):
+for option in ("port", "peer-port", "health-port", "data", "limit", "value"):
     parser.add_argument("--" + option, type=int)
 parser.add_argument("--stride", type=int, default=1)
 args = parser.parse_args()
@@ -33,8 +34,8 @@ class Error(str):
 
 
 class Client:
-    def __init__(self):
-        self.socket = socket.create_connection(("127.0.0.1", args.port), timeout=DEADLINE_S)
+    def __init__(self, port):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.replies = self.socket.makefile("rb", MIB)
 
@@ -84,13 +85,14 @@ def wait_until(what, is_reached):
 
 
 class Server:
-    process = None
+    def __init__(self, port, control_group=None):
+        self.port, self.control_group, self.process = port, control_group, None
 
     def environment(self, **settings):
         settings = {
             "data_dir": args.data_dir,
             "bind": "127.0.0.1",
-            "port": args.port,
+            "port": self.port,
             "health_port": args.health_port,
             "cloud_tier": "s3://test/store",
             "cloud_tier_local_limit": f"{args.limit}mb",
@@ -102,19 +104,19 @@ class Server:
 
     def start(self, **settings):
         command = [args.program, "start"]
-        if args.control_group:
-            join = f'echo $$ >"{args.control_group}/cgroup.procs" && exec "$@"'
+        if self.control_group:
+            join = f'echo $$ >"{self.control_group}/cgroup.procs" && exec "$@"'
             command = ["sh", "-c", join, "sh", *command]
         with open(f"{args.work}/log", "ab") as log:
             environment = self.environment(**settings)
             self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         wait_until("the server answers", self.answers)
-        return Client()
+        return Client(self.port)
 
     def answers(self):
         expect("the server's exit status", self.process.poll(), None)
         try:
-            return isinstance(Client()("DBSIZE"), int)
+            return isinstance(Client(self.port)("DBSIZE"), int)
         except OSError:
             return False
 
@@ -122,6 +124,11 @@ class Server:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+    def cpu_seconds(self):
+        with open(f"/proc/{self.process.pid}/stat", encoding="utf-8") as stat:
+            fields = stat.read().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def tool(self, *words):
         command = [args.program, *words]
@@ -234,26 +241,55 @@ def check(server):
     print("the store that came back and its backup are complete without the bucket")
 
 
-def hot_rate(client, keys):
-    """GETs per second of a few keys, from redis-benchmark: this program would be the limit."""
-    names = [b"hot:%012d" % number for number in range(keys)]
-    expect("hot keys", None in client.pipeline([("GET", name) for name in names]), False)
-    command = f"redis-benchmark -p {args.port} -n 300000 -P 16 -r {keys} --csv GET hot:__rand_int__"
-    runs = (subprocess.check_output(command.split(), text=True) for _ in range(3))
-    return sorted(float(run.splitlines()[-1].split(",")[1].strip('"')) for run in runs)[1]
+HOT = {b"hot:%012d" % number: value(number, 100) for number in range(1000)}
+HOT_GETS, HOT_ROUNDS = 1_000_000, 9
+
+
+def hot_run(server):
+    """GETs per second, their p99 in ms, and the server's CPU time for each in µs. They come from
+    redis-benchmark, because this program would be the limit."""
+    command = f"redis-benchmark -p {server.port} -n {HOT_GETS} -P 16 -r {len(HOT)} --csv"
+    cpu = server.cpu_seconds()
+    output = subprocess.check_output([*command.split(), "GET", "hot:__rand_int__"], text=True)
+    fields = output.splitlines()[-1].replace('"', "").split(",")
+    return float(fields[1]), float(fields[6]), (server.cpu_seconds() - cpu) * 1e6 / HOT_GETS
+
+
+def compare_hot_keys(server):
+    """Rows that compare it with a server that has only the hot keys, and no cloud tier."""
+    peer = Server(args.peer_port)
+    try:
+        directory = f"{args.work}/peer"
+        client = peer.start(cloud_tier="", cloud_tier_local_limit="", data_dir=directory)
+        client.pipeline([("SET", *pair) for pair in HOT.items()])
+        pairs = [(hot_run(peer), hot_run(server)) for _ in range(HOT_ROUNDS)]
+    finally:
+        peer.kill()
+    ratios = sorted(tiered[0] / plain[0] for plain, tiered in pairs)
+
+    def medians(at, form):
+        return " / ".join(form.format(statistics.median(it[at] for it in runs)) for runs in zip(*pairs))
+
+    return {
+        "Hot GETs per second, without / with the tier": medians(0, "{:,.0f}"),
+        "Their ratio": f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})",
+        "Their 99th percentile": medians(1, "{:.1f}") + " ms",
+        "CPU for each": medians(2, "{:.2f}") + " µs",
+    }
 
 
 def bench(server):
-    client, hot = server.start(), 1000
-    client.pipeline([("SET", b"hot:%012d" % n, value(n, 100)) for n in range(hot)])
-    usual = hot_rate(client, hot)
+    client = server.start()
+    client.pipeline([("SET", *pair) for pair in HOT.items()])
     began = time.monotonic()
     load(client, range(KEYS))
     seconds, loaded = time.monotonic() - began, client.info()
     # After a crash the hot keys have to come from the bucket.
     server.kill()
     client = server.start()
-    tiered, sample = hot_rate(client, hot), random.Random(2).sample(range(KEYS), min(KEYS, 5500))
+    expect("hot keys", client.pipeline([("GET", name) for name in HOT]), list(HOT.values()))
+    hot_rows = compare_hot_keys(server)
+    sample = random.Random(2).sample(range(KEYS), min(KEYS, 5500))
     latencies = []
     for number in sample[:500]:
         misses, began = client.info()["misses"], time.monotonic()
@@ -266,7 +302,7 @@ def bench(server):
     read, began = client.info(), time.monotonic()
     verify(client, range(KEYS))
     scan_seconds = time.monotonic() - began
-    expect("DBSIZE", client("DBSIZE"), KEYS + hot)
+    expect("DBSIZE", client("DBSIZE"), KEYS + len(HOT))
     expect("refused writes", loaded["disk_refused_writes"], 0)
     latencies = sorted(latencies) or [0]
     percentile = lambda part: latencies[int(len(latencies) * part)]
@@ -274,7 +310,7 @@ def bench(server):
         "Data": f"{args.data} MiB in values of {args.value} bytes",
         "Local / remote": f"{read['local_bytes'] // MIB} / {read['remote_bytes'] // MIB} MiB",
         "Load": f"{args.data / seconds:.0f} MiB/s, {loaded['put_requests']} PUTs",
-        "Hot GETs, without / with remote data": f"{usual:,.0f} / {tiered:,.0f} per second",
+        **hot_rows,
         "Miss, median / 99th percentile": f"{percentile(0.5):.1f} / {percentile(0.99):.1f} ms",
         "Random reads": f"{len(sample)} at {rate:,.0f} per second",
         "Misses / GET requests": f"{read['misses']} / {read['get_requests']}",
@@ -285,7 +321,7 @@ def bench(server):
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-the_server = Server()
+the_server = Server(args.port, args.control_group)
 try:
     (check if args.mode == "check" else bench)(the_server)
 except BaseException:
