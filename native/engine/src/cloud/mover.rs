@@ -194,6 +194,8 @@ impl Mover<'_> {
     fn offload_all(&self, owner: u64, segments: Vec<Candidate>) -> Result<(), Failure> {
         let (core, cloud) = (self.core, self.cloud);
         cloud.is_transferring.store(true, Ordering::Relaxed);
+        // Counting the objects needs space on a file system that copies on write.
+        self.disk.provide(4 * BLOCK);
         let upload = |segment: Candidate| {
             let is_cancelled = || is_cancelled(core, cloud);
             let session = cloud.tier.client.session(&is_cancelled);
@@ -283,7 +285,7 @@ impl Mover<'_> {
     ) -> Result<(), Failure> {
         let Some(contents) = remote.contents()? else { return self.rebuild_stub(segment, remote) };
         let (tier, old) = (&self.cloud.tier, remote.header.object);
-        let lease = tier.new_object(owner, old.segment);
+        let lease = tier.new_object(owner, old.segment)?;
         let copied = session.copy(old.to_string(), lease.name.to_string(), remote.object_len());
         let is_lost = matches!(copied, Err(BucketError::NotFound(_)));
         // A hold for an object that is gone would suspend the other copy's deletions for good.

@@ -4,13 +4,17 @@
 //! its next *epoch*, and an owner checks that its epoch is the last before it deletes an object or
 //! gives up a local file. The copy that finds a later epoch takes a new prefix. It places a *hold*
 //! on the old one, which suspends deletions there until it has copied the objects that it needs.
+//!
+//! An owner counts each object before it creates it. A copy that finds an object beyond its count
+//! is out of date, and takes a new prefix at once: it would delete the original's newer objects,
+//! and the original may not be running to place a hold.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
 use super::client::Session;
-use super::leases::prefix;
+use super::leases::{ObjectName, prefix};
 use super::tier::{CloudTier, Failure};
 use crate::io::OpenMode;
 use crate::record::u64_at;
@@ -20,10 +24,12 @@ const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
 /// The files in a data directory that name its prefix in the cloud tier.
 pub const OWNERSHIP_FILES: [&str; 2] = [FILE, NEW_FILE];
-const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER1");
+const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER2");
 /// Words of the file before the holds, and the most that are read.
-const FIXED_WORDS: usize = 6;
+const FIXED_WORDS: usize = 7;
 const MAX_FILE: u64 = 1 << 20;
+/// A nonce is the object's number, followed by so many random bits.
+const RANDOM_BITS: u32 = 28;
 
 /// The contents of the file.
 #[derive(Clone, Default)]
@@ -34,6 +40,8 @@ struct Identity {
     epoch: u64,
     /// The contents of the next epoch if its creation may have been requested, else 0.
     token: u64,
+    /// The number of the last object under this prefix whose creation may have been requested.
+    objects: u64,
     /// Other owners on whose prefixes a hold may have been placed.
     holds: BTreeSet<u64>,
 }
@@ -43,8 +51,12 @@ impl Identity {
         Identity { log_id, id: random_u64().max(1), ..Identity::default() }
     }
 
+    fn has_last_epoch(&self, session: Session<'_>) -> Result<bool, Failure> {
+        Ok(session.read_token(&epoch_name(self.id, self.epoch + 1))?.is_none())
+    }
+
     fn encode(&self) -> Vec<u8> {
-        let fixed = [MAGIC, 0, self.log_id, self.id, self.epoch, self.token];
+        let fixed = [MAGIC, 0, self.log_id, self.id, self.epoch, self.token, self.objects];
         let words = fixed.iter().chain(&self.holds);
         let mut bytes: Vec<u8> = words.flat_map(|word| word.to_le_bytes()).collect();
         let crc = crc32c::crc32c(&bytes[16..]);
@@ -54,11 +66,11 @@ impl Identity {
 
     fn decode(bytes: &[u8]) -> Option<Identity> {
         let words: Vec<u64> = bytes.chunks_exact(8).map(|word| u64_at(word, 0)).collect();
-        let ([magic, crc, log_id, id, epoch, token], holds) =
+        let ([magic, crc, log_id, id, epoch, token, objects], holds) =
             words.split_first_chunk::<FIXED_WORDS>().map(|(fixed, rest)| (*fixed, rest))?;
         let is_intact = magic == MAGIC && crc == u64::from(crc32c::crc32c(&bytes[16..]));
         let holds = holds.iter().copied().collect();
-        is_intact.then_some(Identity { log_id, id, epoch, token, holds })
+        is_intact.then_some(Identity { log_id, id, epoch, token, objects, holds })
     }
 }
 
@@ -123,6 +135,18 @@ impl Owner {
         Ok(())
     }
 
+    /// Counts a new object under the prefix of `id`, and returns its nonce.
+    pub(super) fn count_object(&mut self, tier: &CloudTier, id: u64) -> Result<u64, Failure> {
+        let Some(identity) = self.identity.as_mut().filter(|it| it.id == id) else {
+            return Err(Failure::PrefixChanged);
+        };
+        identity.objects += 1;
+        // In place, because on a full disk only an upload makes space.
+        let file = tier.io.open(&tier.dir.join(FILE), OpenMode::Write)?;
+        file.write_durable(&identity.encode(), 0)?;
+        Ok(identity.objects << RANDOM_BITS | random_u64() >> (u64::BITS - RANDOM_BITS))
+    }
+
     /// Goes on under a new ID. The first request for it saves it.
     fn start_over(&mut self, log_id: u64) {
         *self = Owner { identity: Some(Identity::new(log_id)), ..Owner::default() };
@@ -165,9 +189,9 @@ impl Owner {
         // A token from the file, a lost claim and a new prefix take one turn each.
         for _ in 0..4 {
             self.place_holds(tier, session, log_id)?;
-            let Identity { id, epoch, .. } = self.identity(tier, log_id)?;
+            let identity @ Identity { id, .. } = self.identity(tier, log_id)?;
             let is_owner = match self.is_claimed {
-                true => session.read_token(&epoch_name(id, epoch + 1))?.is_none(),
+                true => identity.has_last_epoch(session)?,
                 false => self.claim(tier, session, log_id)?,
             };
             if is_owner && self.is_claimed {
@@ -181,7 +205,7 @@ impl Owner {
         Err(Failure::Other("other copies of this store keep claiming its prefix".into()))
     }
 
-    /// Creates the next epoch. False if another copy has.
+    /// Creates the next epoch. False if another copy has, or has added objects.
     fn claim(
         &mut self,
         tier: &CloudTier,
@@ -189,6 +213,14 @@ impl Owner {
         log_id: u64,
     ) -> Result<bool, Failure> {
         let mut identity = self.identity(tier, log_id)?;
+        if identity.epoch > 0 {
+            let objects = session.list(&ObjectName::folder(identity.id))?;
+            let mut names =
+                objects.iter().filter_map(|it| ObjectName::parse(identity.id, &it.name));
+            if names.any(|name| name.nonce >> RANDOM_BITS > identity.objects) {
+                return Ok(false);
+            }
+        }
         if identity.token == 0 {
             self.own_token = random_u64().max(1);
             identity.token = self.own_token;
@@ -237,8 +269,12 @@ impl Owner {
         session: Session<'_>,
     ) -> Result<(), Failure> {
         let Some(mut identity) = self.identity.clone() else { return Ok(()) };
-        let needed = tier.leases.owners();
-        for owner in &identity.holds - &needed {
+        let unneeded = &identity.holds - &tier.leases.owners();
+        // A copy that has taken the prefix has taken its holds too.
+        if unneeded.is_empty() || !self.is_claimed || !identity.has_last_epoch(session)? {
+            return Ok(());
+        }
+        for owner in unneeded {
             self.placed.remove(&owner);
             session.delete(hold_name(owner, identity.id))?;
             identity.holds.remove(&owner);

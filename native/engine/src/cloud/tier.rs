@@ -20,7 +20,7 @@ use crate::io::{File, Io, Mapping, OpenMode};
 use crate::log::files::MERGED_PREFIX;
 use crate::notices::Notices;
 use crate::record::manifest::{LEN as MANIFEST_LEN, Manifest};
-use crate::recovery::{MANIFEST_FILE, random_u64};
+use crate::recovery::MANIFEST_FILE;
 
 /// Settings of a cloud tier.
 #[derive(Clone)]
@@ -70,6 +70,8 @@ pub(super) enum Failure {
     /// The segment's frames are not intact, wherever they were read from.
     #[error("the segment is corrupt")]
     Corrupt,
+    #[error("the prefix changed during an upload")]
+    PrefixChanged,
     #[error("{0}")]
     Other(String),
 }
@@ -167,7 +169,7 @@ impl CloudTier {
     pub(super) fn note_fenced(&self, id: u64) {
         let (location, prefix) = (&self.location, prefix(id));
         let text = format!(
-            "another copy of this data directory has claimed {location}/{prefix}; this one copies \
+            "another copy of this data directory has taken {location}/{prefix}; this one copies \
              its remote segments to a new prefix. If the other copy is gone, delete the old prefix \
              once cloud_tier_foreign_segments is 0"
         );
@@ -175,8 +177,9 @@ impl CloudTier {
     }
 
     /// A name for a new object with the frames of a segment.
-    pub(super) fn new_object(&self, owner: u64, segment: u64) -> Lease {
-        self.leases.acquire(ObjectName { owner, segment, nonce: random_u64() })
+    pub(super) fn new_object(&self, owner: u64, segment: u64) -> Result<Lease, Failure> {
+        let nonce = self.owner.lock().count_object(self, owner)?;
+        Ok(self.leases.acquire(ObjectName { owner, segment, nonce }))
     }
 
     /// Verifies a merged segment and uploads its frames. Returns what its stub is made of.
@@ -188,13 +191,13 @@ impl CloudTier {
     ) -> Result<(Lease, Contents), Failure> {
         let bytes = Mapping::read(file, file.len()?)?;
         let contents = Contents::of_segment(&bytes).ok_or(Failure::Corrupt)?;
-        let lease = self.new_object(owner, contents.header.id);
+        let lease = self.new_object(owner, contents.header.id)?;
         let frames = Prefix(bytes, contents.object_len as usize);
         // The name is random, so only a retry of this request can have taken it.
         session.create(&lease.name.to_string(), Arc::new(frames))?;
         // A later owner would take the object for an orphan.
         if self.confirm(session, contents.header.log_id)? != owner {
-            return Err(Failure::Other("the prefix changed during an upload".into()));
+            return Err(Failure::PrefixChanged);
         }
         self.counters.uploaded_segments.fetch_add(1, Ordering::Relaxed);
         Ok((lease, contents))

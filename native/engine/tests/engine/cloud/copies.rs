@@ -123,6 +123,36 @@ fn a_copy_of_the_directory_that_is_flushed_costs_the_original_nothing() {
 }
 
 #[test]
+fn an_old_copy_deletes_nothing_of_an_original_that_is_stopped() {
+    let (node, mut model) = Node::with_remote(27, 60);
+    let original = node.open(TINY);
+    eventually("it has claimed", || cloud(&original).state == "ok");
+    let other = Node::of(node.io.snapshot(), node.bucket.new_client());
+    fill(&original, &mut model, 60..120, 0);
+    send_away(&original);
+    let prefix = cloud(&original).location;
+    original.close().expect("closed");
+    drop(original);
+    // Ends the requests that are in flight.
+    node.bucket.set_outage(true);
+    let objects = node.objects();
+
+    let copy = other.open(TINY);
+    eventually("the copy has claimed", || cloud(&copy).state == "ok");
+    assert_ne!(cloud(&copy).location, prefix);
+    flush(&copy);
+    eventually("the copy has deleted its own objects", || {
+        other.clock.set(other.clock.now_ms() + LONG_MS);
+        cloud(&copy).remote_segments == 0 && node.objects() == objects
+    });
+    node.bucket.set_outage(false);
+    let original = node.open(TINY);
+    eventually("the original has claimed", || cloud(&original).state == "ok");
+    assert_eq!(cloud(&original).location, prefix);
+    verify(&original, &model);
+}
+
+#[test]
 fn exports_and_archive_snapshots_read_remote_segments() {
     let (node, model) = Node::with_remote(26, 60);
     let engine = node.open(TINY);

@@ -103,6 +103,11 @@ impl Replica {
     }
 }
 
+/// The part of a location that is within the bucket.
+fn folder(location: &str) -> &str {
+    location.split_once('/').map_or("", |(_, prefix)| prefix)
+}
+
 fn simulate(seed: u64) {
     let mut rng = Rng(seed);
     let mut replicas = vec![Replica::open(SimIo::new(), SimulatedBucket::new(seed), Model::new())];
@@ -125,9 +130,15 @@ fn simulate(seed: u64) {
         }
         // The original notices the copy within the delete delay: no clock advances meanwhile.
         old.await_claim(|stats| is_claimed(stats) && stats.foreign_segments == 0);
-        let (prefix, copy) = (cloud(&old.engine).location, old.image(rng.below(1000)));
+        let prefix = cloud(&old.engine).location;
+        // No crash has made it take itself for a copy.
+        let is_own = |name: &String| name.starts_with(folder(&prefix));
+        assert!(old.node.objects().iter().all(is_own));
+        let copy = old.image(rng.below(1000));
         copy.await_claim(is_claimed);
-        old.await_claim(|stats| is_claimed(stats) && stats.location != prefix);
+        // The copy takes a new prefix if the original has uploaded meanwhile.
+        let has_moved = cloud(&copy.engine).location != prefix;
+        old.await_claim(|stats| is_claimed(stats) && (has_moved || stats.location != prefix));
         replicas.push(copy);
     }
     for replica in &replicas {
@@ -144,7 +155,7 @@ fn simulate(seed: u64) {
         eventually("orphans are collected", || {
             replica.node.clock.set(replica.node.clock.now_ms() + LONG_MS);
             let stats = cloud(&replica.engine);
-            let prefix = stats.location.split_once('/').map_or("", |(_, prefix)| prefix);
+            let prefix = folder(&stats.location);
             let own = replica.node.objects().into_iter().filter(|it| it.starts_with(prefix));
             own.count() as u64 == stats.remote_segments
         });
