@@ -17,6 +17,8 @@ use super::shared::Shared;
 use crate::objects::{ChunkHeader, End, Folder};
 use crate::{Error, Result};
 
+const RETRY_INTERVAL_MS: u64 = 1000;
+
 /// What the log says about the last archived frame.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Comparison {
@@ -49,13 +51,7 @@ fn is_recorded(lineage: &Lineage, chunk: &ChunkHeader) -> bool {
     lineage.uploads.iter().any(|it| it.writer == chunk.writer && chunk.to.frame <= it.end)
 }
 
-/// Records a chunk that is about to be sent after `previous`.
-pub(super) fn record(
-    engine: &Engine,
-    chunk: &ChunkHeader,
-    previous: Option<ChunkHeader>,
-) -> std::io::Result<()> {
-    let mut lineage = engine.lineage();
+fn add(lineage: &mut Lineage, chunk: &ChunkHeader, previous: Option<ChunkHeader>) {
     let uploads = &mut lineage.uploads;
     uploads.retain(|upload| upload.writer != chunk.writer);
     if uploads.len() >= Lineage::MAX_UPLOADS {
@@ -64,7 +60,38 @@ pub(super) fn record(
         uploads.remove(usize::from(is_needed));
     }
     uploads.push(Upload { writer: chunk.writer, end: chunk.to.frame });
-    engine.save_lineage(lineage)
+}
+
+/// A failure stops nothing: when a disk fails, the archive may soon be all that is left.
+fn save(shared: &Shared, engine: &Engine, lineage: Lineage) {
+    let saved = engine.save_lineage(lineage);
+    let failed_at_ms = saved.is_err().then(|| shared.steady_ms());
+    let earlier = std::mem::replace(&mut shared.state.lock().lineage_failed_ms, failed_at_ms);
+    if let (Err(error), None, false) = (saved, earlier, engine.is_closed()) {
+        log::warn!("archive: cannot write the file {TIMELINE_FILE}: {error}");
+    }
+}
+
+/// Saves the lineage again if that has failed, or the next start would not know its own chunks.
+pub(super) fn retry_saving(shared: &Shared) {
+    let failed_at_ms = shared.state.lock().lineage_failed_ms;
+    if failed_at_ms.is_some_and(|at| shared.steady_ms() >= at + RETRY_INTERVAL_MS)
+        && let Ok(engine) = shared.engine()
+    {
+        save(shared, &engine, engine.lineage());
+    }
+}
+
+/// Records a chunk that is about to be sent after `previous`.
+pub(super) fn record(
+    shared: &Shared,
+    engine: &Engine,
+    chunk: &ChunkHeader,
+    previous: Option<ChunkHeader>,
+) {
+    let mut lineage = engine.lineage();
+    add(&mut lineage, chunk, previous);
+    save(shared, engine, lineage);
 }
 
 /// Checks the end of an archive. False if that cannot be done yet, because this node lags; a leader
@@ -74,33 +101,35 @@ pub(super) fn record(
 /// [`Error::Foreign`] if it is another store's, or the disk or the bucket fails.
 pub(super) fn check(shared: &Shared, folder: &Folder, end: &End, is_overdue: bool) -> Result<bool> {
     let (engine, is_cluster) = (shared.engine_of(folder)?, shared.settings.node.is_some());
-    let (comparison, lineage) = (compare(&engine, end)?, engine.lineage());
-    if comparison == Comparison::Ahead && is_cluster && (!is_overdue || engine.follows()) {
-        return Ok(false);
-    }
+    let (comparison, mut lineage) = (compare(&engine, end)?, engine.lineage());
     let diverged = || diverged(is_cluster, end.position.frame - 1);
-    if !is_cluster && end.chunk.is_some_and(|chunk| !is_recorded(&lineage, &chunk)) {
-        return Err(diverged());
+    if let Some(chunk) = end.chunk.filter(|chunk| !is_cluster && !is_recorded(&lineage, chunk)) {
+        // Its record may have been lost to a failing disk. Frames name their opening of the store,
+        // so a copy has no frame of the original's writer other than those that it inherited.
+        let is_known = lineage.uploads.iter().any(|upload| upload.writer == chunk.writer);
+        if !is_known || comparison != Comparison::Equal {
+            return Err(diverged());
+        }
+        add(&mut lineage, &chunk, None);
+        save(shared, &engine, lineage.clone());
     }
-    let is_contradicted = matches!(comparison, Comparison::Different | Comparison::Ahead);
+    let is_ahead = comparison == Comparison::Ahead;
+    let may_lag = is_cluster && (!is_overdue || engine.follows());
+    let is_contradicted = comparison == Comparison::Different || is_ahead && !may_lag;
     if !is_contradicted && lineage.diverged_from == 0 {
-        return Ok(true);
+        return Ok(!is_ahead);
     }
     // A store that replaces this one meanwhile has not been compared.
     let compared = Arc::downgrade(&engine);
     drop(engine);
     let archive = folder.intact_epoch(1)?.map_or(u64::MAX, |epoch| epoch.writer_id());
     let was_contradicted = lineage.diverged_from == archive;
-    let is_foreign = is_contradicted || was_contradicted && comparison == Comparison::Unknown;
-    if is_foreign != was_contradicted
-        && let Some(engine) = compared.upgrade()
-    {
+    let is_foreign = is_contradicted || was_contradicted && comparison != Comparison::Equal;
+    if let Some(engine) = compared.upgrade().filter(|_| is_foreign != was_contradicted) {
         let diverged_from = if is_foreign { archive } else { 0 };
-        if let Err(error) = engine.save_lineage(Lineage { diverged_from, ..lineage }) {
-            log::warn!("archive: cannot record whether this store has diverged: {error}");
-        }
+        save(shared, &engine, Lineage { diverged_from, ..lineage });
     }
-    if is_foreign { Err(diverged()) } else { Ok(true) }
+    if is_foreign { Err(diverged()) } else { Ok(!is_ahead) }
 }
 
 /// The error for a store that is a copy of the archived one, and has gone its own way.

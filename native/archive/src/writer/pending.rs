@@ -47,7 +47,11 @@ impl Session {
                 self.next_chunk(shared, claim, buffer)
             }
             Some(end) if end.position.frame < self.first_replayable => {
-                self.gap(shared, claim, Some("the server has run without this archive".into()))
+                let reason = match end.chunk {
+                    Some(_) => "the server has run without this archive",
+                    None => "the last chunk is missing",
+                };
+                self.gap(shared, claim, Some(reason.into()))
             }
             Some(end) if self.is_chunk_due(shared, &end)? => self.cut(shared, claim, &end, buffer),
             Some(_) => Ok(None),
@@ -122,7 +126,7 @@ impl Session {
     /// Makes a chunk that begins a run at the end of the log. Nothing in that run can be restored
     /// before it has a snapshot.
     fn gap(
-        &mut self,
+        &self,
         shared: &Shared,
         claim: &Claim,
         gap_reason: Option<String>,
@@ -146,7 +150,7 @@ impl Session {
 
     /// Encodes a chunk, and has a single server recognize it from now on.
     fn finish(
-        &mut self,
+        &self,
         shared: &Shared,
         claim: &Claim,
         mut header: ChunkHeader,
@@ -155,13 +159,8 @@ impl Session {
         (header.spaces, header.writer) = (shared.settings.spaces, claim.epoch.writer_id());
         let object = Arc::new(header.encode(bytes)?);
         if shared.settings.node.is_none() {
-            let (engine, previous) = (shared.engine_of(&self.folder)?, self.end);
-            let saved = lineage::record(&engine, &header, previous.and_then(|end| end.chunk));
-            // The chunk is sent anyway: when a disk fails, the archive may soon be all that is left.
-            let was_unsaved = std::mem::replace(&mut self.is_lineage_unsaved, saved.is_err());
-            if let (Err(error), false) = (saved, was_unsaved) {
-                log::warn!("archive: cannot record what is being uploaded: {error}");
-            }
+            let previous = self.end.and_then(|end| end.chunk);
+            lineage::record(shared, &*shared.engine_of(&self.folder)?, &header, previous);
         }
         let flushes = frames(bytes).filter_map(|frame| {
             let (kind, timeline) = (frame.flush()?, self.folder.timeline);

@@ -90,6 +90,8 @@ pub(super) struct State {
     /// Since when committed frames have been waiting, in Unix milliseconds.
     pub behind_since_ms: Option<u64>,
     pub gaps: u64,
+    /// When saving the lineage last failed, if it is still unsaved.
+    pub lineage_failed_ms: Option<u64>,
     /// The last errors of the uploader and of the snapshotter.
     pub errors: [Option<String>; 2],
     /// Callers that wait in [`super::Archiver::flush`].

@@ -32,13 +32,12 @@ pub(super) struct Session {
     is_end_damaged: bool,
     /// Since when `end` has been ahead of this node's log, so that they could not be compared.
     unchecked_since_ms: Option<u64>,
-    /// Earlier frames were written without this archive, so they must not be uploaded.
+    /// Earlier frames must not be uploaded, as those that were written without this archive.
     pub first_replayable: u64,
     /// Whether to leave a gap if the next frames are gone. Another node may still have them.
     pub may_skip: bool,
     pub watch: Watch,
     pending: Option<Pending>,
-    pub is_lineage_unsaved: bool,
     confirmed_ms: Option<u64>,
     pub cut_ms: Option<u64>,
 }
@@ -74,6 +73,7 @@ impl Uploader {
     /// Does what is due, which may block. Returns whether more can be done at once.
     pub fn step(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
+        lineage::retry_saving(&shared);
         // Also starts the clock of the lag.
         let Status { phase, is_refusing_writes, .. } = shared.status();
         if !std::mem::replace(&mut self.was_refusing, is_refusing_writes) && is_refusing_writes {
@@ -171,7 +171,6 @@ impl Uploader {
             may_skip: node.is_none(),
             watch: Watch::default(),
             pending: None,
-            is_lineage_unsaved: false,
             confirmed_ms: None,
             cut_ms: None,
         };
@@ -214,11 +213,17 @@ impl Session {
     fn find_end(&mut self, shared: &Shared) -> Result<()> {
         let snapshot = self.folder.snapshots()?.pop();
         match self.read_end(snapshot)? {
-            Some(end) => self.adopt(shared, end)?,
+            Some(end) => {
+                self.adopt(shared, end)?;
+                if end.chunk.is_none() && shared.settings.node.is_none() {
+                    // Only a snapshot is left, which may be a copy's, so it is not continued.
+                    self.first_replayable = shared.engine_of(&self.folder)?.committed().frame;
+                }
+            }
             None => {
                 self.end = None;
                 if self.is_end_damaged {
-                    self.check_intact_part(shared)?;
+                    self.check_intact_part(shared, snapshot)?;
                 }
             }
         }
@@ -245,7 +250,11 @@ impl Session {
     }
 
     /// Keeps a copy of the store from taking over just because the last chunk is damaged.
-    fn check_intact_part(&self, shared: &Shared) -> Result<()> {
+    fn check_intact_part(&self, shared: &Shared, snapshot: Option<SnapshotId>) -> Result<()> {
+        if let Some(SnapshotId { frame, .. }) = snapshot {
+            let end = End::at(LogPosition { frame, address: 0 }, 0);
+            lineage::check(shared, &self.folder, &end, false)?;
+        }
         let firsts = self.folder.chunks_between(0, u64::MAX)?;
         let last: Vec<u64> = firsts.into_iter().rev().take(OVERLAP).collect();
         let Some(chunk) = self.folder.last_intact_chunk(&last)? else { return Ok(()) };

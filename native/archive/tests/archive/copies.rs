@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use ferric_archive::Phase;
 use ferric_archive::restore::{Target, histories};
-use ferric_bucket::Faults;
+use ferric_bucket::{Bucket, Faults};
 use ferric_engine::history::Lineage;
+use ferric_engine::io::sim::Fault;
 
 use crate::world::{RETENTION_MS, World, archived};
 
@@ -220,4 +221,60 @@ fn a_copy_of_a_cluster_stays_stopped_after_compaction() {
     copy.run(100);
     assert_eq!(phases(&copy), [Phase::Stopped; 3]);
     assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+}
+
+#[test]
+fn a_copy_of_a_cluster_that_is_behind_disturbs_the_original_only_once() {
+    let mut world = archived(World::cluster(1));
+    (0..4).for_each(|key| world.write(0, key, Some((1, 10))));
+    world.run_until_archived(0);
+    let mut copy = World::without_servers(1);
+    copy.bucket = Arc::clone(&world.bucket);
+    let mut copy = copy.into_cluster();
+    copy.run(70);
+    let epochs = || world.bucket.names().iter().filter(|name| name.contains("/epochs/")).count();
+    let before = epochs();
+    copy.run(300);
+    assert_eq!((copy.servers[0].archiver.status().phase, epochs()), (Phase::Stopped, before));
+}
+
+#[test]
+fn a_copy_does_not_continue_a_snapshot_whose_chunks_are_missing() {
+    let mut world = archived(World::single(1));
+    world.add_copy(0);
+    world.restart(0);
+    world.servers[1].is_interrupted = true;
+    (0..2).for_each(|at| world.write(at, 1, Some((at as u8, 10))));
+    world.run(16);
+    let chunks = world.bucket.names().into_iter().filter(|name| name.contains("/log/"));
+    chunks.for_each(|name| world.bucket.delete(&name).expect("deleted"));
+    (world.servers[0].is_interrupted, world.servers[1].is_interrupted) = (true, false);
+    world.write(1, 2, Some((2, 10)));
+    world.run(3);
+    assert_eq!(world.restore(Target::Latest), Ok(world.state(1)));
+}
+
+/// Uploads a write while `TIMELINE` cannot be written.
+fn upload_unrecorded(world: &mut World) {
+    world.write(0, 1, Some((2, 10)));
+    let io = world.servers[0].io.clone();
+    io.fail_from(io.calls(), Fault::Eio);
+    world.run_until_archived(0);
+    assert!(io.faults_fired() > 0);
+    io.fail_from(u64::MAX, Fault::Eio);
+}
+
+#[test]
+fn a_server_knows_a_chunk_that_it_could_not_record() {
+    for has_time_to_retry in [false, true] {
+        let mut world = archived(World::single(1));
+        upload_unrecorded(&mut world);
+        if has_time_to_retry {
+            world.run(1);
+            overflow(&mut world, 0);
+        }
+        world.restart(0);
+        world.run_until_archived(0);
+        assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+    }
 }

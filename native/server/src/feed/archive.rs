@@ -90,8 +90,8 @@ pub(super) fn frames(
     // A copy of a store has its original's timeline, in which the archive has other changes. So
     // only frames that the archiver has found to be this store's are read.
     match server.archive_status().map(|status| (status.phase, status.frame)) {
-        Some((Phase::Starting | Phase::Archiving, last)) if frame > last => return Err(UNCHECKED),
-        None | Some((Phase::Stopped, _)) => return Ok(None),
+        None | Some((Phase::Stopped | Phase::Waiting, _)) => return Ok(None),
+        Some((_, last)) if frame > last => return Err(UNCHECKED),
         Some(_) => {}
     }
     let (fetcher, timeline) = (&server.feed().archive, server.engine().timeline());
