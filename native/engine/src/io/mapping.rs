@@ -4,6 +4,7 @@ use std::fmt;
 use std::fs::File as StdFile;
 use std::io::{Error, ErrorKind, Result};
 use std::ops::Deref;
+use std::os::unix::fs::{FileExt, MetadataExt};
 
 use memmap2::{Mmap, MmapOptions};
 
@@ -56,7 +57,8 @@ impl Mapping {
     /// # Errors
     /// `UnexpectedEof` when the file is shorter: a page past the end of a file cannot be touched.
     pub(super) fn of_file(file: &StdFile, len: u64) -> Result<Self> {
-        if file.metadata()?.len() < len {
+        let metadata = file.metadata()?;
+        if metadata.len() < len {
             return Err(Error::new(ErrorKind::UnexpectedEof, "mapping past the end of the file"));
         }
         if len == 0 {
@@ -64,6 +66,11 @@ impl Mapping {
         }
         let len = usize::try_from(len)
             .map_err(|_| Error::new(ErrorKind::InvalidInput, "mapping exceeds address space"))?;
+        if metadata.blocks() * 512 < metadata.len() && Os::fills_mapped_holes(file) {
+            let mut bytes = vec![0; len].into_boxed_slice();
+            file.read_exact_at(&mut bytes, 0)?;
+            return Ok(Self::from_heap(bytes));
+        }
         let mut options = MmapOptions::new();
         options.len(len).populate();
         // SAFETY: a map of a file is sound while nobody changes the bytes read through it and
@@ -165,6 +172,20 @@ mod tests {
         assert_eq!(Unreadable::of(&error).map(|found| found.offset), Some(bad));
         assert!(error.to_string().contains(&bad.to_string()), "{error}");
         assert!(Mapping::read(&*file, bad).unwrap().iter().all(|byte| *byte == 7));
+    }
+
+    /// If it did, it would end the process on a full one.
+    #[test]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
+    fn mapping_a_hole_takes_no_space_on_a_tmpfs() {
+        let path = format!("/dev/shm/ferric-mapping-{}", std::process::id());
+        let file = StdFile::create_new(&path).unwrap();
+        std::fs::remove_file(path).unwrap();
+        file.write_all_at(b"end", PIECE as u64).unwrap();
+        let blocks = file.metadata().unwrap().blocks();
+        let mapping = Mapping::of_file(&file, PIECE as u64 + 3).unwrap();
+        assert!(mapping[..PIECE].iter().all(|byte| *byte == 0) && mapping.ends_with(b"end"));
+        assert_eq!(file.metadata().unwrap().blocks(), blocks);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{Error, ErrorKind, Result};
+use std::mem::MaybeUninit;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
@@ -16,6 +17,7 @@ use crate::io::{Io, Volume};
 /// Values of `f_type` in statfs(2).
 const BTRFS: u32 = 0x9123_683e;
 const BCACHEFS: u32 = 0xca45_1a4e;
+const TMPFS: u32 = 0x0102_1994;
 const ZFS: u32 = 0x2fc1_2fc1;
 
 pub(crate) struct Linux;
@@ -66,6 +68,16 @@ impl Platform for Linux {
             copy_on_write: [BTRFS, BCACHEFS, ZFS].contains(&kind),
             preallocates: kind != ZFS,
         }
+    }
+
+    fn fills_mapped_holes(file: &File) -> bool {
+        let mut stat = MaybeUninit::<libc::statfs>::uninit();
+        // SAFETY: `stat` has space for one statfs, and is read only if the call has filled it. The
+        // descriptor is open while `file` is borrowed.
+        let stat = unsafe {
+            (libc::fstatfs(file.as_raw_fd(), stat.as_mut_ptr()) == 0).then(|| stat.assume_init())
+        };
+        stat.is_some_and(|stat| stat.f_type as u32 == TMPFS)
     }
 
     fn populate(_mapping: &[u8]) {}

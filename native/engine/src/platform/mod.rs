@@ -47,6 +47,9 @@ pub(crate) trait Platform {
     /// Interprets the result of statfs(2).
     fn volume(stat: &libc::statfs) -> Volume;
 
+    /// Whether reading a hole through a mapping takes space, and raises SIGBUS if there is none.
+    fn fills_mapped_holes(file: &File) -> bool;
+
     /// Completes `MmapOptions::populate`, so that reading the mapping causes no page fault.
     fn populate(mapping: &[u8]);
 

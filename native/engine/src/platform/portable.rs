@@ -75,6 +75,10 @@ impl Platform for Portable {
     }
 
     /// macOS has no `MAP_POPULATE`.
+    fn fills_mapped_holes(_file: &File) -> bool {
+        false
+    }
+
     fn populate(mapping: &[u8]) {
         for byte in mapping.iter().step_by(MIN_PAGE_SIZE) {
             std::hint::black_box(*byte);
