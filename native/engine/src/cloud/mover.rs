@@ -343,6 +343,9 @@ impl Mover<'_> {
                 hints.remove(&number);
             }
             drop(hints);
+            if RemoteFile::of(&*new).is_some() {
+                core.snapshots.follow_to_tier(&files.path_of(number), &new);
+            }
             files.sync_dir(&files.dir).inspect_err(|_| {
                 // A crash may bring the old file back, so its object stays until the next start.
                 let old = RemoteFile::of(&*segment.file).and_then(RemoteFile::lease);

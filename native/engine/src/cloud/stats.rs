@@ -17,7 +17,7 @@ pub struct CloudStats {
     pub state: &'static str,
     /// The cause of `unavailable` or `failing`.
     pub error: Option<String>,
-    /// The bucket, and the prefix in it once that is claimed.
+    /// The bucket, and the prefix in it that is claimed, or else that of a remote segment.
     pub location: String,
     /// 0 if there is none.
     pub local_limit: u64,
@@ -105,12 +105,13 @@ impl Cloud {
         let segments = core.log.segments.with_files();
         let remote = || segments.iter().filter_map(|(_, file)| RemoteFile::of(&**file));
         let is_foreign = |remote: &&RemoteFile| id != 0 && remote.header.object.owner != id;
+        let first_owner = || remote().next().map(|remote| remote.header.object.owner);
         Some(CloudStats {
             state,
             error,
-            location: match id {
-                0 => tier.location.clone(),
-                id => format!("{}/{}", tier.location, prefix(id)),
+            location: match Some(id).filter(|id| *id != 0).or_else(first_owner) {
+                None => tier.location.clone(),
+                Some(id) => format!("{}/{}", tier.location, prefix(id)),
             },
             local_limit: tier.local_limit().unwrap_or(0),
             local_bytes: self.placement(core, budget).local + self.cache.bytes(),

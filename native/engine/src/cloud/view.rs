@@ -37,6 +37,13 @@ fn copy_of(error: &Error) -> Error {
     }
 }
 
+/// Unlike a local file with unreadable blocks, a lost object cannot be copied at all.
+fn with_remedy(error: Error) -> Error {
+    let Some(Unreadable { offset, source }) = Unreadable::of(&error) else { return error };
+    let text = format!("{source}; restore it, or delete the keys that FERRICSTORE.DAMAGED lists");
+    Unreadable { offset: *offset, source: Error::other(text) }.into()
+}
+
 /// The remote segment `file` with the length that it had as a local file.
 pub(crate) fn whole_file(file: Arc<dyn File>) -> Arc<dyn File> {
     Arc::new(WholeFile { file, downloaded: Downloaded::default(), failure: OnceLock::new() })
@@ -57,6 +64,7 @@ impl WholeFile {
         }
         downloaded.truncate(KEPT_OBJECTS - 1);
         let bytes = remote.download(0..remote.object_len(), Instant::now(), &|| false);
+        let bytes = bytes.map_err(with_remedy);
         let bytes = Arc::new(bytes.map_err(|error| copy_of(self.failure.get_or_init(|| error)))?);
         downloaded.push_front((name, Arc::clone(&bytes)));
         Ok(bytes)

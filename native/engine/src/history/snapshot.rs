@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 use std::io::{Error, ErrorKind, Result};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -42,6 +42,15 @@ impl Snapshots {
 
     fn forget_released(&self) {
         self.0.lock().retain(|(_, slot)| slot.strong_count() > 0);
+    }
+
+    /// Has snapshots read a segment from the cloud tier, so that its local file is freed.
+    pub(crate) fn follow_to_tier(&self, path: &Path, remote: &Arc<dyn File>) {
+        let held = self.0.lock();
+        let slots = held.iter().filter(|(it, _)| it == path).filter_map(|(_, slot)| slot.upgrade());
+        for slot in slots {
+            slot.lock().iter_mut().for_each(|file| *file = whole_file(Arc::clone(remote)));
+        }
     }
 
     /// Closes the files that are no longer part of the store. False if there are none.

@@ -1,5 +1,6 @@
 //! Backups, snapshots, tools, and copies of the data directory.
 
+use ferric_engine::history::Snapshot;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{BackupDone, BackupSummary, ReadOnlyStore, Verifier, tools};
 
@@ -13,6 +14,24 @@ fn backup(start: impl FnOnce(BackupDone)) -> Result<BackupSummary, String> {
 
 fn open_plain(node: &Node, dir: &str) -> Arc<Engine> {
     Engine::open(Options { dir: dir.into(), cloud: None, ..node.options(0) }).expect("open")
+}
+
+/// Writes a snapshot to a disk without a tier.
+fn open_snapshot(snapshot: &Snapshot) -> Arc<Engine> {
+    let other = Node::new(0);
+    let write_file = |name: &str, bytes: &[u8]| {
+        let path = Path::new("/store").join(name);
+        let file = other.io.open(&path, OpenMode::Create);
+        file.expect("created").write_all_at(bytes, 0).expect("written");
+    };
+    other.io.create_dir(Path::new("/store")).expect("created");
+    for file in &snapshot.files {
+        let mut bytes = vec![0; file.verify().expect("intact") as usize];
+        file.read(&mut bytes, 0).expect("read");
+        write_file(file.name(), &bytes);
+    }
+    write_file("STORE", &snapshot.manifest);
+    open_plain(&other, "/store")
 }
 
 #[test]
@@ -153,6 +172,39 @@ fn an_old_copy_deletes_nothing_of_an_original_that_is_stopped() {
 }
 
 #[test]
+fn the_prefix_is_reported_before_the_bucket_has_answered() {
+    let (node, _) = Node::with_remote(28, 20);
+    node.bucket.set_outage(true);
+    let location = cloud(&node.open(TINY)).location;
+    let (_, prefix) = location.split_once('/').expect("a prefix");
+    assert!(node.objects()[0].starts_with(prefix));
+}
+
+#[test]
+fn a_backup_that_lacks_an_object_names_the_way_out() {
+    let (node, _) = Node::with_remote(29, 60);
+    node.objects().iter().for_each(|name| node.bucket.delete(name).expect("deleted"));
+    let engine = node.open(TINY);
+    let error = backup(|done| engine.backup(Path::new("/backup"), Vec::new(), done));
+    assert!(error.as_ref().is_err_and(|it| it.contains("FERRICSTORE.DAMAGED")), "{error:?}");
+}
+
+#[test]
+fn an_archive_snapshot_lets_go_of_the_segments_that_leave() {
+    let (node, model) = Node::with_remote(25, 60);
+    let options = node.options(0);
+    let tier = options.cloud.clone().expect("a tier");
+    let engine = Engine::open(options).expect("open");
+    eventually("all is back", || cloud(&engine).remote_segments == 0);
+    let snapshot = engine.snapshot().expect("a snapshot");
+    tier.set_local_limit(TINY);
+    send_away(&engine);
+    let before = node.bucket.stats().bytes_downloaded;
+    verify(&open_snapshot(&snapshot), &model);
+    assert!(node.bucket.stats().bytes_downloaded > before + 10_000);
+}
+
+#[test]
 fn exports_and_archive_snapshots_read_remote_segments() {
     let (node, model) = Node::with_remote(26, 60);
     let engine = node.open(TINY);
@@ -166,18 +218,5 @@ fn exports_and_archive_snapshots_read_remote_segments() {
     });
     assert!(visited.is_ok() && found == model);
 
-    let (snapshot, other) = (engine.snapshot().expect("a snapshot"), Node::new(0));
-    let write_file = |name: &str, bytes: &[u8]| {
-        let path = Path::new("/store").join(name);
-        let file = other.io.open(&path, OpenMode::Create);
-        file.expect("created").write_all_at(bytes, 0).expect("written");
-    };
-    other.io.create_dir(Path::new("/store")).expect("created");
-    for file in &snapshot.files {
-        let mut bytes = vec![0; file.verify().expect("intact") as usize];
-        file.read(&mut bytes, 0).expect("read");
-        write_file(file.name(), &bytes);
-    }
-    write_file("STORE", &snapshot.manifest);
-    verify(&Engine::open(Options { cloud: None, ..other.options(0) }).expect("open"), &model);
+    verify(&open_snapshot(&engine.snapshot().expect("a snapshot")), &model);
 }
