@@ -49,7 +49,7 @@ pub(crate) struct ChunkHeader {
 }
 
 /// A hash of the frames in `bytes` that is the same on every replica.
-fn digest(bytes: &[u8]) -> u64 {
+pub(crate) fn digest(bytes: &[u8]) -> u64 {
     frames(bytes).fold(0, |sum, frame| sum.rotate_left(5).wrapping_add(frame.fingerprint()))
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ferric_bucket::Bucket;
 use ferric_engine::history::Timeline;
 
-pub(crate) use chunk::{Chunk, ChunkHeader, frame_time_ms};
+pub(crate) use chunk::{Chunk, ChunkHeader, digest, frame_time_ms};
 pub(crate) use codec::compress;
 use codec::{Decoder, Encoder};
 pub(crate) use epoch::Epoch;

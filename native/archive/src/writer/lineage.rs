@@ -2,8 +2,8 @@
 //!
 //! The log alone cannot tell. Compaction may have removed the frames in question, and copies can
 //! write equal frames after different ones. So a single server records each chunk before it sends
-//! it, and continues only a chunk that it has recorded. A copy inherits the records of chunks whose
-//! frames it has too, and no later ones.
+//! it, and continues only a chunk that it has recorded, or that its log leads to from one. A copy
+//! inherits the records of chunks whose frames it has too, and no later ones.
 //!
 //! A cluster's nodes cannot diverge one by one, and continue each other's chunks. They rely on the
 //! log, and remember when it has contradicted the archive.
@@ -14,7 +14,7 @@ use ferric_engine::Engine;
 use ferric_engine::history::{Lineage, LogError, LogPosition, TIMELINE_FILE, Upload, frames};
 
 use super::shared::Shared;
-use crate::objects::{ChunkHeader, End, Folder};
+use crate::objects::{ChunkHeader, End, Folder, digest};
 use crate::{Error, Result};
 
 const RETRY_INTERVAL_MS: u64 = 1000;
@@ -51,17 +51,6 @@ fn is_recorded(lineage: &Lineage, chunk: &ChunkHeader) -> bool {
     lineage.uploads.iter().any(|it| it.writer == chunk.writer && chunk.to.frame <= it.end)
 }
 
-fn add(lineage: &mut Lineage, chunk: &ChunkHeader, previous: Option<ChunkHeader>) {
-    let uploads = &mut lineage.uploads;
-    uploads.retain(|upload| upload.writer != chunk.writer);
-    if uploads.len() >= Lineage::MAX_UPLOADS {
-        // The archive may still end with `previous`, however many writers have failed since.
-        let is_needed = previous.is_some_and(|it| it.writer == uploads[0].writer);
-        uploads.remove(usize::from(is_needed));
-    }
-    uploads.push(Upload { writer: chunk.writer, end: chunk.to.frame });
-}
-
 /// A failure stops nothing: when a disk fails, the archive may soon be all that is left.
 fn save(shared: &Shared, engine: &Engine, lineage: Lineage) {
     let saved = engine.save_lineage(lineage);
@@ -90,8 +79,49 @@ pub(super) fn record(
     previous: Option<ChunkHeader>,
 ) {
     let mut lineage = engine.lineage();
-    add(&mut lineage, chunk, previous);
+    let uploads = &mut lineage.uploads;
+    uploads.retain(|upload| upload.writer != chunk.writer);
+    if uploads.len() >= Lineage::MAX_UPLOADS {
+        // The archive may still end with `previous`, however many writers have failed since.
+        let is_needed = previous.is_some_and(|it| it.writer == uploads[0].writer);
+        uploads.remove(usize::from(is_needed));
+    }
+    uploads.push(Upload { writer: chunk.writer, end: chunk.to.frame });
     save(shared, engine, lineage);
+}
+
+/// Whether the log has exactly the frames of a chunk.
+fn has_frames(engine: &Engine, chunk: &ChunkHeader) -> Result<bool> {
+    let mut bytes = Vec::new();
+    match engine.read_log(chunk.from, chunk.len as usize, &mut bytes) {
+        Ok(to) => Ok(to.frame == chunk.to.frame && digest(&bytes) == chunk.digest),
+        Err(LogError::Io(error)) => Err(error.into()),
+        Err(LogError::Compacted | LogError::Invalid(_)) => Ok(false),
+    }
+}
+
+/// Whether a single server has recorded a chunk, or has all frames since one that it has recorded.
+/// A copy that nobody has written to may have uploaded those, or a failing disk lost their record.
+fn recognize(shared: &Shared, folder: &Folder, last: ChunkHeader) -> Result<bool> {
+    let lineage = shared.engine_of(folder)?.lineage();
+    if is_recorded(&lineage, &last) {
+        return Ok(true);
+    }
+    let mut chunk = last;
+    while !is_recorded(&lineage, &chunk) {
+        if !has_frames(&*shared.engine_of(folder)?, &chunk)? {
+            return Ok(false);
+        } else if chunk.from.frame == 1 {
+            break;
+        }
+        let before = folder.chunks_before(chunk.from.frame - 1, 1)?;
+        match folder.last_intact_chunk(&before)? {
+            Some(previous) if previous.to.frame == chunk.from.frame => chunk = previous,
+            _ => return Ok(false),
+        }
+    }
+    record(shared, &*shared.engine_of(folder)?, &last, None);
+    Ok(true)
 }
 
 /// Checks the end of an archive. False if that cannot be done yet, because this node lags; a leader
@@ -100,19 +130,15 @@ pub(super) fn record(
 /// # Errors
 /// [`Error::Foreign`] if it is another store's, or the disk or the bucket fails.
 pub(super) fn check(shared: &Shared, folder: &Folder, end: &End, is_overdue: bool) -> Result<bool> {
-    let (engine, is_cluster) = (shared.engine_of(folder)?, shared.settings.node.is_some());
-    let (comparison, mut lineage) = (compare(&engine, end)?, engine.lineage());
+    let is_cluster = shared.settings.node.is_some();
     let diverged = || diverged(is_cluster, end.position.frame - 1);
-    if let Some(chunk) = end.chunk.filter(|chunk| !is_cluster && !is_recorded(&lineage, chunk)) {
-        // Its record may have been lost to a failing disk. Frames name their opening of the store,
-        // so a copy has no frame of the original's writer other than those that it inherited.
-        let is_known = lineage.uploads.iter().any(|upload| upload.writer == chunk.writer);
-        if !is_known || comparison != Comparison::Equal {
-            return Err(diverged());
-        }
-        add(&mut lineage, &chunk, None);
-        save(shared, &engine, lineage.clone());
+    if let Some(chunk) = end.chunk.filter(|_| !is_cluster)
+        && !recognize(shared, folder, chunk)?
+    {
+        return Err(diverged());
     }
+    let engine = shared.engine_of(folder)?;
+    let (comparison, lineage) = (compare(&engine, end)?, engine.lineage());
     let is_ahead = comparison == Comparison::Ahead;
     let may_lag = is_cluster && (!is_overdue || engine.follows());
     let is_contradicted = comparison == Comparison::Different || is_ahead && !may_lag;

@@ -48,7 +48,7 @@ impl Session {
             }
             Some(end) if end.position.frame < self.first_replayable => {
                 let reason = match end.chunk {
-                    Some(_) => "the server has run without this archive",
+                    Some(_) => "the server has run without this archive, or it has lost them",
                     None => "the last chunk is missing",
                 };
                 self.gap(shared, claim, Some(reason.into()))

@@ -343,6 +343,15 @@ impl Session {
         }
         let Some(Pending { header, object, flushes, .. }) = &self.pending else { return Ok(false) };
         let (header, now_ms) = (*header, shared.steady_ms());
+        if let Some(previous) = self.end.and_then(|end| end.chunk) {
+            // A bucket that has been rolled back or emptied would get a hole.
+            let name = self.folder.chunk_name(previous.from.frame);
+            if !self.folder.exists(&name)? {
+                log::error!("archive: object {name} is gone; resuming from what the archive has");
+                self.claim = None;
+                return Err(Error::Superseded);
+            }
+        }
         // A name that retention has deleted can be created again, so success proves nothing alone.
         let is_due = self.confirmed_ms.is_none_or(|at| now_ms >= at + CONFIRM_INTERVAL_MS);
         // After a damaged chunk, a copy of this store would choose another name.

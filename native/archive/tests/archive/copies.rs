@@ -278,3 +278,17 @@ fn a_server_knows_a_chunk_that_it_could_not_record() {
         assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
     }
 }
+
+#[test]
+fn a_copy_that_only_uploads_the_backlog_does_not_stop_the_original() {
+    let mut world = archived(World::single(1));
+    (0..3).for_each(|key| world.write(0, key, Some((2, 30_000))));
+    world.add_copy(0);
+    world.work(1);
+    assert_eq!(world.servers[1].archiver.status().lag_bytes, 0);
+    world.servers.pop();
+    world.write(0, 5, Some((3, 10)));
+    world.restart(0);
+    world.run_until_archived(0);
+    assert_eq!((world.windows(), world.restore(Target::Latest)), (vec![1], Ok(world.state(0))));
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ferric_archive::Phase;
 use ferric_archive::restore::{Target, histories, verify};
+use ferric_bucket::Bucket;
 use ferric_engine::Clock;
 use ferric_engine::io::sim::SimIo;
 
@@ -125,4 +126,24 @@ fn what_expires_during_a_verification_is_not_damage() {
     };
     assert_eq!(verify(&archive, None, &mut progress).expect("verified").problems, [""; 0]);
     assert!(!world.bucket.names().contains(&part));
+}
+
+#[test]
+fn an_archive_that_loses_its_newest_objects_gets_no_hole() {
+    for new in [World::single, World::cluster] {
+        for is_emptied in [false, true] {
+            let mut world = archived(new(1));
+            let kept = if is_emptied { Vec::new() } else { world.bucket.names() };
+            for key in 1..3 {
+                world.write(0, key, Some((2, 10)));
+                world.run(1);
+            }
+            let lost = world.bucket.names().into_iter().filter(|name| !kept.contains(name));
+            lost.for_each(|name| world.bucket.delete(&name).expect("deleted"));
+            world.write(0, 3, Some((2, 10)));
+            world.run(3);
+            assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+            world.check(u64::midpoint);
+        }
+    }
 }
