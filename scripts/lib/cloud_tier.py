@@ -92,6 +92,8 @@ class Server:
         settings = {
             "data_dir": args.data_dir,
             "bind": "127.0.0.1",
+            # Or epmd would stay in the control group after the server has ended.
+            "distribution": "off",
             "port": self.port,
             "health_port": args.health_port,
             "cloud_tier": "s3://test/store",
