@@ -41,7 +41,7 @@ pub(crate) struct Checkpointer {
 pub(crate) struct Taken {
     /// The log is replayed from here on.
     pub begin: u64,
-    /// Records up to this sequence number are in it or in the log behind `begin`.
+    /// While the log has this sequence number, no record lies behind `begin`. 0 if some do.
     pub sequence: u64,
     /// Length of its file.
     pub bytes: u64,
@@ -132,6 +132,7 @@ impl Checkpointer {
     fn write(&self, id: u64, removed: &[u64]) -> Result<(Taken, SegmentsFile), String> {
         let failed = |error: std::io::Error| format!("writing checkpoint {id}: {error}");
         let core = &*self.core;
+        let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
         let (mark, used_s) = (core.log.mark(), core.time.now_s());
         // With a lock held that whoever changes the table holds, too: it is not older than `mark`.
         let shard = core.shards[0].read();
@@ -164,7 +165,7 @@ impl Checkpointer {
         };
         let bytes = writer.finish(footer).map_err(failed)?;
         self.files.name_checkpoint(id).map_err(failed)?;
-        Ok((Taken { begin: mark.position, sequence, bytes, left_over: None }, list))
+        Ok((Taken { begin: mark.position, sequence: settled, bytes, left_over: None }, list))
     }
 
     /// Copies the tables of one shard. Key spaces are known by their incarnations: their places

@@ -71,6 +71,23 @@ fn a_store_that_was_closed_reads_no_record() {
 }
 
 #[test]
+fn a_store_that_was_closed_reads_no_record_that_was_written_during_its_last_checkpoint() {
+    let io = SimIo::new();
+    let engine = open(&io);
+    put_durably(&engine, b"before", b"1");
+    let mut writer = Some(Arc::clone(&engine));
+    io.on_call(Box::new(move |_, _| {
+        if let Some(engine) = writer.take() {
+            write(&engine, 0, &[(b"during", Some(b"2"))]).expect("written");
+        }
+    }));
+    checkpoint(&engine).expect("checkpoint");
+    engine.close().expect("close");
+    let engine = open(&io);
+    assert_eq!((dump(&engine, 0).len(), engine.stats().replayed), (2, 0));
+}
+
+#[test]
 fn after_a_crash_only_the_end_of_the_log_is_read() {
     let io = SimIo::new();
     let engine = open(&io);
