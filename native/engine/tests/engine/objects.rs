@@ -199,10 +199,14 @@ fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() 
         let key = key(&engine, &access, 0, &bytes);
         matches!(access.lock(&key).about(&key), Ok(Some(about)) if about.is_object)
     };
-    let mut cold: Vec<u64> = Vec::new();
-    while cold.len() < 5 {
-        cold = (0..60).filter(|n| is_cold(*n) && is_known(*n)).take(5).collect();
-    }
+    let cold = loop {
+        let cold: Vec<u64> = (0..60).filter(|n| is_cold(*n) && is_known(*n)).take(5).collect();
+        if cold.len() == 5 {
+            break cold;
+        }
+        // Too many have become ordinary records, and only a write makes objects of them again.
+        evicted(&engine, 60);
+    };
     let write = |n: u64, op: &dyn Fn(ferric_engine::Key<'_>, Meta) -> Result<(), WriteError>| {
         let bytes = name(n);
         let access = engine.enter(NOW);
