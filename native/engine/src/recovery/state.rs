@@ -129,7 +129,11 @@ fn with_spaces(
 
 /// Threads that recovery uses for work on shards.
 pub(crate) fn threads(shards: usize) -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from).min(shards)
+    // Asking reads several files of the control group.
+    static PROCESSORS: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
+    shards.min(
+        *PROCESSORS.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)),
+    )
 }
 
 /// Does `work` for each item, on several threads; the results are in the order of the items.

@@ -203,10 +203,10 @@ fn random_value(rng: &mut Rng, number: u64) -> Vec<u8> {
 /// `len` bytes which depend on `number`.
 pub fn value(number: u64, len: usize) -> Vec<u8> {
     let mut rng = Rng(number);
-    let mut bytes = Vec::with_capacity(len + 8);
-    bytes.extend_from_slice(&number.to_le_bytes());
-    while bytes.len() < len {
-        bytes.extend_from_slice(&rng.next().to_le_bytes());
+    let mut bytes = vec![0; len.max(1).next_multiple_of(8)];
+    let words = std::iter::once(number).chain(std::iter::repeat_with(|| rng.next()));
+    for (slot, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+        *slot = word.to_le_bytes();
     }
     bytes.truncate(len);
     bytes
