@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_bucket::{Encryption, Error, Result, S3Options};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use reqwest::Url;
@@ -25,6 +25,7 @@ const ROLE_VARIABLES: &[&str] = &[
     "AWS_WEB_IDENTITY_TOKEN_FILE",
     "AWS_ROLE_ARN",
     "AWS_ROLE_SESSION_NAME",
+    "AWS_ENDPOINT_URL_STS",
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
@@ -46,6 +47,8 @@ pub(crate) fn build(
         .with_bucket_name(bucket)
         .with_region(options.region.as_deref().unwrap_or("us-east-1"))
         .with_retry(retry)
+        // Buckets with Object Lock require a checksum. Signing computes this one anyway.
+        .with_checksum_algorithm(Checksum::SHA256)
         .with_disable_bulk_delete(true)
         .with_http_connector(Connector::new(options)?);
     builder = with_address(builder, bucket, options)?;

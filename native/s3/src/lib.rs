@@ -22,5 +22,5 @@ pub fn register() {
 
 fn connect(location: &S3Location, options: &S3Options) -> Result<Arc<dyn Bucket>> {
     let client = client::build(&location.bucket, options, |name| std::env::var(name).ok())?;
-    Ok(Arc::new(requests::S3Bucket::new(client, location)?))
+    Ok(Arc::new(requests::S3Bucket::new(client, location, options)?))
 }

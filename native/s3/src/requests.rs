@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferric_bucket::{
-    Bucket, Counters, Error, Location, ObjectInfo, Payload, Request, Result, S3Location, Stats,
-    check_folder, check_name,
+    Bucket, Counters, Error, Location, ObjectInfo, Payload, Request, Result, S3Location, S3Options,
+    Secret, Stats, check_folder, check_name,
 };
 use futures_util::TryStreamExt;
 use object_store::aws::AmazonS3;
@@ -32,6 +32,8 @@ pub(crate) struct S3Bucket {
     prefix: String,
     /// The URL, for messages.
     location: String,
+    /// Credentials that no message may repeat.
+    secrets: Vec<Secret>,
     counters: Counters,
 }
 
@@ -57,13 +59,19 @@ fn runtime() -> Result<&'static Runtime> {
 }
 
 impl S3Bucket {
-    pub(crate) fn new(client: AmazonS3, location: &S3Location) -> Result<S3Bucket> {
+    pub(crate) fn new(
+        client: AmazonS3,
+        location: &S3Location,
+        options: &S3Options,
+    ) -> Result<S3Bucket> {
+        let secrets = [&options.access_key_id, &options.secret_access_key, &options.session_token];
         let separator = if location.prefix.is_empty() { "" } else { "/" };
         Ok(S3Bucket {
             client,
             runtime: runtime()?,
             prefix: format!("{}{separator}", location.prefix),
             location: Location::S3(location.clone()).to_string(),
+            secrets: secrets.into_iter().flatten().cloned().collect(),
             counters: Counters::default(),
         })
     }
@@ -87,7 +95,9 @@ impl S3Bucket {
         // Boxed, since unoptimized builds copy the library's large futures between stack frames.
         let step = Box::pin(step);
         match self.runtime.block_on(async { tokio::time::timeout(timeout, step).await }) {
-            Ok(result) => result.map_err(|error| classify(&error, &self.location, name)),
+            Ok(result) => {
+                result.map_err(|error| classify(&error, &self.location, name, &self.secrets))
+            }
             Err(_) => Err(Error::Unavailable(format!(
                 "{}: no response within {:.1} s",
                 self.location,
@@ -180,8 +190,13 @@ impl S3Bucket {
         let path = self.join(check_folder(folder)?)?;
         let listing = self.wait(folder, TIMEOUT, self.client.list_with_delimiter(Some(&path)))?;
         let names = listing.common_prefixes.iter().filter_map(|path| self.name_of(path));
-        let mut folders: Vec<String> =
-            names.filter_map(|name| name.rsplit('/').next()).map(String::from).collect();
+        let mut folders = Vec::new();
+        for name in names {
+            // A versioned bucket also lists a folder that has only delete markers.
+            if !self.objects(name, None, 1)?.is_empty() {
+                folders.extend(name.rsplit('/').next().map(String::from));
+            }
+        }
         folders.sort_unstable();
         Ok(folders)
     }

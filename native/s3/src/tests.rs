@@ -140,6 +140,33 @@ fn credentials_that_the_server_repeats_are_not_shown() {
 }
 
 #[test]
+fn an_error_keeps_the_code_and_the_message_without_credentials() {
+    let body = "<Code>KMS.DisabledException</Code><Message>arn:aws:kms:eu-west-1:111122223333:key/1 \
+                is disabled for made-up-id and MADEUPROLE0123456789.</Message>";
+    let shown = open_at(&serve("400 Bad Request", body).0, &[]).get("a").unwrap_err().to_string();
+    let expected = "s3://test: HTTP 400 KMS.DisabledException (arn:aws:kms:eu-west-1:111122223333:\
+                    key/1 is disabled for [masked] and [masked]); check the KMS key and the \
+                    permissions on it";
+    assert_eq!(shown, expected);
+    let expired = open_at(&serve("400 Bad Request", "<Code>ExpiredToken</Code>").0, &[]).get("a");
+    assert!(expired.unwrap_err().to_string().contains("FERRICSTORE_S3_SESSION_TOKEN"));
+}
+
+#[test]
+fn uploads_carry_a_checksum() {
+    let (endpoint, heads) = serve("200 OK", "");
+    open_at(&endpoint, &[]).create("a", Arc::new(*b"")).unwrap();
+    assert!(heads.receive("the request").contains("x-amz-checksum-sha256: 47deqpj8hbsa"));
+}
+
+#[test]
+fn a_folder_that_has_only_delete_markers_is_not_listed() {
+    let body = "<ListBucketResult><CommonPrefixes><Prefix>gone/</Prefix></CommonPrefixes>\
+                </ListBucketResult>";
+    assert_eq!(open_at(&serve("200 OK", body).0, &[]).folders(""), Ok(Vec::new()));
+}
+
+#[test]
 fn a_404_from_a_proxy_is_not_a_missing_object() {
     let bucket = open_at(&serve("404 Not Found", "no healthy upstream").0, &[]);
     assert!(matches!(bucket.get("a"), Err(Error::Unavailable(_))));
@@ -218,6 +245,9 @@ fn instance_credentials_are_used_only_on_request() {
     };
     options.instance_credentials = true;
     let client = client::build("test", &options, variable).unwrap();
-    S3Bucket::new(client, &location("test", "")).unwrap().create("a", Arc::new(*b"")).unwrap();
+    S3Bucket::new(client, &location("test", ""), &options)
+        .unwrap()
+        .create("a", Arc::new(*b""))
+        .unwrap();
     assert!(heads.receive("the request").contains("credential=role-id/"));
 }
