@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 GUIDE = pathlib.Path(__file__).parents[3] / "docs/guides/change-feed.md"
+FUTURE_MS = 4_102_444_800_000
 
 
 class Consumer:
@@ -27,7 +28,8 @@ class Consumer:
         self.process.wait()
 
     def wait_for(self, expected):
-        wanted = {repr(key): repr(value) for key, value in expected.items()}
+        """A value is given as it is printed if it is text."""
+        wanted = {repr(key): it if isinstance(it, str) else repr(it) for key, it in expected.items()}
         while self.copy != wanted:
             line = self.process.stdout.readline().strip()
             assert line, f"the consumer ended with {self.copy}, not {wanted}"
@@ -55,5 +57,10 @@ def check(client, port):
         client.swapdb(0, 1)
         client.set("user:4", "Edsger")
         consumer.wait_for({b"user:4": b"Edsger"})
+        client.set("user:4", "Barbara", pxat=FUTURE_MS)
+        client.hset("user:5", "name", "Alan")
+        client.pexpireat("user:5", FUTURE_MS)
+        until = f" until {FUTURE_MS}"
+        consumer.wait_for({b"user:4": f"b'Barbara'{until}", b"user:5": f"{{b'name': b'Alan'}}{until}"})
     assert client.execute_command("FERRICSTORE.CONSUMER", "DEL", "search-index") == 1
     client.flushall()
