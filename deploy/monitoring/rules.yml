@@ -112,10 +112,37 @@ groups:
         for: 1h
         labels: { severity: critical }
         annotations:
-          summary: No snapshot leads up to the archived log, so recent writes cannot be restored.
+          summary: The archive lacks a snapshot or is damaged, so recent writes cannot be restored.
           description: >-
             A large snapshot may still be uploading: watch ferricstore_archive_uploaded_bytes_total.
             Otherwise `archive_error` in INFO says why.
+
+      - alert: FerricStoreArchiveNotVerified
+        expr: time() - ferricstore_archive_verified_timestamp_seconds > 2 * 86400
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: The archive has not been read back without damage for days.
+          description: >-
+            Run FERRICSTORE.ARCHIVE VERIFY. A large store may need a higher
+            FERRICSTORE_ARCHIVE_VERIFY_RATE.
+
+      - alert: FerricStoreArchiveDamaged
+        expr: increase(ferricstore_archive_damaged_objects_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Objects of the archive were damaged or missing.
+          description: >-
+            The server repairs the latest state, and its log names them. Check the bucket's
+            lifecycle rules, and run `ferricstore restore --verify` for the earlier states.
+
+      - alert: FerricStoreArchiveNotOwned
+        expr: ferricstore_archive_copy == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: This store does not own its archive, so a plain restore lacks its writes.
+          description: If it replaces the original, run FERRICSTORE.TAKEOVER on it.
 
       - alert: FerricStoreArchiveGap
         expr: >-

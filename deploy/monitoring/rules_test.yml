@@ -85,6 +85,23 @@ tests:
           - { labels: '{alertname="FerricStoreArchiveBehind", instance="outage"}', value: 1 }
           - { labels: '{alertname="FerricStoreArchiveGap", instance="new"}', value: 1 }
 
+  - name: an archive that is damaged, not owned or long unverified is reported
+    interval: 4m
+    input_series:
+      - { series: 'ferricstore_archive_verified_timestamp_seconds{instance="old"}', values: 0x1500 }
+      - { series: 'ferricstore_archive_verified_timestamp_seconds{instance="new"}', values: 0+240x1500 }
+      - { series: 'ferricstore_archive_damaged_objects_total{instance="old"}', values: 1x1500 }
+      - { series: 'ferricstore_archive_damaged_objects_total{instance="new"}', values: 0x1497 1x2 }
+      - { series: 'ferricstore_archive_copy{instance="owner"}', values: 0x1500 }
+      - { series: 'ferricstore_archive_copy{instance="copy"}', values: 1x1500 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 100h
+        exp_samples:
+          - { labels: '{alertname="FerricStoreArchiveDamaged", instance="new"}', value: 1 }
+          - { labels: '{alertname="FerricStoreArchiveNotOwned", instance="copy"}', value: 1 }
+          - { labels: '{alertname="FerricStoreArchiveNotVerified", instance="old"}', value: 1 }
+
   - name: a clock that has just jumped or differs from the leader's is reported
     interval: 1m
     input_series:

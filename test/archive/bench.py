@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from servers import wait_for_archive
-from support import Server, cpu_seconds
+from support import Server, cpu_seconds, encode
 
 
 def measure(options, pipeline, archive):
@@ -28,6 +28,10 @@ def measure(options, pipeline, archive):
     command = ["setpriv", "--pdeathsig", "KILL", "redis-benchmark", *load.split()]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as clients:
         time.sleep(1)
+        if archive:
+            # A run is shorter than the pause between two verifications. Its replies are not awaited.
+            verifying = server.client()
+            verifying.socket.sendall(encode(["FERRICSTORE.ARCHIVE", "VERIFY"]) * 10)
         before, lag_ms = sample(), 0
         while time.monotonic() < before[0] + options.seconds:
             lag_ms = max(lag_ms, int(client.info().get("archive_lag_ms", 0)))

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import time
 
+import copies
 import faults
 import small_disks
 from servers import leader_of, node_with, wait_for_archive
@@ -145,6 +146,7 @@ class Check:
         wait_until("there is a second voter", lambda: nodes[0].client()("DEL", "seeded") == 0)
         client = self.expect_running(nodes[0], moments[-1][1])
         client("SET", "seeded", 1)
+        client("FERRICSTORE.TAKEOVER")
         faults.expect_restorable(self, archive, leader_of(nodes), 2)
         for node in nodes:
             node.stop(signal.SIGKILL)
@@ -172,6 +174,7 @@ class Check:
         client = server.launch().connect()
         assert client("DEL", "last") == 1 and client("DEBUG", "DIGEST") == moments[-1][1]
         consumer.expect_refusal(client)
+        client("FERRICSTORE.TAKEOVER")
         wait_for_archive(client)
         server.stop()
         print("a FLUSHALL was undone", flush=True)
@@ -190,7 +193,12 @@ def main():
     parser.add_argument("--moments", type=int, default=20)
     parser.add_argument("--faults", action="store_true")
     parser.add_argument("--small-disks", action="store_true")
+    parser.add_argument("--copies", metavar="PREVIOUS_PROGRAM")
     check = Check(parser.parse_args())
+    if check.options.copies:
+        copies.guide(check)
+        copies.upgrade(check, check.options.copies)
+        return
     if check.options.small_disks:
         small_disks.Scenario(check).run()
         return

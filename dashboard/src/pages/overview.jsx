@@ -103,16 +103,19 @@ function Disk({ disk_bytes, live_bytes, dead_bytes, last_checkpoint_s, ...more }
   );
 }
 
-function Archive({ state, error, restorable, lag_ms, snapshot_s, gaps, uploaded_bytes }) {
-  const age = Math.max(Math.round(Date.now() / 1000 - snapshot_s), 0);
+function Archive({ state, role, error, restorable, lag_ms, gaps, uploaded_bytes, ...times }) {
+  const ago = (time) =>
+    time ? `${seconds(Math.max(Math.round(Date.now() / 1000 - time), 0))} ago` : "not yet";
   return (
     <Card title="Archive" note={error ?? "Continuous backup for point-in-time restore."}>
       <Facts
         facts={{
           State: state,
+          Owner: { owner: "yes", copy: "no: see FERRICSTORE.TAKEOVER" }[role] ?? "not known yet",
           Lag: `${(lag_ms / 1000).toFixed(1)} s`,
           Restorable: restorable ? "yes" : "no",
-          "Last snapshot": snapshot_s ? `${seconds(age)} ago` : "none yet",
+          Verified: ago(times.verified_s),
+          "Last snapshot": ago(times.snapshot_s),
           Gaps: count(gaps),
           Uploaded: size(uploaded_bytes),
         }}

@@ -29,6 +29,7 @@ defmodule FerricStore.Store.CloudTier do
     {"returned_segments", :counter, "Segments moved back to the local disk."},
     {"garbage_objects", :gauge, "Unused objects that await deletion."},
     {"holds", :gauge, "Other copies of the store that have suspended deletions."},
+    {"unowned_prefixes", :gauge, "Prefixes that this store was copied from, and does not own."},
     {"get_requests", :counter, "GET requests of the cloud tier."},
     {"put_requests", :counter, "PUT and copy requests of the cloud tier."},
     {"list_requests", :counter, "LIST requests of the cloud tier."},

@@ -20,9 +20,12 @@ pub enum Error {
     /// An object was written by a later version.
     #[error("object {0} was written by a newer version of FerricStore")]
     TooNew(String),
-    /// The archive holds another history than this store's, so nothing may be added to it.
+    /// The archive is another store's, so nothing may be added to it.
     #[error("{0}")]
     Foreign(String),
+    /// The timeline has frames that this store has not written.
+    #[error("this store does not continue its timeline")]
+    Diverged,
     /// Another writer has taken over.
     #[error("another server has taken over the archive")]
     Superseded,

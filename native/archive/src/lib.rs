@@ -5,11 +5,15 @@
 //! FORMAT.md specifies the objects, and the rules that keep several writers apart.
 
 mod error;
+mod marker;
 mod objects;
 pub mod restore;
 pub mod time;
 mod writer;
 
 pub use error::{Error, Result};
-pub use objects::{Archive, FlushMark, Frames};
-pub use writer::{Archiver, Phase, Settings, Snapshotter, Status, Uploader};
+pub use objects::{Archive, FlushMark, Frames, Report};
+pub use writer::{
+    Archiver, Coordinator, Done, Phase, Role, Settings, Snapshotter, Status, Uploader, Verifier,
+    Workers,
+};

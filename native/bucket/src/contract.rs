@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// If a result is wrong.
 pub fn check(bucket: &dyn Bucket) -> Result<()> {
     assert_eq!(bucket.list("", None, usize::MAX)?, []);
-    probe(bucket)?;
+    assert!(probe(bucket)?);
     assert_eq!(bucket.folders("")?, [""; 0]);
     check_objects(bucket)?;
     check_listings(bucket)?;

@@ -33,6 +33,7 @@ pub struct SimulatedBucket {
 #[derive(Default)]
 struct Client {
     faults: Faults,
+    is_forbidden_to_delete: bool,
     /// Requests until the outage begins.
     requests_left: Option<u64>,
     /// Requests until a function is called, and that function.
@@ -121,6 +122,11 @@ impl SimulatedBucket {
     /// Sets this client's random faults.
     pub fn set_faults(&self, faults: Faults) {
         self.client.lock().faults = faults;
+    }
+
+    /// Refuses this client's deletions from now on.
+    pub fn forbid_deleting(&self) {
+        self.client.lock().is_forbidden_to_delete = true;
     }
 
     /// Begins or ends an outage for this client.
@@ -264,6 +270,11 @@ impl Bucket for SimulatedBucket {
     }
 
     fn delete(&self, name: &str) -> Result<()> {
+        if self.client.lock().is_forbidden_to_delete {
+            return self
+                .counters
+                .count(Request::Delete, Err(Error::Refused("access denied".into())));
+        }
         self.counters.count(Request::Delete, self.write(name, Write::Delete(name.into())))
     }
 

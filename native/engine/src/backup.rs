@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::Lsn;
-use crate::cloud::{RemoteFile, RemoteSegments, whole_file};
+use crate::cloud::{RemoteFile, RemoteSegments, remains_of, whole_file};
 use crate::core::Core;
 use crate::extent::{EXTENT_FILE, Extent};
 use crate::format::Format;
@@ -199,7 +199,7 @@ impl Backup {
         let log_end = self.frames_end();
         let copies = self.take_hold().map_err(failed)?;
         for copy in copies {
-            self.copy(&copy)?;
+            self.copy(&copy).or_else(|error| self.copy_remains(copy, error))?;
         }
         for (name, bytes) in std::mem::take(&mut self.attachments) {
             self.write(name, &bytes).map_err(failed)?;
@@ -357,7 +357,7 @@ impl Backup {
         Ok(names)
     }
 
-    /// A remote segment may have no gaps: an outage must fail the backup, not damage it.
+    /// An outage must fail the backup, not damage it, so a failed download is no gap.
     fn add_remote(
         &mut self,
         from: &Path,
@@ -436,6 +436,18 @@ impl Backup {
         to.sync_data().map_err(failed)?;
         self.summary.copied_bytes += copy.bytes;
         Ok(())
+    }
+
+    /// Copies a remote segment again if it has failed because its object is lost.
+    fn copy_remains(&mut self, failed: Copy, error: String) -> Result<(), String> {
+        let Some(file) = remains_of(&*failed.file) else { return Err(error) };
+        let len = self.io().remove(&failed.to).and_then(|()| file.len());
+        let len = len.map_err(|error| format!("{}: {error}", failed.to.display()))?;
+        self.names.pop();
+        self.summary.unreadable_bytes += failed.bytes;
+        let what = "its object in the cloud tier is missing or truncated".to_owned();
+        self.core.report(&self.files, Corruption { file: failed.to.clone(), offset: BLOCK, what });
+        self.copy(&Copy { file, bytes: len, len, ..failed })
     }
 
     /// Removes what there is, the manifest first.

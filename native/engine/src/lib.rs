@@ -47,6 +47,7 @@ mod object;
 mod objects;
 mod observer;
 mod options;
+pub mod origin;
 mod paged;
 mod pages;
 mod platform;

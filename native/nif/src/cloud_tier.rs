@@ -9,6 +9,9 @@ use ferric_engine::io::Io;
 use ferric_engine::{CloudOptions, CloudStats, CloudTier};
 use rustler::NifMap;
 
+/// See [`CloudOptions::undo_period`]. A delete delay that is set applies to all objects instead.
+const UNDO_PERIOD: Duration = Duration::from_secs(86_400);
+
 /// The store option `:cloud_tier`.
 #[derive(NifMap)]
 #[rustler(decode)]
@@ -36,12 +39,18 @@ impl CloudTierTerm {
             return Err("the cloud tier cannot be inside the data directory".into());
         }
         let bucket = location.open(s3).map_err(|error| format!("cloud tier: {error}"))?;
+        let defaults = CloudOptions::new(bucket, Arc::clone(io), data_dir);
+        let (delete_delay, undo_period) = match self.delete_delay {
+            0 => (defaults.delete_delay, UNDO_PERIOD),
+            seconds => (Duration::from_secs(seconds), Duration::ZERO),
+        };
         Ok(CloudTier::new(CloudOptions {
             location: location.to_string(),
             local_limit: self.local_limit,
             timeout: Duration::from_millis(self.timeout),
-            delete_delay: Duration::from_secs(self.delete_delay),
-            ..CloudOptions::new(bucket, Arc::clone(io), data_dir)
+            delete_delay,
+            undo_period,
+            ..defaults
         }))
     }
 }

@@ -100,7 +100,10 @@ struct Figures<'a> {
 struct Archive {
     state: &'static str,
     error: Option<String>,
+    role: &'static str,
     restorable: bool,
+    verified_s: u64,
+    damaged_objects: u64,
     lag_ms: u64,
     lag_bytes: u64,
     snapshot_s: u64,
@@ -117,7 +120,10 @@ fn archive(server: &ferric_server::Server) -> Option<Archive> {
     Some(Archive {
         state: status.phase.name(),
         error: status.error,
+        role: status.role.name(),
         restorable: status.is_restorable,
+        verified_s: status.verified.map_or(0, |report| report.time_ms / 1000),
+        damaged_objects: status.damaged_objects,
         lag_ms: status.lag_ms,
         lag_bytes: status.lag_bytes,
         snapshot_s: status.snapshot_ms / 1000,

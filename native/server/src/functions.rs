@@ -31,6 +31,7 @@ const ALL: &[Functions] = &[
     discovery::cluster::FUNCTIONS,
     discovery::sentinel::FUNCTIONS,
     administration::maintenance::FUNCTIONS,
+    crate::archive::commands::FUNCTIONS,
 ];
 
 static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {

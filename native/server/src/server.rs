@@ -160,8 +160,10 @@ impl Server {
     pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
         let options = ServerOptions { durability: engine.durability, ..options };
         let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
-        let archiving = Archiving::configure(&options).map_err(OpenError::Config)?;
-        archive::before_opening(archiving.as_ref(), &engine, &sidecar(&engine, &options, ""))
+        let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
+        let archiving = Archiving::configure(&options, Arc::clone(&engine.io), &data_dir)
+            .map_err(OpenError::Config)?;
+        archive::before_opening(archiving.as_ref(), &engine, &data_dir)
             .map_err(OpenError::Config)?;
         archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
         let users = sidecar(&engine, &options, sidecars::USERS);

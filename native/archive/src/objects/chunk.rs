@@ -121,6 +121,8 @@ pub(crate) struct Chunk {
     pub name: String,
     pub header: ChunkHeader,
     pub bytes: Vec<u8>,
+    /// By the bucket's clock. Only a restore fills it in.
+    pub uploaded_ms: u64,
 }
 
 impl Chunk {
@@ -130,6 +132,6 @@ impl Chunk {
         if digest(&bytes) != header.digest {
             return Err(Error::damaged(&name, "its frames do not match its header"));
         }
-        Ok(Chunk { name, header, bytes })
+        Ok(Chunk { name, header, bytes, uploaded_ms: 0 })
     }
 }

@@ -28,8 +28,12 @@ impl Epoch {
 }
 
 impl Folder {
+    pub(crate) fn epoch_name(&self, number: u64) -> String {
+        self.name(FOLDER, [number])
+    }
+
     pub(crate) fn epoch(&self, number: u64) -> Result<Epoch> {
-        let name = self.name(FOLDER, [number]);
+        let name = self.epoch_name(number);
         let object = self.bucket.get(&name)?;
         let mut input = Decoder::new(&name, MAGIC, &object)?;
         let (claimed_ms, nonce) = (input.number()?, input.number()?);
@@ -58,7 +62,7 @@ impl Folder {
         let (number, nonce) = (newest + 1, fastrand::u64(..));
         let object = Encoder::new(MAGIC).numbers([now_ms, nonce]).bytes(writer.as_bytes()).finish();
         let epoch = Epoch { number, claimed_ms: now_ms, nonce, writer: writer.to_owned() };
-        if !self.create(&self.name(FOLDER, [number]), object)? {
+        if !self.create(&self.epoch_name(number), object)? {
             self.confirm(&epoch)?;
         }
         Ok(epoch)
@@ -67,7 +71,7 @@ impl Folder {
     /// Checks that `epoch` is still there, and is the newest.
     pub(crate) fn confirm(&self, epoch: &Epoch) -> Result<()> {
         let is_own = self.intact_epoch(epoch.number)?.is_some_and(|found| found == *epoch);
-        let next = self.bucket.head(&self.name(FOLDER, [epoch.number + 1]));
+        let next = self.bucket.head(&self.epoch_name(epoch.number + 1));
         match optional(next.map_err(Error::from))? {
             None if is_own => Ok(()),
             _ => Err(Error::Superseded),

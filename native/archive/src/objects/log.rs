@@ -31,6 +31,15 @@ pub struct FlushMark {
     pub timeline: Timeline,
 }
 
+/// A chunk as a listing shows it.
+#[derive(Clone, Copy)]
+pub(crate) struct ListedChunk {
+    pub first: u64,
+    pub size: u64,
+    /// By the bucket's clock.
+    pub uploaded_ms: u64,
+}
+
 /// Where a timeline's archived log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct End {
@@ -74,8 +83,21 @@ impl Folder {
 
     /// The first frame and the size of up to `limit` chunks that begin after `frame`.
     pub(crate) fn chunks_after(&self, frame: u64, limit: usize) -> Result<Vec<(u64, u64)>> {
-        let listed = self.list::<1>(LOG, Some([frame]), limit)?;
-        Ok(listed.into_iter().map(|([first], size)| (first, size)).collect())
+        Ok(self.dated_chunks_after(frame, limit)?.iter().map(|it| (it.first, it.size)).collect())
+    }
+
+    pub(crate) fn dated_chunks_after(&self, frame: u64, limit: usize) -> Result<Vec<ListedChunk>> {
+        let listed = self.list::<1>(LOG, Some([frame]), limit)?.into_iter();
+        Ok(listed
+            .map(|([first], it)| ListedChunk { first, size: it.size, uploaded_ms: it.modified_ms })
+            .collect())
+    }
+
+    /// The first frames of the last few chunks, from the last to the first.
+    pub(crate) fn last_chunks(&self) -> Result<Vec<u64>> {
+        let from = self.snapshots()?.pop().map_or(0, |snapshot| snapshot.frame);
+        let last = self.chunks_after(from, usize::MAX)?.pop().map_or(from, |it| it.0);
+        self.chunks_before(last, 4)
     }
 
     /// The first frames of the chunks that begin after `after` and no later than `last`.
@@ -121,6 +143,14 @@ impl Folder {
         Ok(None)
     }
 
+    /// Downloads the chunk that [`Folder::find_chunk`] finds.
+    pub(crate) fn chunk_holding(&self, frame: u64, run: u64) -> Result<Chunk> {
+        match self.find_chunk(frame, run)? {
+            Some(header) => self.chunk(header.from.frame),
+            None => Err(ferric_bucket::Error::NotFound(self.chunk_name(frame)).into()),
+        }
+    }
+
     /// The last of these chunks that can be read. They come from the last to the first.
     pub(crate) fn last_intact_chunk(&self, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
         for first in firsts {
@@ -143,7 +173,11 @@ impl Folder {
         match newest {
             Some(snapshot) if end.is_none_or(|end| end.position.frame < snapshot.frame) => {
                 let changed_ms = end.map_or(0, |end| end.changed_ms);
-                Ok(Some(End::at(self.manifest(snapshot)?.position, changed_ms)))
+                let position = match snapshot.is_link() {
+                    true => self.link(snapshot)?.position,
+                    false => self.manifest(snapshot)?.position,
+                };
+                Ok(Some(End::at(position, changed_ms)))
             }
             _ => Ok(end),
         }

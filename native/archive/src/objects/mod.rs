@@ -3,30 +3,37 @@
 mod chunk;
 mod codec;
 mod epoch;
+mod link;
 mod log;
 mod manifest;
+mod owner;
+mod reports;
 mod snapshots;
 
 use std::sync::Arc;
 
-use ferric_bucket::Bucket;
+use ferric_bucket::{Bucket, ObjectInfo};
 use ferric_engine::history::Timeline;
+use ferric_engine::replica::Identity;
 
 pub(crate) use chunk::{Chunk, ChunkHeader, digest, frame_time_ms};
 pub(crate) use codec::compress;
 use codec::{Decoder, Encoder};
 pub(crate) use epoch::Epoch;
+pub(crate) use link::{Link, Parent, Source, Span};
 pub use log::FlushMark;
-pub(crate) use log::{End, OVERLAP};
+pub(crate) use log::{End, ListedChunk, OVERLAP};
 pub(crate) use manifest::{FileEntry, Manifest, Part, PartId, SnapshotId, is_store_file};
+pub(crate) use owner::{Liveness, Owner, Owners, Tenure};
+pub use reports::Report;
 pub(crate) use snapshots::Lease;
 
 use crate::error::optional;
 use crate::{Error, Result};
 
 /// Says which store the archive belongs to.
-const OWNER: &str = "ARCHIVE";
-const OWNER_MAGIC: &[u8; 8] = b"FRCARCHV";
+const IDENTITY: &str = "ARCHIVE";
+const IDENTITY_MAGIC: &[u8; 8] = b"FRCARCHV";
 /// A download is tried so often, on top of what the back end does.
 const ATTEMPTS: usize = 3;
 /// Requests that are in flight together.
@@ -67,8 +74,8 @@ impl Archive {
     /// # Errors
     /// The bucket does not answer.
     pub fn is_in_use(&self) -> Result<bool> {
-        let owner = optional(self.bucket.head(OWNER).map_err(Error::from))?;
-        Ok(owner.is_some() || !self.timelines()?.is_empty())
+        let identity = optional(self.bucket.head(IDENTITY).map_err(Error::from))?;
+        Ok(identity.is_some() || !self.timelines()?.is_empty())
     }
 
     /// The chunk that holds a frame, which may begin with earlier ones. `None` if the archive no
@@ -77,23 +84,58 @@ impl Archive {
     /// # Errors
     /// The bucket does not answer, or the chunk is damaged.
     pub fn read_frames(&self, timeline: Timeline, frame: u64) -> Result<Option<Frames>> {
-        let folder = self.folder(timeline);
-        let Some(header) = folder.find_chunk(frame, u64::MAX)? else { return Ok(None) };
+        let mut folder = self.folder(timeline);
+        let mut header = folder.find_chunk(frame, u64::MAX)?;
+        if header.is_none()
+            && let Some(id) =
+                folder.snapshots()?.into_iter().find(|it| it.is_link() && frame < it.frame)
+            && let Some(span) = folder.link(id)?.spans.into_iter().find(|span| frame < span.end)
+        {
+            folder = self.folder(span.timeline);
+            // The rest of a chunk may be of the other history.
+            header = folder.find_chunk(frame, u64::MAX)?.filter(|it| it.to.frame <= span.end);
+        }
+        let Some(header) = header else { return Ok(None) };
         let chunk = optional(folder.chunk(header.from.frame))?;
         Ok(chunk.map(|chunk| Frames { bytes: chunk.bytes, clock_ms: chunk.header.clock_ms }))
     }
 
+    /// Whether the store with this identity has begun it.
+    ///
+    /// # Errors
+    /// The bucket does not answer.
+    pub fn belongs_to(&self, identity: &[u8]) -> Result<bool> {
+        Ok(self.identity()?.is_some_and(|found| found == identity))
+    }
+
+    /// The identity of its store. A snapshot has it too, in case its own object is lost.
+    fn identity(&self) -> Result<Option<Vec<u8>>> {
+        let object = self.bucket.get(IDENTITY).map_err(Error::from);
+        match object
+            .and_then(|it| Ok(Decoder::new(IDENTITY, IDENTITY_MAGIC, &it)?.bytes()?.to_vec()))
+        {
+            Err(error) if error.is_loss() => {}
+            identity => return identity.map(Some),
+        }
+        for folder in self.timelines()? {
+            let Some(id) = folder.snapshots()?.pop() else { continue };
+            match folder.source(id).map(|source| Identity::from_bytes(&source.manifest.store)) {
+                Ok(Ok(identity)) => return Ok(Some(identity.to_bytes().to_vec())),
+                Err(error) if !error.is_loss() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
     /// Makes it the archive of the store with this identity, unless it is another's.
     pub(crate) fn adopt(&self, identity: &[u8]) -> Result<()> {
-        let found = match optional(self.bucket.get(OWNER).map_err(Error::from))? {
-            Some(found) => found,
-            None => {
-                let object = Encoder::new(OWNER_MAGIC).bytes(identity).finish();
-                create(&*self.bucket, OWNER, object)?;
-                self.bucket.get(OWNER)?
-            }
-        };
-        if Decoder::new(OWNER, OWNER_MAGIC, &found)?.bytes()? == identity {
+        let mut found = self.identity()?;
+        if found.is_none() {
+            create(&*self.bucket, IDENTITY, Encoder::new(IDENTITY_MAGIC).bytes(identity).finish())?;
+            found = self.identity()?;
+        }
+        if found.is_none_or(|found| found == identity) {
             return Ok(());
         }
         Err(Error::Foreign(
@@ -134,19 +176,24 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
+    /// Another timeline of the same archive.
+    pub(crate) fn sibling(&self, timeline: Timeline) -> Folder {
+        Folder { bucket: Arc::clone(&self.bucket), timeline }
+    }
+
     /// Names consist of numbers of equal width, so that they sort as those do.
     fn name<const N: usize>(&self, kind: &str, numbers: [u64; N]) -> String {
         let numbers = numbers.map(|number| format!("{number:020}")).join("-");
         format!("{}/{kind}/{numbers}", self.timeline)
     }
 
-    /// The numbers and size of up to `limit` objects. Other names are skipped.
+    /// The numbers, size and age of up to `limit` objects. Other names are skipped.
     fn list<const N: usize>(
         &self,
         kind: &str,
         after: Option<[u64; N]>,
         limit: usize,
-    ) -> Result<Vec<([u64; N], u64)>> {
+    ) -> Result<Vec<([u64; N], ObjectInfo)>> {
         let after = after.map(|numbers| self.name(kind, numbers));
         let listed =
             self.bucket.list(&format!("{}/{kind}", self.timeline), after.as_deref(), limit)?;
@@ -154,7 +201,7 @@ impl Folder {
             let parts = object.name.rsplit('/').next()?.split('-');
             let numbers: Vec<u64> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
             let numbers = numbers.try_into().ok()?;
-            (self.name(kind, numbers) == object.name).then_some((numbers, object.size))
+            (self.name(kind, numbers) == object.name).then_some((numbers, object))
         });
         Ok(parsed.collect())
     }
@@ -170,7 +217,12 @@ impl Folder {
     }
 
     pub(crate) fn exists(&self, name: &str) -> Result<bool> {
-        Ok(optional(self.bucket.head(name).map_err(Error::from))?.is_some())
+        Ok(self.uploaded_ms(name)?.is_some())
+    }
+
+    /// When an object was created, by the bucket's clock. `None` if it does not exist.
+    pub(crate) fn uploaded_ms(&self, name: &str) -> Result<Option<u64>> {
+        Ok(optional(self.bucket.head(name).map_err(Error::from))?.map(|it| it.modified_ms))
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>> {

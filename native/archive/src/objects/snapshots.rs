@@ -21,10 +21,14 @@ impl Folder {
 
     /// From the oldest to the newest.
     pub(crate) fn snapshots(&self) -> Result<Vec<SnapshotId>> {
+        Ok(self.dated_snapshots()?.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// The same, each with the time of its upload by the bucket's clock.
+    pub(crate) fn dated_snapshots(&self) -> Result<Vec<(SnapshotId, u64)>> {
         let listed = self.list(SNAPSHOTS, None, usize::MAX)?.into_iter();
-        Ok(listed
-            .map(|([frame, taken_ms, epoch], _)| SnapshotId { frame, taken_ms, epoch })
-            .collect())
+        let id = |[frame, taken_ms, epoch]: [u64; 3]| SnapshotId { frame, taken_ms, epoch };
+        Ok(listed.map(|(numbers, object)| (id(numbers), object.modified_ms)).collect())
     }
 
     pub(crate) fn manifest(&self, id: SnapshotId) -> Result<Manifest> {
@@ -47,6 +51,16 @@ impl Folder {
 
     pub(crate) fn decode_part(&self, part: &Part, object: &[u8]) -> Result<Vec<u8>> {
         part.decode(&self.part_name(part.id), object)
+    }
+
+    /// Downloads a part and checks its checksum. Returns the size of its object.
+    pub(crate) fn verify_part(&self, part: &Part) -> Result<u64> {
+        let name = self.part_name(part.id);
+        let object = self.get(&name)?;
+        if u64::from(crc32c::crc32c(&object)) != part.crc {
+            return Err(Error::damaged(&name, "checksum mismatch"));
+        }
+        Ok(object.len() as u64)
     }
 
     /// The parts that exist, or those after one.

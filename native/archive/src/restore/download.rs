@@ -6,16 +6,19 @@ use std::sync::Arc;
 
 use ferric_engine::history::{Appender, LogPosition, TIMELINE_FILE, Timeline, frames};
 use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
 use ferric_engine::tools::{Progress, is_auxiliary_file};
 use ferric_engine::{Clock, CloudTier, Options};
 
-use super::overview::histories;
-use super::plan::{Plan, plan};
+use super::cut::Cut;
+use super::plan::{Plan, plan_for};
 use super::stream::ChunkStream;
 use super::tiering::Tiering;
 use super::{OnProgress, Target};
+use crate::marker::Saved;
 use crate::objects::{
-    FileEntry, Folder, Lease, Manifest, PARALLEL, SnapshotId, frame_time_ms, is_store_file,
+    FileEntry, Folder, Lease, Manifest, PARALLEL, Parent, Source, Span, frame_time_ms,
+    is_store_file,
 };
 use crate::{Archive, Error, Result};
 
@@ -41,6 +44,8 @@ pub struct Request<'a> {
     pub tier: Option<Arc<CloudTier>>,
     /// For leases.
     pub clock: Arc<dyn Clock>,
+    /// [`crate::Archiver::holder`] if the store is to replace the archive's owner, and else 0.
+    pub succeeds: u64,
     /// Is told how far it is.
     pub progress: &'a mut OnProgress<'a>,
 }
@@ -83,8 +88,9 @@ pub fn is_store(io: &dyn Io, dir: &Path) -> std::io::Result<bool> {
 /// # Errors
 /// What the disk says.
 pub fn remove_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
-    let is_other =
-        |name: &str| [MANIFEST, TIMELINE_FILE].contains(&name) || is_auxiliary_file(name);
+    let is_other = |name: &str| {
+        [MANIFEST, TIMELINE_FILE, ARCHIVE_MARKER].contains(&name) || is_auxiliary_file(name)
+    };
     let mut files = io.list(dir)?;
     files.retain(|path| is_store_file(name_of(path)) || is_other(name_of(path)));
     files.sort_by_key(|path| name_of(path) != MANIFEST);
@@ -109,15 +115,18 @@ pub fn download(
         let text = format!("{} already holds a store", request.dir.display());
         return Err(std::io::Error::new(ErrorKind::AlreadyExists, text).into());
     }
-    let mut plan = plan(histories(archive)?, request.timeline, request.target)?;
+    let mut plan = plan_for(archive, request.timeline, request.target)?;
     let folder = archive.folder(plan.timeline);
     let mut first_error = None;
     for id in plan.snapshots.clone().into_iter().take(MAX_SNAPSHOTS) {
-        let (leases, is_leasing) = (Vec::new(), true);
-        let mut job = Job { folder: &folder, request, options, tiering: None, leases, is_leasing };
-        let outcome = job.run(id, &mut plan);
-        // They expire anyway.
-        job.leases.iter().for_each(|lease| drop(folder.delete(&lease.name)));
+        let outcome = folder.source(id).and_then(|source| {
+            let (leases, is_leasing, source) = (Vec::new(), true, &source);
+            let mut job = Job { source, request, options, tiering: None, leases, is_leasing };
+            let outcome = job.run(&folder, &plan);
+            // They expire anyway.
+            job.leases.iter().for_each(|lease| drop(folder.delete(&lease.name)));
+            outcome
+        });
         match outcome {
             Err(error) if error.is_loss() => {
                 remove_store(&*request.io, request.dir)?;
@@ -154,7 +163,7 @@ fn with_size(error: Error, bytes: u64, is_tiered: bool) -> Error {
 
 /// A restore from one snapshot.
 struct Job<'j, 'a> {
-    folder: &'j Folder,
+    source: &'j Source,
     request: &'j mut Request<'a>,
     options: &'j StoreOptions<'j>,
     tiering: Option<Tiering>,
@@ -164,43 +173,50 @@ struct Job<'j, 'a> {
 }
 
 impl Job<'_, '_> {
-    fn run(&mut self, id: SnapshotId, plan: &mut Plan) -> Result<Restored> {
-        let manifest = self.folder.manifest(id)?;
-        self.keep_leased(&manifest)?;
+    /// `own` is the folder of the plan's timeline.
+    fn run(&mut self, own: &Folder, plan: &Plan) -> Result<Restored> {
+        let Source { id, folder, manifest, .. } = self.source;
+        self.keep_leased(manifest)?;
         // Retention reads the leases after it has deleted manifests.
-        if !self.folder.exists(&self.folder.manifest_name(id))? {
-            return Err(ferric_bucket::Error::NotFound(self.folder.manifest_name(id)).into());
+        if !folder.exists(&folder.manifest_name(manifest.id))? {
+            return Err(ferric_bucket::Error::NotFound(folder.manifest_name(manifest.id)).into());
         }
         let (tier, dir) = (self.request.tier.as_ref(), self.request.dir);
         self.tiering = tier.and_then(|tier| Tiering::new(tier, dir, manifest.bytes()));
         if self.tiering.is_some() {
-            self.write_manifest(&manifest)?;
+            self.write_manifest(manifest)?;
         }
         let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
         for file in &manifest.files {
-            let written = self.write_file(&manifest, file, &mut progress);
+            let written = self.write_file(manifest, file, &mut progress);
             written.map_err(|error| with_size(error, manifest.bytes(), self.tiering.is_some()))?;
         }
         let mut restored = Restored {
             timeline: plan.timeline,
-            frame: id.frame - 1,
-            time_ms: id.taken_ms,
+            frame: manifest.id.frame - 1,
+            time_ms: manifest.id.taken_ms,
             shards: manifest.shards as u16,
             spaces: manifest.spaces as u16,
             notes: plan.notes.clone(),
         };
-        self.append_log(&manifest, plan, &mut restored).map_err(|error| match error.is_loss() {
+        let position = self.append_log(own, plan, &mut restored).map_err(|error| {
+            if !error.is_loss() {
+                return with_size(error, manifest.bytes(), self.tiering.is_some());
+            }
             // An older snapshot would need the same chunk.
-            true => Error::NotRestorable(format!(
+            let span = self.source.spans.iter().find(|span| restored.frame + 1 < span.end);
+            Error::NotRestorable(format!(
                 "{error}. `--timeline {} --frame {}` restores the last state before it, of {}",
-                plan.timeline,
+                span.map_or(plan.timeline, |span| span.timeline),
                 restored.frame,
                 crate::time::show(restored.time_ms)
-            )),
-            false => with_size(error, manifest.bytes(), self.tiering.is_some()),
+            ))
         })?;
+        let parent = Some(Parent { timeline: plan.timeline, snapshot: *id, position });
+        let marker = Marker::new(Arc::clone(&self.request.io), dir, ARCHIVE_MARKER);
+        Saved { timelines: None, succeeds: self.request.succeeds, parent }.write(&marker)?;
         if self.tiering.is_none() {
-            self.write_manifest(&manifest)?;
+            self.write_manifest(manifest)?;
         }
         self.request.io.sync_dir(dir)?;
         Ok(restored)
@@ -217,7 +233,7 @@ impl Job<'_, '_> {
         let now_ms = self.request.clock.now_ms();
         let is_due = self.leases.last().is_none_or(|it| it.expires_ms < now_ms + LEASE_MS / 2);
         if is_due && self.is_leasing {
-            match self.folder.lease(manifest, now_ms + LEASE_MS) {
+            match self.source.folder.lease(manifest, now_ms + LEASE_MS) {
                 Ok(lease) => self.leases.push(lease),
                 // A read-only or full bucket can be restored from. If an object expires
                 // meanwhile, the restore fails and names it.
@@ -239,9 +255,10 @@ impl Job<'_, '_> {
         let (mut offset, len) = (0, entry.parts.iter().map(|part| part.len).sum::<u64>());
         for parts in entry.parts.chunks(PARALLEL) {
             self.keep_leased(manifest)?;
-            let names: Vec<_> = parts.iter().map(|part| self.folder.part_name(part.id)).collect();
-            for (part, object) in parts.iter().zip(self.folder.get_all(&names)) {
-                for piece in self.folder.decode_part(part, &object?)?.chunks(HOLE) {
+            let names: Vec<_> =
+                parts.iter().map(|part| self.source.folder.part_name(part.id)).collect();
+            for (part, object) in parts.iter().zip(self.source.folder.get_all(&names)) {
+                for piece in self.source.folder.decode_part(part, &object?)?.chunks(HOLE) {
                     let end = offset + piece.len() as u64;
                     if end == len || piece != &[0; HOLE][..piece.len()] {
                         file.write_all_at(piece, offset)?;
@@ -289,25 +306,54 @@ impl Job<'_, '_> {
         self.open_log(manifest, position, position.address)
     }
 
+    /// Appends the spans of a link, and then the timeline's own frames. Returns where they end.
     fn append_log(
         &mut self,
-        manifest: &Manifest,
+        own: &Folder,
         plan: &Plan,
         restored: &mut Restored,
-    ) -> Result<()> {
-        let position = manifest.position;
-        let mut log = self.open_log(manifest, position, manifest.previous_end)?;
-        let mut chunks = ChunkStream::new(self.folder, position.frame);
-        let total = plan.end_frame.saturating_sub(position.frame);
-        'log: while log.position().frame < plan.end_frame {
+    ) -> Result<LogPosition> {
+        let Source { id, manifest, spans, .. } = self.source;
+        let mut log = self.open_log(manifest, manifest.position, manifest.previous_end)?;
+        let total = plan.end_frame.saturating_sub(manifest.position.frame);
+        for &Span { timeline, end } in spans {
+            let folder = own.sibling(timeline);
+            let mut cut = Cut::new(&folder, u64::MAX, 0, 0);
+            log = self.append_span(log, &mut cut, (end, total), restored)?;
+        }
+        let uploaded_ms = own.uploaded_ms(&own.manifest_name(*id))?.unwrap_or(0);
+        let mut cut = Cut::new(own, plan.end_ms, id.taken_ms, uploaded_ms);
+        log = self.append_span(log, &mut cut, (plan.end_frame, total), restored)?;
+        restored.notes.append(&mut cut.notes);
+        (self.request.progress)(Progress { stage: "frames", done: total, total })?;
+        log.sync()?;
+        Ok(log.position())
+    }
+
+    /// Appends the frames of the cut's timeline before `end`, or before the cut.
+    fn append_span(
+        &mut self,
+        mut log: Appender,
+        cut: &mut Cut<'_>,
+        (end, total): (u64, u64),
+        restored: &mut Restored,
+    ) -> Result<Appender> {
+        let manifest = &self.source.manifest;
+        let mut chunks = ChunkStream::new(cut.folder, log.position().frame);
+        let progress = |log: &Appender| Progress {
+            stage: "frames",
+            done: log.position().frame - manifest.position.frame,
+            total,
+        };
+        while log.position().frame < end {
             self.keep_leased(manifest)?;
-            let chunk = chunks.holding(log.position().frame)?;
-            restored.spaces = restored.spaces.max(chunk.header.spaces);
             let next = log.position().frame;
+            let chunk = chunks.holding(next)?;
+            restored.spaces = restored.spaces.max(chunk.header.spaces);
             for frame in frames(&chunk.bytes).skip_while(|frame| frame.number() < next) {
                 let time_ms = frame_time_ms(&frame, chunk.header.clock_ms);
-                if frame.number() >= plan.end_frame || time_ms >= plan.end_ms {
-                    break 'log;
+                if frame.number() >= end || cut.is_reached(&chunk, frame.number(), time_ms)? {
+                    return Ok(log);
                 }
                 log.append(&frame).map_err(|error| match error.kind() {
                     ErrorKind::InvalidData => Error::damaged(&chunk.name, error),
@@ -315,18 +361,15 @@ impl Job<'_, '_> {
                 })?;
                 (restored.frame, restored.time_ms) = (frame.number(), time_ms);
                 if self.tiering.as_ref().is_some_and(|it| it.is_portion_over(frame.address())) {
-                    let done = log.position().frame - position.frame;
-                    let progress = Progress { stage: "frames", done, total };
+                    let progress = progress(&log);
                     log = self.make_space(log, manifest, restored, progress)?;
                 }
             }
             if log.position().frame == next {
                 return Err(Error::damaged(&chunk.name, format!("it lacks frame {next}")));
             }
-            let done = log.position().frame - position.frame;
-            (self.request.progress)(Progress { stage: "frames", done, total })?;
+            (self.request.progress)(progress(&log))?;
         }
-        (self.request.progress)(Progress { stage: "frames", done: total, total })?;
-        Ok(log.sync()?)
+        Ok(log)
     }
 }

@@ -1,5 +1,7 @@
 //! Makes a store from an archive, and says what an archive can restore.
 
+mod choice;
+mod cut;
 mod download;
 mod overview;
 mod plan;
@@ -8,7 +10,8 @@ mod tiering;
 mod verify;
 
 pub use download::{Request, Restored, StoreOptions, download, is_store, remove_store};
-pub use overview::{History, Window, histories};
+pub use overview::{History, Ownership, Window, histories};
+pub(crate) use plan::latest_timeline;
 pub use verify::{Verification, verify};
 
 /// The state to restore.

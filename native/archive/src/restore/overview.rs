@@ -2,7 +2,7 @@
 
 use ferric_engine::history::Timeline;
 
-use crate::objects::{ChunkHeader, FlushMark, Folder, SnapshotId};
+use crate::objects::{ChunkHeader, FlushMark, Folder, Owners, Report, SnapshotId, Span};
 use crate::{Archive, Result};
 
 /// A stretch of a timeline in which every state can be restored.
@@ -16,6 +16,26 @@ pub struct Window {
     pub from_ms: u64,
     /// The last time whose state is known to be in it.
     pub to_ms: u64,
+}
+
+/// Whose a timeline is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    /// The owner's, so a plain restore returns it.
+    Owner,
+    /// An earlier owner's.
+    Former,
+    /// A copy's, which is restored only by name.
+    Copy,
+    /// From release 8adf7f8a, which did not record owners.
+    Unrecorded,
+}
+
+/// All timelines and their owners.
+pub(super) struct Overview {
+    /// From the oldest to the newest.
+    pub histories: Vec<History>,
+    pub owners: Owners,
 }
 
 /// What an archive has of one timeline.
@@ -33,7 +53,15 @@ pub struct History {
     pub awaits_snapshot: bool,
     /// From the oldest to the newest.
     pub flushes: Vec<FlushMark>,
+    /// Whose it is.
+    pub ownership: Ownership,
+    /// Its writer's last verification.
+    pub report: Option<Report>,
     pub(crate) snapshots: Vec<SnapshotId>,
+    /// When each of them was uploaded, by the bucket's clock.
+    pub(super) uploaded_ms: Vec<u64>,
+    /// Those of its link, if it has one.
+    pub(super) spans: Vec<Span>,
 }
 
 /// The timelines that have anything, from the oldest to the newest.
@@ -41,11 +69,43 @@ pub struct History {
 /// # Errors
 /// The bucket does not answer.
 pub fn histories(archive: &Archive) -> Result<Vec<History>> {
-    let all = archive.timelines()?.iter().map(History::read).collect::<Result<Vec<_>>>()?;
-    let mut all: Vec<_> =
-        all.into_iter().filter(|it| !it.windows.is_empty() || it.awaits_snapshot).collect();
-    all.sort_by_key(|history| (history.started_ms, history.timeline));
-    Ok(all)
+    Overview::read(archive).map(|overview| overview.histories)
+}
+
+impl Overview {
+    pub(super) fn read(archive: &Archive) -> Result<Overview> {
+        // First, because a timeline has its link before it becomes the owner's.
+        let (owners, mut histories) = (archive.owners()?, Vec::new());
+        for folder in archive.timelines()? {
+            let mut history = History::read(&folder)?;
+            if history.windows.is_empty() && !history.awaits_snapshot {
+                continue;
+            }
+            history.report = folder.report()?;
+            history.ownership = match &owners.owner {
+                Some(owner) if owner.current.timeline == folder.timeline => Ownership::Owner,
+                Some(owner) if owner.has_owned(folder.timeline) => Ownership::Former,
+                _ if folder.is_marked_as_copy()? => Ownership::Copy,
+                _ => Ownership::Unrecorded,
+            };
+            histories.push(history);
+        }
+        histories.sort_by_key(|history| (history.started_ms, history.timeline));
+        Ok(Overview { histories, owners })
+    }
+}
+
+/// The spans of a link. `None` if the snapshot that it refers to has expired.
+fn spans_of(folder: &Folder, id: SnapshotId) -> Result<Option<Vec<Span>>> {
+    match folder.link(id) {
+        Ok(link) => {
+            let parent = folder.sibling(link.spans[0].timeline);
+            Ok(parent.exists(&parent.manifest_name(link.base))?.then_some(link.spans))
+        }
+        // A restore meets it and names it.
+        Err(error) if error.is_loss() => Ok(Some(Vec::new())),
+        Err(error) => Err(error),
+    }
 }
 
 /// The last of these chunks, which come from the last to the first. One whose header is damaged
@@ -59,7 +119,15 @@ fn last_chunk(folder: &Folder, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
 
 impl History {
     fn read(folder: &Folder) -> Result<History> {
-        let snapshots = folder.snapshots()?;
+        let (mut snapshots, mut uploaded_ms, mut spans) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, time_ms) in folder.dated_snapshots()? {
+            if id.is_link() {
+                let Some(of_link) = spans_of(folder, id)? else { continue };
+                spans = of_link;
+            }
+            snapshots.push(id);
+            uploaded_ms.push(time_ms);
+        }
         let newest = snapshots.last().map_or(0, |snapshot| snapshot.frame);
         let later = folder.chunks_after(newest, usize::MAX)?;
         let mut before = later.last().map_or(newest, |(first, _)| *first);
@@ -92,8 +160,22 @@ impl History {
             awaits_snapshot: last.is_some_and(|last| last > restorable),
             windows,
             flushes: folder.flushes()?,
+            ownership: Ownership::Unrecorded,
+            report: None,
             snapshots,
+            uploaded_ms,
+            spans,
         })
+    }
+
+    /// Whether it is restored only by name.
+    pub fn is_copy(&self) -> bool {
+        self.ownership == Ownership::Copy
+    }
+
+    /// The timeline that it began as a copy of, while it still refers to that.
+    pub fn parent(&self) -> Option<Timeline> {
+        self.spans.last().map(|span| span.timeline)
     }
 
     /// The window in which a restore can end with this frame.

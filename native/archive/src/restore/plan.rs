@@ -3,13 +3,12 @@
 use ferric_engine::history::{Flush, Timeline};
 
 use super::Target;
-use super::overview::{History, Window};
-use crate::objects::SnapshotId;
+use super::choice::{ambiguous, name};
+use super::cut::TOLERANCE_MS;
+use super::overview::{History, Overview, Ownership, Window};
+use crate::objects::{Owners, SnapshotId};
 use crate::time::show;
-use crate::{Error, Result};
-
-/// A timeline has replaced an older one once it has been written to for this much longer.
-const RIVALRY_MS: u64 = 3_600_000;
+use crate::{Archive, Error, Result};
 
 pub(super) struct Plan {
     pub timeline: Timeline,
@@ -26,105 +25,76 @@ fn refuse<T>(text: String) -> Result<T> {
     Err(Error::NotRestorable(text))
 }
 
-pub(super) fn plan(
-    mut all: Vec<History>,
+/// The timeline of the latest state, and when it began.
+pub(crate) fn latest_timeline(archive: &Archive) -> Result<(Timeline, u64)> {
+    let overview = Overview::read(archive)?;
+    let timeline = plan(&overview, Target::Latest, false)?.timeline;
+    let history = overview.histories.iter().find(|it| it.timeline == timeline);
+    Ok((timeline, history.map_or(0, |history| history.started_ms)))
+}
+
+pub(super) fn plan_for(
+    archive: &Archive,
     timeline: Option<Timeline>,
     target: Target,
 ) -> Result<Plan> {
+    let mut overview = Overview::read(archive)?;
     if let Some(timeline) = timeline {
-        all.retain(|history| history.timeline == timeline);
-        if all.is_empty() {
-            return refuse(format!("the archive has no timeline {timeline}; see --list"));
+        overview.histories.retain(|history| history.timeline == timeline);
+        overview.owners = Owners::default();
+        match overview.histories.first_mut() {
+            Some(history) => history.ownership = Ownership::Owner,
+            None => return refuse(format!("the archive has no timeline {timeline}; see --list")),
         }
     }
+    plan(&overview, target, timeline.is_some())
+}
+
+fn plan(overview: &Overview, target: Target, is_named: bool) -> Result<Plan> {
+    let all = &overview.histories;
     if all.iter().all(|history| history.windows.is_empty()) {
-        return refuse(match timeline {
-            Some(timeline) => format!("timeline {timeline} has no complete snapshot; see --list"),
+        return refuse(match all.first().filter(|_| is_named) {
+            Some(it) => format!("timeline {} has no complete snapshot; see --list", it.timeline),
             None => "the archive has no complete snapshot, so nothing can be restored. If its \
                      store is lost, delete its objects or use another location for a new store"
                 .into(),
         });
     }
+    let in_current = |time_ms, plan_in: &dyn Fn(&History) -> Result<Plan>| {
+        let chosen = overview.current(time_ms)?;
+        let mut plan = plan_in(chosen)?;
+        plan.notes.extend(overview.passed_over(chosen, time_ms));
+        Ok(plan)
+    };
     match target {
-        Target::Latest => in_current(&all, u64::MAX, latest),
-        Target::Time(time_ms) => in_current(&all, time_ms, |history| at_time(history, time_ms)),
+        Target::Latest => in_current(u64::MAX, &latest),
+        Target::Time(time_ms) => in_current(time_ms, &|history| at_time(history, time_ms)),
         Target::Frame(frame) => {
-            let having: Vec<_> = all.iter().filter(|it| it.window_of(frame).is_some()).collect();
+            let eligible = overview.eligible();
+            let mut having = eligible.clone();
+            having.retain(|it| it.window_of(frame).is_some());
+            // A link's frame is also its parent's.
+            let parents: Vec<_> = having.iter().map(|it| it.timeline).collect();
+            having.retain(|it| {
+                it.spans
+                    .last()
+                    .is_none_or(|it| it.end != frame + 1 || !parents.contains(&it.timeline))
+            });
             match having[..] {
                 [history] => at_frame(history, frame),
-                [] => refuse(format!("frame {frame} cannot be restored: {}", describe(&all))),
+                [] => refuse(format!("frame {frame} cannot be restored: {}", describe(&eligible))),
                 _ => ambiguous(&format!("frame {frame} is in several timelines"), &having),
             }
         }
-        Target::BeforeFlush => before_flush(&all),
+        Target::BeforeFlush => before_flush(overview),
     }
 }
 
-fn describe(all: &[History]) -> String {
+fn describe(all: &[&History]) -> String {
     let windows = all.iter().flat_map(|history| &history.windows);
     let frames: Vec<_> =
         windows.map(|it| format!("{} to {}", it.first_frame, it.last_frame)).collect();
     format!("the archive has the frames {}; see --list", frames.join(", "))
-}
-
-fn name(history: &History) -> String {
-    let (timeline, since) = (history.timeline, show(history.started_ms));
-    match history.changed_ms {
-        0 => format!("{timeline} (since {since}, without writes)"),
-        changed_ms => format!("{timeline} (since {since}, last write {})", show(changed_ms)),
-    }
-}
-
-fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
-    let names: Vec<_> = among.iter().copied().map(name).collect();
-    refuse(format!("{why}: {}. Choose one with --timeline; see --list", names.join(" and ")))
-}
-
-/// The timeline that was in use at a time: the one that was last begun or written to. That is in
-/// doubt if a newer one has writes too, or an older one was still written to shortly before.
-fn current(all: &[History], time_ms: u64) -> Result<&History> {
-    let changed = |it: &History| it.changed_ms.min(time_ms);
-    let activity = |it: &History| changed(it).max(it.started_ms);
-    // A server that was stopped at once has nothing that its parent lacks.
-    let counts = |it: &&History| !it.windows.is_empty() || it.changed_ms > 0;
-    let begun = || all.iter().filter(counts).filter(|it| it.started_ms <= time_ms);
-    let oldest = || all.iter().find(counts).unwrap_or(&all[0]);
-    let chosen = begun().max_by_key(|it| (activity(it), it.started_ms)).unwrap_or_else(oldest);
-    let is_candidate = |it: &&History| match it.started_ms > chosen.started_ms {
-        _ if it.timeline == chosen.timeline => true,
-        true => it.changed_ms > 0,
-        false => changed(it) > chosen.started_ms && changed(it) + RIVALRY_MS > activity(chosen),
-    };
-    match &begun().filter(is_candidate).collect::<Vec<_>>()[..] {
-        [] | [_] => Ok(chosen),
-        candidates => ambiguous("several timelines were in use at the same time", candidates),
-    }
-}
-
-/// Plans in the timeline that was in use at a time, and names those that existed beside it.
-fn in_current(
-    all: &[History],
-    time_ms: u64,
-    plan_in: impl FnOnce(&History) -> Result<Plan>,
-) -> Result<Plan> {
-    let chosen = current(all, time_ms)?;
-    if chosen.windows.is_empty() {
-        let earlier = all.iter().filter(|it| !it.windows.is_empty()).collect::<Vec<_>>();
-        let why = format!("timeline {} has no complete snapshot. Others have", name(chosen));
-        return ambiguous(&why, &earlier);
-    }
-    let mut plan = plan_in(chosen)?;
-    let is_beside = |it: &&History| {
-        it.timeline != chosen.timeline
-            && it.started_ms <= time_ms
-            && it.changed_ms.max(it.started_ms) > chosen.started_ms
-    };
-    plan.notes.extend(all.iter().filter(is_beside).map(passed_over));
-    Ok(plan)
-}
-
-fn passed_over(history: &History) -> String {
-    format!("timeline {} was passed over; --timeline chooses it", name(history))
 }
 
 fn without_snapshot<T>(history: &History) -> Result<T> {
@@ -140,7 +110,15 @@ fn without_snapshot<T>(history: &History) -> Result<T> {
 }
 
 fn latest(history: &History) -> Result<Plan> {
+    let verified = history.report.map_or(0, |report| report.frame);
     match history.windows.last() {
+        Some(Window { last_frame, .. }) if *last_frame < verified && !history.awaits_snapshot => {
+            refuse(format!(
+                "the archived log had {verified} frames, and has lost its end. `--timeline {} \
+                 --frame {last_frame}` restores what is left",
+                history.timeline
+            ))
+        }
         Some(window) if !history.awaits_snapshot => at_frame(history, window.last_frame),
         _ => without_snapshot(history),
     }
@@ -160,7 +138,7 @@ fn within(history: &History, window: &Window, usable: impl Fn(&SnapshotId) -> bo
 
 fn at_frame(history: &History, frame: u64) -> Result<Plan> {
     let Some(window) = history.window_of(frame) else {
-        let has = describe(std::slice::from_ref(history));
+        let has = describe(&[history]);
         return refuse(format!("frame {frame} cannot be restored: {has}"));
     };
     Ok(Plan { end_frame: frame + 1, ..within(history, window, |it| it.frame <= frame + 1) })
@@ -180,6 +158,13 @@ fn at_time(history: &History, time_ms: u64) -> Result<Plan> {
     };
     let (window, end_ms) = (&windows[at], time_ms / 1000 * 1000);
     let mut plan = Plan { end_ms, ..within(history, window, |it| it.taken_ms <= time_ms) };
+    // A snapshot's own time is too early if the server's clock was behind.
+    let dated = || history.snapshots.iter().zip(&history.uploaded_ms);
+    let is_certain =
+        |id: &SnapshotId| dated().any(|it| it.0 == id && *it.1 <= time_ms + TOLERANCE_MS);
+    if plan.snapshots.iter().any(is_certain) {
+        plan.snapshots.retain(is_certain);
+    }
     match windows.get(at + 1) {
         _ if end_ms <= window.to_ms => {}
         Some(next) => {
@@ -198,18 +183,21 @@ fn at_time(history: &History, time_ms: u64) -> Result<Plan> {
     Ok(plan)
 }
 
-fn before_flush(all: &[History]) -> Result<Plan> {
-    let flushes = || all.iter().flat_map(|it| it.flushes.iter().map(move |flush| (flush, it)));
+fn before_flush(overview: &Overview) -> Result<Plan> {
+    let all = overview.eligible();
+    let flushes = || all.iter().flat_map(|it| it.flushes.iter().map(move |flush| (flush, *it)));
     let Some((flush, history)) =
-        flushes().max_by_key(|(it, of)| (it.time_ms, of.started_ms, it.frame))
+        // Within a timeline the order is that of the frames, whatever the clock said.
+        (all.iter().filter_map(|it| Some((it.flushes.last()?, *it))))
+            .max_by_key(|(it, of)| (it.time_ms, of.started_ms))
     else {
         return refuse("the archive has no FLUSHALL or FLUSHDB that has deleted keys".into());
     };
     let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
     // The flush may be that of a copy which ran beside the store.
-    let in_use = current(all, flush.time_ms.max(history.started_ms))?;
-    if in_use.timeline != history.timeline {
+    let in_use = overview.current((flush.time_ms + 999).max(history.started_ms))?;
+    if in_use.timeline != history.timeline && history.ownership == Ownership::Unrecorded {
         return ambiguous(&format!("two timelines were in use at {what}"), &[history, in_use]);
     }
     let mut plan = at_frame(history, flush.frame - 1)
@@ -224,7 +212,7 @@ fn before_flush(all: &[History]) -> Result<Plan> {
         ));
     }
     plan.notes.push(format!("this is the state just before {what}"));
-    plan.notes.extend(all.iter().filter(|it| it.started_ms > history.started_ms).map(passed_over));
+    plan.notes.extend(overview.passed_over(history, u64::MAX));
     if flushes().count() > 1 {
         plan.notes.push("the archive has earlier flushes too; see --list".into());
     }

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::objects::{Chunk, Folder, PARALLEL};
-use crate::{Error, Result};
+use crate::Result;
+use crate::objects::{Chunk, Folder, ListedChunk, PARALLEL};
 
 /// Chunks that are listed at once, and bytes of those that are downloaded together.
 const LISTED: usize = 1000;
@@ -15,8 +15,8 @@ pub(super) struct ChunkStream<'f> {
     run: u64,
     /// The first frame of the last chunk that was listed.
     cursor: Option<u64>,
-    listed: VecDeque<(u64, u64)>,
-    fetched: VecDeque<(u64, Result<Vec<u8>>)>,
+    listed: VecDeque<ListedChunk>,
+    fetched: VecDeque<(ListedChunk, Result<Vec<u8>>)>,
 }
 
 impl<'f> ChunkStream<'f> {
@@ -31,41 +31,41 @@ impl<'f> ChunkStream<'f> {
     /// That chunk is missing or damaged, or the bucket does not answer.
     pub(super) fn holding(&mut self, frame: u64) -> Result<Chunk> {
         while self.cursor.is_some() && self.peek()?.is_some_and(|first| first <= frame) {
-            let Some((first, object)) = self.fetched.pop_front() else { break };
+            let Some((ListedChunk { first, uploaded_ms, .. }, object)) = self.fetched.pop_front()
+            else {
+                break;
+            };
             match object.and_then(|object| self.folder.decode_chunk(first, &object)) {
                 Ok(chunk) if frame < chunk.header.to.frame && chunk.header.run <= self.run => {
-                    return Ok(chunk);
+                    return Ok(Chunk { uploaded_ms, ..chunk });
                 }
                 Err(error) if first == frame || !error.is_loss() => return Err(error),
                 _ => {}
             }
         }
-        let Some(header) = self.folder.find_chunk(frame, self.run)? else {
-            let name = self.folder.chunk_name(frame);
-            return Err(Error::Bucket(ferric_bucket::Error::NotFound(name)));
-        };
-        self.cursor.get_or_insert(header.from.frame);
-        self.folder.chunk(header.from.frame)
+        let chunk = self.folder.chunk_holding(frame, self.run)?;
+        self.cursor.get_or_insert(chunk.header.from.frame);
+        Ok(Chunk { uploaded_ms: self.folder.uploaded_ms(&chunk.name)?.unwrap_or(0), ..chunk })
     }
 
     /// The first frame of the next chunk by name.
     fn peek(&mut self) -> Result<Option<u64>> {
         if let (Some(cursor), true) = (self.cursor, self.fetched.is_empty()) {
             if self.listed.is_empty() {
-                self.listed = self.folder.chunks_after(cursor, LISTED)?.into();
-                self.cursor = self.listed.back().map(|(first, _)| *first).or(self.cursor);
+                self.listed = self.folder.dated_chunks_after(cursor, LISTED)?.into();
+                self.cursor = self.listed.back().map(|it| it.first).or(self.cursor);
             }
-            let (mut firsts, mut bytes) = (Vec::new(), 0);
-            while firsts.len() < PARALLEL
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while batch.len() < PARALLEL
                 && bytes < BATCH_BYTES
-                && let Some((first, size)) = self.listed.pop_front()
+                && let Some(listed) = self.listed.pop_front()
             {
-                firsts.push(first);
-                bytes += size;
+                batch.push(listed);
+                bytes += listed.size;
             }
-            let names: Vec<_> = firsts.iter().map(|first| self.folder.chunk_name(*first)).collect();
-            self.fetched = firsts.into_iter().zip(self.folder.get_all(&names)).collect();
+            let names: Vec<_> = batch.iter().map(|it| self.folder.chunk_name(it.first)).collect();
+            self.fetched = batch.into_iter().zip(self.folder.get_all(&names)).collect();
         }
-        Ok(self.fetched.front().map(|(first, _)| *first))
+        Ok(self.fetched.front().map(|(listed, _)| listed.first))
     }
 }

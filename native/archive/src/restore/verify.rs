@@ -6,7 +6,7 @@ use ferric_engine::history::Timeline;
 use ferric_engine::tools::Progress;
 
 use super::OnProgress;
-use super::overview::{History, Window, histories};
+use super::overview::{History, histories};
 use super::stream::ChunkStream;
 use crate::objects::{Folder, PARALLEL, Part};
 use crate::{Archive, Error, Result};
@@ -73,29 +73,36 @@ fn verify_all(
     all: &[History],
     progress: &mut OnProgress<'_>,
 ) -> Result<Verification> {
-    let mut found = Verification::default();
+    let (mut found, mut seen) = (Verification::default(), HashSet::new());
     for history in all {
         let folder = archive.folder(history.timeline);
-        snapshots(&folder, history, &mut found, progress)?;
+        for id in &history.snapshots {
+            let Some(source) = found.note(folder.source(*id))? else { continue };
+            let mut parts: Vec<Part> = source.manifest.parts().copied().collect();
+            parts.retain(|part| seen.insert((source.folder.timeline, part.id)));
+            files(&source.folder, &parts, &mut found, progress)?;
+            let mut first = source.manifest.id.frame;
+            for span in &source.spans {
+                // The parent's own verification reads them otherwise.
+                if all.iter().all(|other| other.timeline != span.timeline) {
+                    log(&folder.sibling(span.timeline), first, span.end, &mut found, progress)?;
+                }
+                first = span.end;
+            }
+        }
         for window in &history.windows {
-            log(&folder, window, &mut found, progress)?;
+            log(&folder, window.first_frame + 1, window.last_frame + 1, &mut found, progress)?;
         }
     }
     Ok(found)
 }
 
-fn snapshots(
+fn files(
     folder: &Folder,
-    history: &History,
+    parts: &[Part],
     found: &mut Verification,
     progress: &mut OnProgress<'_>,
 ) -> Result<()> {
-    let (mut seen, mut parts) = (HashSet::new(), Vec::<Part>::new());
-    for id in &history.snapshots {
-        if let Some(manifest) = found.note(folder.manifest(*id))? {
-            parts.extend(manifest.parts().filter(|part| seen.insert(part.id)));
-        }
-    }
     let (mut done, total) = (0, parts.iter().map(|part| part.len).sum());
     for batch in parts.chunks(PARALLEL) {
         let names: Vec<_> = batch.iter().map(|part| folder.part_name(part.id)).collect();
@@ -110,11 +117,11 @@ fn snapshots(
 
 fn log(
     folder: &Folder,
-    window: &Window,
+    first: u64,
+    end: u64,
     found: &mut Verification,
     progress: &mut OnProgress<'_>,
 ) -> Result<()> {
-    let (first, end) = (window.first_frame + 1, window.last_frame + 1);
     let (mut chunks, mut frame) = (ChunkStream::new(folder, first), first);
     while frame < end {
         frame = match found.note(chunks.holding(frame))? {

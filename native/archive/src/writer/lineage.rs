@@ -14,14 +14,14 @@ use ferric_engine::Engine;
 use ferric_engine::history::{Lineage, LogError, LogPosition, TIMELINE_FILE, Upload, frames};
 
 use super::shared::Shared;
-use crate::objects::{ChunkHeader, End, Folder, digest};
+use crate::objects::{ChunkHeader, End, Folder, Parent, digest};
 use crate::{Error, Result};
 
 const RETRY_INTERVAL_MS: u64 = 1000;
 
 /// What the log says about the last archived frame.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Comparison {
+pub(super) enum Comparison {
     Equal,
     Different,
     /// The log has not reached it.
@@ -30,7 +30,7 @@ enum Comparison {
     Unknown,
 }
 
-fn compare(engine: &Engine, end: &End) -> Result<Comparison> {
+pub(super) fn compare(engine: &Engine, end: &End) -> Result<Comparison> {
     if engine.committed().frame < end.position.frame {
         return Ok(Comparison::Ahead);
     }
@@ -128,14 +128,13 @@ fn recognize(shared: &Shared, folder: &Folder, last: ChunkHeader) -> Result<bool
 /// may do so until it `is_overdue`.
 ///
 /// # Errors
-/// [`Error::Foreign`] if it is another store's, or the disk or the bucket fails.
+/// [`Error::Diverged`] if it is another store's, or the disk or the bucket fails.
 pub(super) fn check(shared: &Shared, folder: &Folder, end: &End, is_overdue: bool) -> Result<bool> {
     let is_cluster = shared.settings.node.is_some();
-    let diverged = || diverged(is_cluster, end.position.frame - 1);
     if let Some(chunk) = end.chunk.filter(|_| !is_cluster)
         && !recognize(shared, folder, chunk)?
     {
-        return Err(diverged());
+        return Err(Error::Diverged);
     }
     let engine = shared.engine_of(folder)?;
     let (comparison, lineage) = (compare(&engine, end)?, engine.lineage());
@@ -155,23 +154,25 @@ pub(super) fn check(shared: &Shared, folder: &Folder, end: &End, is_overdue: boo
         let diverged_from = if is_foreign { archive } else { 0 };
         save(shared, &engine, Lineage { diverged_from, ..lineage });
     }
-    if is_foreign { Err(diverged()) } else { Ok(!is_ahead) }
+    if is_foreign { Err(Error::Diverged) } else { Ok(!is_ahead) }
 }
 
-/// The error for a store that is a copy of the archived one, and has gone its own way.
-fn diverged(is_cluster: bool, frame: u64) -> Error {
-    let (what, remedy) = match is_cluster {
-        true => ("cluster", "Give it an archive of its own".to_owned()),
-        false => (
-            "data directory",
-            format!(
-                "Give it an archive of its own, or stop the server and delete the file \
-                 {TIMELINE_FILE} in that directory to begin a new timeline in this one"
-            ),
-        ),
-    };
-    Error::Foreign(format!(
-        "the archive has a frame {frame} that this store has not written, so this {what} is a \
-         copy or has been rolled back. {remedy}"
-    ))
+/// The last state of a timeline that a single server is known to have had, if a link can name it.
+pub(super) fn parent_in(shared: &Shared, folder: &Folder) -> Result<Option<Parent>> {
+    let lineage = shared.engine()?.lineage();
+    let Some(upload) = lineage.uploads.last() else { return Ok(None) };
+    // The last recorded chunk may never have arrived.
+    for first in folder.chunks_before(upload.end - 1, 4)? {
+        let Some(chunk) = folder.last_intact_chunk(&[first])? else { continue };
+        if is_recorded(&lineage, &chunk)
+            && compare(&*shared.engine()?, &End::after(chunk))? == Comparison::Equal
+        {
+            // One at the very end may have been taken after the directory was copied.
+            let frames = chunk.run..chunk.to.frame;
+            let snapshot = folder.snapshots()?.into_iter().rfind(|it| frames.contains(&it.frame));
+            let (timeline, position) = (folder.timeline, chunk.to);
+            return Ok(snapshot.map(|snapshot| Parent { timeline, snapshot, position }));
+        }
+    }
+    Ok(None)
 }

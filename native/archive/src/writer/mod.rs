@@ -1,30 +1,43 @@
 //! Writes the archive of an open store.
 //!
-//! An [`Uploader`] sends the log, and decides which server writes. A [`Snapshotter`] sends
-//! snapshots and deletes what has expired. Each is a step function, which a thread or a simulation
-//! drives. A commit never waits for either.
+//! A [`Coordinator`] decides which timeline it is written to, and whether this server owns the
+//! archive. An [`Uploader`] sends the log, and decides which node of a cluster writes. A
+//! [`Snapshotter`] sends snapshots and deletes what has expired. A [`Verifier`] reads objects back.
+//! Each is a step function, which a thread or a simulation drives. A commit waits for none of them.
 
+mod expiry;
 mod lineage;
+mod membership;
+mod ownership;
 mod pending;
+mod requests;
 mod retention;
 mod shared;
 mod snapshotter;
 mod standby;
 mod uploader;
+mod verifier;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ferric_engine::history::PinOptions;
+use ferric_engine::history::{LogPosition, PinOptions, TIMELINE_FILE};
+use ferric_engine::io::OpenMode;
+use ferric_engine::origin::Marker;
 use ferric_engine::{Clock, Engine, Options, SystemClock};
 
-use shared::Shared;
-pub use shared::{Phase, Status};
+pub use ownership::Coordinator;
+pub use requests::Done;
+pub use shared::{Phase, Role, Status};
+use shared::{Shared, State};
 pub use snapshotter::Snapshotter;
 pub use uploader::Uploader;
+pub use verifier::Verifier;
 
 use crate::Archive;
+use crate::marker::Saved;
 
 /// The name of the archive's pin on the log.
 const PIN: &str = "archive";
@@ -52,6 +65,10 @@ pub struct Settings {
     pub max_backlog: u64,
     /// Whether writes are refused beyond that. Otherwise the archive gets a gap.
     pub refuses_writes: bool,
+    /// Bytes per second that are read back to verify them. 0 turns that off.
+    pub verify_rate: u64,
+    /// Equal for two processes only if they run on one machine, and it has not rebooted.
+    pub boot_id: u64,
     /// What time it is.
     pub clock: Arc<dyn Clock>,
 }
@@ -68,20 +85,35 @@ impl Default for Settings {
             retention_ms: 7 * 86_400_000,
             max_backlog: 8 << 30,
             refuses_writes: false,
+            verify_rate: 16 << 20,
+            boot_id: fastrand::u64(..),
             clock: Arc::new(SystemClock),
         }
     }
 }
 
+/// The parts of the work, for a caller that drives them itself.
+#[expect(missing_docs, reason = "their types describe them")]
+pub struct Workers {
+    pub coordinator: Coordinator,
+    pub uploader: Uploader,
+    pub snapshotter: Snapshotter,
+    pub verifier: Verifier,
+}
+
 /// The archiving of one store, over all its openings. It stops when this is dropped.
 pub struct Archiver {
     shared: Arc<Shared>,
+    /// Where the archived log ends, if the store has not been opened since it was restored.
+    restored: parking_lot::Mutex<Option<LogPosition>>,
+    is_started: AtomicBool,
 }
 
 impl Archiver {
-    /// Sends no request, and starts no thread.
-    pub fn new(archive: Archive, settings: Settings) -> Archiver {
-        Archiver { shared: Arc::new(Shared::new(archive, settings)) }
+    /// Sends no request, and starts no thread. The marker is in the data directory.
+    pub fn new(archive: Archive, settings: Settings, marker: Marker) -> Archiver {
+        let shared = Arc::new(Shared::new(archive, settings, marker));
+        Archiver { shared, restored: Default::default(), is_started: AtomicBool::new(false) }
     }
 
     /// Sets what a store must be opened with to be archived.
@@ -92,6 +124,14 @@ impl Archiver {
         options.has_write_ceiling = self.shared.settings.refuses_writes && is_archived;
         // A node that has received a snapshot does not know yet what the archive lacks.
         options.pins.push(PinOptions { name: PIN, max_bytes, initial: Some(0) });
+        // Every opening creates this file, and a restore leaves none.
+        let file = options.io.open(&options.dir.join(TIMELINE_FILE), OpenMode::Read);
+        let is_unopened = file.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
+        // Without the marker, the timeline begins with a snapshot.
+        let saved = Saved::read(&self.shared.marker).ok().flatten().map(|it| it.0);
+        let parent =
+            saved.filter(|it| is_unopened && it.timelines.is_none()).and_then(|it| it.parent);
+        *self.restored.lock() = parent.map(|parent| parent.position);
     }
 
     /// Archives this engine from now on. Call it after each opening, before any write.
@@ -103,34 +143,105 @@ impl Archiver {
         // Earlier frames were written without `Options::replayable`, so they must not be uploaded.
         if self.shared.settings.node.is_none()
             && engine.saved_pin(PIN).is_none()
-            && let Err(error) = engine.save_pin(PIN, engine.committed())
+            && let Err(error) =
+                engine.save_pin(PIN, self.restored.lock().unwrap_or(engine.committed()))
         {
             log::warn!("archive: cannot record where archiving begins: {error}");
         }
         let mut state = self.shared.state.lock();
         (state.engine, state.openings) = (Arc::downgrade(engine), state.openings + 1);
-        let timeline = engine.timeline();
-        if std::mem::replace(&mut state.timeline, timeline) != timeline && !state.is_stopping {
-            (state.phase, state.claim) = (Phase::Starting, None);
-            (state.end, state.snapshot) = (None, None);
+        let history = engine.timeline();
+        let is_other = std::mem::replace(&mut state.history, history) != history;
+        state.needs_coordinator = true;
+        drop(state);
+        if is_other {
+            self.shared.assign(None);
         }
-        let archived = state.end.map_or_else(|| engine.committed(), |end| end.position);
+        let archived =
+            self.shared.state.lock().end.map_or_else(|| engine.committed(), |end| end.position);
         self.shared.limit_backlog(engine, archived);
     }
 
-    /// The two halves of the work, for a caller that drives them itself.
-    pub fn workers(&self) -> (Uploader, Snapshotter) {
-        (Uploader::new(Arc::clone(&self.shared)), Snapshotter::new(Arc::clone(&self.shared)))
+    /// See [`Workers`].
+    pub fn workers(&self) -> Workers {
+        let shared = || Arc::clone(&self.shared);
+        Workers {
+            coordinator: Coordinator::new(shared()),
+            uploader: Uploader::new(shared()),
+            snapshotter: Snapshotter::new(shared()),
+            verifier: Verifier::new(shared()),
+        }
     }
 
-    /// Has threads drive them.
+    /// Has threads drive them, unless they do already.
     ///
     /// # Errors
     /// The system refuses a thread.
     pub fn start(&self) -> std::io::Result<()> {
-        let (mut uploader, mut snapshotter) = self.workers();
+        if self.is_started.swap(true, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let Workers { mut coordinator, mut uploader, mut snapshotter, mut verifier } =
+            self.workers();
+        self.spawn("ferric-owner", move || coordinator.step())?;
         self.spawn("ferric-archive", move || uploader.step())?;
-        self.spawn("ferric-retain", move || snapshotter.step())
+        self.spawn("ferric-retain", move || snapshotter.step())?;
+        self.spawn("ferric-verify", move || verifier.step())
+    }
+
+    /// Identifies this process as the owner. A restore after [`Coordinator::replace`] needs it.
+    pub fn holder(&self) -> u64 {
+        self.shared.holder
+    }
+
+    /// Makes this store the owner, and fences the previous one.
+    pub fn take_over(&self, done: Done) {
+        self.request(Some(done), |state, done| {
+            state.takeovers.extend(done);
+            state.needs_coordinator = true;
+        });
+    }
+
+    /// Has a snapshot taken of all that was written so far.
+    pub fn snapshot(&self, done: Option<Done>) {
+        let engine = self.shared.engine().ok().filter(|_| self.shared.settings.node.is_none());
+        // What a cluster has not committed may never be.
+        let written = engine.inspect(|it| it.sync_soon()).map_or(0, |engine| engine.written());
+        self.request_of_writer(done, |state, done| {
+            state.snapshots.add(done);
+            state.snapshot_lsn = written;
+        });
+    }
+
+    /// Has the newest snapshot and the log after it read back now.
+    pub fn verify(&self, done: Done) {
+        if self.shared.settings.verify_rate == 0 {
+            return done(Err("verification is off: FERRICSTORE_ARCHIVE_VERIFY_RATE is 0".into()));
+        }
+        self.request_of_writer(Some(done), |state, done| state.verifications.add(done));
+    }
+
+    fn request_of_writer(&self, done: Option<Done>, add: impl FnOnce(&mut State, Option<Done>)) {
+        let state = self.shared.state.lock();
+        let is_searching = state.timeline.is_none() && state.phase == Phase::Standby;
+        drop(state);
+        match done {
+            _ if !is_searching => self.request(done, add),
+            Some(done) => done(Err("this node has no timeline yet; ask the leader".into())),
+            None => {}
+        }
+    }
+
+    fn request(&self, done: Option<Done>, add: impl FnOnce(&mut State, Option<Done>)) {
+        let mut state = self.shared.state.lock();
+        if state.is_stopping || matches!(state.phase, Phase::Stopped | Phase::Waiting) {
+            let why = state.errors.iter().flatten().next().cloned();
+            drop(state);
+            let why = why.unwrap_or_else(|| "the server is stopping".into());
+            return done.into_iter().for_each(|done| done(Err(format!("archive: {why}"))));
+        }
+        add(&mut state, done);
+        self.shared.changed.notify_all();
     }
 
     fn spawn(
@@ -181,7 +292,7 @@ impl Archiver {
         shared.changed.notify_all();
         let is_done = loop {
             let is_done =
-                state.is_restorable() && state.end.is_some_and(|it| it.position.frame >= frame);
+                state.has_snapshot() && state.end.is_some_and(|it| it.position.frame >= frame);
             let is_hopeless = matches!(state.phase, Phase::Stopped | Phase::Waiting);
             if is_done || is_hopeless || Instant::now() >= deadline {
                 break is_done;
@@ -190,6 +301,18 @@ impl Archiver {
         };
         state.flushes -= 1;
         is_done
+    }
+
+    /// Has a single server record that it is stopping, so that a replacement need not wait for its
+    /// timeout. Waits at most `timeout` for that.
+    pub fn release(&self, timeout: Duration) {
+        let (shared, deadline) = (&self.shared, Instant::now() + timeout);
+        let mut state = shared.state.lock();
+        if shared.settings.node.is_none() && state.role == Role::Owner {
+            (state.is_releasing, state.needs_coordinator) = (true, true);
+            shared.changed.notify_all();
+            shared.changed.wait_while_until(&mut state, |state| !state.is_stopping, deadline);
+        }
     }
 
     /// Stops the threads, without waiting for requests that are in flight.

@@ -7,47 +7,54 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::shared::{Claim, Shared};
+use super::expiry;
+use super::shared::{Claim, Role, Shared};
 use crate::Result;
-use crate::objects::{Folder, Manifest, OVERLAP, PartId, SnapshotId};
+use crate::objects::{Folder, OVERLAP, PartId, SnapshotId, Source};
+use crate::time::show;
 
 /// A superseded writer's requests are taken to have ended after this long, or after the retention.
 const GRACE_MS: u64 = 86_400_000;
-/// The writer's name in an epoch that was claimed to delete a timeline.
-const COLLECTOR: &str = "(retention)";
+/// Complete snapshots that stay however old they are, in case all clocks are wrong.
+pub(super) const MIN_SNAPSHOTS: usize = 2;
 
-/// `None` if the manifest is lost, which is logged.
-fn read(folder: &Folder, id: SnapshotId) -> Result<Option<Manifest>> {
-    match folder.manifest(id) {
+/// A snapshot's objects, and whether it has all its parts. `None` if its manifest is lost.
+fn read(folder: &Folder, id: SnapshotId, own: &BTreeSet<PartId>) -> Result<Option<(Source, bool)>> {
+    let source = match folder.source(id) {
+        // A link outlasts its parent's snapshot once the timeline has one of its own.
+        Err(error) if error.is_loss() && id.is_link() => return Ok(None),
         Err(error) if error.is_loss() => {
             log::error!("archive: {error}");
-            Ok(None)
+            return Ok(None);
         }
-        manifest => manifest.map(Some),
-    }
-}
-
-fn is_complete(folder: &Folder, manifest: &Manifest, parts: &BTreeSet<PartId>) -> bool {
-    let missing = manifest.parts().find(|part| !parts.contains(&part.id));
+        source => source?,
+    };
+    let parents = if id.is_link() { source.folder.parts(None)? } else { Vec::new() };
+    let exists = |part: &PartId| {
+        if id.is_link() { parents.binary_search(part).is_ok() } else { own.contains(part) }
+    };
+    let missing = source.manifest.parts().map(|part| part.id).find(|part| !exists(part));
     if let Some(part) = missing {
-        let (name, snapshot) = (folder.part_name(part.id), folder.manifest_name(manifest.id));
+        let (name, snapshot) = (source.folder.part_name(part), folder.manifest_name(id));
         log::error!("archive: object {name} is missing, so {snapshot} cannot be restored");
     }
-    missing.is_none()
+    Ok(Some((source, missing.is_none())))
 }
 
 /// The newest snapshot, if it has all its parts. No other may be built on: it may be being deleted.
-pub(super) fn newest_complete(folder: &Folder) -> Result<Option<Manifest>> {
+pub(super) fn newest_complete(folder: &Folder) -> Result<Option<Source>> {
     let Some(id) = folder.snapshots()?.pop() else { return Ok(None) };
     let parts = folder.parts(None)?.into_iter().collect();
-    Ok(read(folder, id)?.filter(|manifest| is_complete(folder, manifest, &parts)))
+    Ok(read(folder, id, &parts)?.and_then(|(source, is_complete)| is_complete.then_some(source)))
 }
 
 /// A timeline's snapshots, judged by the retention.
 pub(super) struct Survey {
     /// As [`newest_complete`].
-    pub newest: Option<Manifest>,
-    /// The newest complete snapshot that is older than the retention. All before it have expired.
+    pub newest: Option<Source>,
+    /// See [`expiry::now_ms`].
+    pub now_ms: u64,
+    /// The oldest snapshot that stays. It is complete, and older than the retention.
     floor: Option<SnapshotId>,
     expired: Vec<SnapshotId>,
     existing: BTreeSet<PartId>,
@@ -55,23 +62,33 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn take(folder: &Folder, shared: &Shared) -> Result<Survey> {
-        let horizon_ms = shared.now_ms().saturating_sub(shared.settings.retention_ms);
-        let mut expired = folder.snapshots()?;
+    pub(super) fn take(claim: &Claim, shared: &Shared) -> Result<Survey> {
+        let (folder, now_ms) = (&claim.folder, expiry::now_ms(shared, claim)?);
+        let horizon_ms = now_ms.saturating_sub(shared.settings.retention_ms);
+        let mut dated = folder.dated_snapshots()?;
         let existing = folder.parts(None)?.into_iter().collect();
-        let (last, mut newest) = (expired.last().copied(), None);
-        let (mut floor, mut needed) = (None, HashSet::new());
+        let may_expire = dated.len() > MIN_SNAPSHOTS;
+        let linked = if may_expire { expiry::oldest_linked(shared, folder)? } else { None };
+        let damaged = shared.state.lock().damaged_parts.clone();
+        let (last, mut newest) = (dated.last().map(|it| it.0), None);
+        let (mut floor, mut needed, mut count) = (None, HashSet::new(), 0);
         while floor.is_none()
-            && let Some(id) = expired.pop()
+            && let Some((id, uploaded_ms)) = dated.pop()
         {
-            let Some(manifest) = read(folder, id)? else { continue };
-            needed.extend(manifest.parts().map(|part| part.id));
-            if is_complete(folder, &manifest, &existing) {
-                floor = (id.taken_ms <= horizon_ms).then_some(id);
-                newest = newest.or((Some(id) == last).then_some(manifest));
+            let Some((source, is_complete)) = read(folder, id, &existing)? else { continue };
+            let own: Vec<_> =
+                source.manifest.parts().filter(|_| !id.is_link()).map(|it| it.id).collect();
+            if is_complete && !own.iter().any(|part| damaged.contains(part)) {
+                count += 1;
+                let is_old = id.taken_ms.max(uploaded_ms) <= horizon_ms;
+                let is_floor = is_old && count >= MIN_SNAPSHOTS && linked.is_none_or(|it| id <= it);
+                floor = is_floor.then_some(id);
             }
+            needed.extend(own);
+            newest = newest.or((is_complete && Some(id) == last).then_some(source));
         }
-        Ok(Survey { newest, floor, expired, existing, needed })
+        let expired = dated.into_iter().map(|it| it.0).collect();
+        Ok(Survey { newest, now_ms, floor, expired, existing, needed })
     }
 
     /// Deletes what has expired, except the parts that the writer has `kept`.
@@ -88,37 +105,41 @@ impl Survey {
         let mut parts = Vec::new();
         for part in self.existing.iter().filter(|part| !self.needed.contains(part)) {
             if let Entry::Vacant(entry) = has_ended.entry(part.epoch) {
-                let next = folder.intact_epoch(part.epoch + 1)?;
-                let is_over = next.is_some_and(|it| it.claimed_ms + grace_ms <= shared.now_ms());
-                entry.insert(is_over);
+                let next_ms = folder.uploaded_ms(&folder.epoch_name(part.epoch + 1))?;
+                entry.insert(next_ms.is_some_and(|at| at + grace_ms <= self.now_ms));
             }
             parts.extend(has_ended[&part.epoch].then_some(*part));
         }
         let floor = self.floor.map_or(0, |floor| floor.frame);
-        delete(shared, claim, &self.expired, parts, floor)?;
-        // Until then, only other timelines can have the states at the start of the retention.
-        if self.floor.is_some() {
-            let others = shared.archive.timelines()?.into_iter();
-            let mut others = others.filter(|other| other.timeline != folder.timeline);
-            others.try_for_each(|other| collect_abandoned(shared, other))?;
+        delete(claim, &self.expired, parts, floor, self.now_ms)?;
+        let state = shared.state.lock();
+        let is_safe = state.role == Role::Owner && state.has_snapshot() && !state.is_damaged;
+        drop(state);
+        if is_safe && self.newest.is_some() {
+            let horizon_ms = self.now_ms.saturating_sub(shared.settings.retention_ms);
+            expiry::collect_timelines(shared, folder, self.now_ms, horizon_ms)?;
         }
         Ok(())
     }
 }
 
 /// Deletes `snapshots`, and then, unless they are leased, `parts` and the log before `floor`.
-fn delete(
-    shared: &Shared,
-    Claim { folder, epoch }: &Claim,
+pub(super) fn delete(
+    Claim { folder, epoch, .. }: &Claim,
     snapshots: &[SnapshotId],
     mut parts: Vec<PartId>,
     mut floor: u64,
+    now_ms: u64,
 ) -> Result<()> {
     folder.confirm(epoch)?;
-    snapshots.iter().try_for_each(|id| folder.delete(&folder.manifest_name(*id)))?;
+    for id in snapshots {
+        let name = folder.manifest_name(*id);
+        folder.delete(&name)?;
+        log::info!("archive: deleted {name} of {}, which has expired", show(id.taken_ms));
+    }
     let mut names = Vec::new();
     for lease in folder.leases()? {
-        if lease.expires_ms <= shared.now_ms() {
+        if lease.expires_ms <= now_ms {
             names.push(lease.name);
             continue;
         }
@@ -138,8 +159,11 @@ fn delete(
     }
     if !names.is_empty() {
         folder.confirm(epoch)?;
+        folder.delete_all(&names)?;
+        let (count, timeline) = (names.len(), folder.timeline);
+        log::info!("archive: deleted {count} objects that timeline {timeline} no longer needs");
     }
-    folder.delete_all(&names)
+    Ok(())
 }
 
 /// The chunks that end before `floor`. One that ends at it stays, since the next writer compares
@@ -156,45 +180,4 @@ fn chunks_below(folder: &Folder, floor: u64) -> Result<Vec<u64>> {
         }
     }
     Ok(firsts)
-}
-
-/// Deletes another timeline, if nothing has been written to it within the retention.
-fn collect_abandoned(shared: &Shared, folder: Folder) -> Result<()> {
-    let horizon_ms = shared.now_ms().saturating_sub(shared.settings.retention_ms);
-    let is_recent = |snapshots: &[SnapshotId]| {
-        let last = match folder.end(snapshots.last().copied()) {
-            Err(error) if error.is_loss() => None,
-            end => end?.and_then(|end| end.chunk),
-        };
-        let times = snapshots.iter().map(|it| it.taken_ms).chain(last.map(|it| it.clock_ms));
-        Ok::<_, crate::Error>(times.max().is_some_and(|time_ms| time_ms > horizon_ms))
-    };
-    let snapshots = folder.snapshots()?;
-    let is_empty = || {
-        Ok::<_, crate::Error>(
-            folder.chunks_after(0, 1)?.is_empty() && folder.parts(None)?.is_empty(),
-        )
-    };
-    if snapshots.is_empty() && is_empty()? {
-        return Ok(());
-    }
-    let newest = folder.newest_epoch()?;
-    let writer = folder.intact_epoch(newest)?.filter(|epoch| epoch.writer != COLLECTOR);
-    if writer.is_some_and(|epoch| epoch.claimed_ms > horizon_ms) || is_recent(&snapshots)? {
-        return Ok(());
-    }
-    // A server that still writes it notices the new epoch, and takes a new snapshot.
-    let outcome = folder.claim(newest, COLLECTOR, shared.now_ms()).and_then(|epoch| {
-        let (snapshots, parts) = (folder.snapshots()?, folder.parts(None)?);
-        if is_recent(&snapshots)? {
-            return Ok(());
-        }
-        log::info!("archive: deleting timeline {}, which has expired", folder.timeline);
-        delete(shared, &Claim { folder: folder.clone(), epoch }, &snapshots, parts, u64::MAX)
-    });
-    match outcome {
-        // Of that timeline, not of this server's.
-        Err(crate::Error::Superseded) => Ok(()),
-        outcome => outcome,
-    }
 }

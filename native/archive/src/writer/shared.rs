@@ -1,14 +1,18 @@
-//! What the uploader, the snapshotter and the server share, and the status that follows from it.
+//! What the workers and the server share, and the status that follows from it.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ferric_engine::history::{LogPosition, Timeline};
+use ferric_engine::origin::Marker;
 use ferric_engine::{Engine, Format};
 use parking_lot::{Condvar, Mutex};
 
 use super::Settings;
-use crate::objects::{End, Epoch, Folder, SnapshotId};
+use super::ownership::LEASE_MS;
+use super::requests::{Done, Requests};
+use crate::objects::{End, Epoch, Folder, PartId, Report, SnapshotId};
 use crate::{Archive, Error, Result};
 
 /// What a server does for its archive.
@@ -23,7 +27,7 @@ pub enum Phase {
     Standby,
     /// Its cluster is not finalized.
     Waiting,
-    /// The archive holds another history, so an operator has to act.
+    /// The archive is another store's, so an operator has to act.
     Stopped,
 }
 
@@ -40,14 +44,39 @@ impl Phase {
     }
 }
 
+/// Whose the archive is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// That is not known yet.
+    #[default]
+    Unknown,
+    /// This server's or its cluster's. A plain restore returns its timeline.
+    Owner,
+    /// Another server's. This one writes a timeline of its own, and deletes no other.
+    Copy,
+}
+
+impl Role {
+    /// As INFO shows it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Unknown => "unknown",
+            Role::Owner => "owner",
+            Role::Copy => "copy",
+        }
+    }
+}
+
 /// The state of a server's archive.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// What this server does.
     pub phase: Phase,
+    /// Whose the archive is.
+    pub role: Role,
     /// Why its last attempt at something failed, if it did.
     pub error: Option<String>,
-    /// The store's timeline.
+    /// The timeline that it writes.
     pub timeline: Timeline,
     /// The last archived frame.
     pub frame: u64,
@@ -55,8 +84,12 @@ pub struct Status {
     pub lag_ms: u64,
     /// Their length in the log, padding included.
     pub lag_bytes: u64,
-    /// Whether a snapshot leads up to the last archived frame.
+    /// Whether a snapshot leads up to the last archived frame, and nothing is known to be damaged.
     pub is_restorable: bool,
+    /// The last verification that has found nothing damaged.
+    pub verified: Option<Report>,
+    /// Objects that this server has found damaged or missing since it started.
+    pub damaged_objects: u64,
     /// When the newest snapshot was taken, in Unix milliseconds; 0 without one.
     pub snapshot_ms: u64,
     /// Gaps that this server has had to leave since it started.
@@ -72,36 +105,92 @@ pub struct Status {
 pub(super) struct Claim {
     pub folder: Folder,
     pub epoch: Epoch,
+    /// When it was made, by the monotonic clock.
+    pub steady_ms: u64,
+}
+
+/// A worker's place in [`State::errors`].
+#[derive(Clone, Copy)]
+pub(super) enum Worker {
+    Coordinator,
+    Uploader,
+    Snapshotter,
+    Verifier,
 }
 
 #[derive(Default)]
 pub(super) struct State {
     pub engine: Weak<Engine>,
-    /// How many engines have been attached, and the last one's timeline. A forced recovery
-    /// changes it, and the fields below are about no other.
+    /// How many engines have been attached, and the last one's timeline, which a forced recovery
+    /// changes.
     pub openings: u64,
-    pub timeline: Timeline,
+    pub history: Timeline,
+    /// The archive's timeline that the coordinator has assigned. The fields below are about it.
+    pub timeline: Option<Timeline>,
+    pub assignments: u64,
+    pub role: Role,
+    /// The uploader's finding: whether the log continues the timeline, or contradicts it.
+    pub is_recognized: bool,
+    pub is_diverged: bool,
+    /// When the last check began that found this server the owner.
+    pub confirmed_ms: Option<u64>,
+    /// Has the coordinator act at once, and read all owner records.
+    pub needs_coordinator: bool,
+    pub doubts_owners: bool,
+    pub takeovers: Vec<Done>,
     pub phase: Phase,
     /// The uploader sets it. Either worker clears it when it has been superseded.
     pub claim: Option<Claim>,
     /// The archive's end, once it is known to be part of this store's log.
     pub end: Option<End>,
     pub snapshot: Option<SnapshotId>,
+    pub snapshots: Requests,
+    /// A requested snapshot waits until the log is durable up to here.
+    pub snapshot_lsn: u64,
+    pub verifications: Requests,
+    pub verified: Option<Report>,
+    /// Whether damage has been found since the last verification that found none.
+    pub is_damaged: bool,
+    pub damaged_parts: HashSet<PartId>,
+    pub damaged_objects: u64,
+    pub is_deleting_refused: bool,
     /// Since when committed frames have been waiting, in Unix milliseconds.
     pub behind_since_ms: Option<u64>,
     pub gaps: u64,
     /// When saving the lineage last failed, if it is still unsaved.
     pub lineage_failed_ms: Option<u64>,
-    /// The last errors of the uploader and of the snapshotter.
-    pub errors: [Option<String>; 2],
+    /// The last error of each [`Worker`].
+    pub errors: [Option<String>; 4],
     /// Callers that wait in [`super::Archiver::flush`].
     pub flushes: usize,
+    pub is_releasing: bool,
     pub is_stopping: bool,
 }
 
 impl State {
-    pub(super) fn is_restorable(&self) -> bool {
+    /// Whether a snapshot leads up to the last archived frame.
+    pub(super) fn has_snapshot(&self) -> bool {
         self.end.zip(self.snapshot).is_some_and(|(end, snapshot)| snapshot.frame >= end.run)
+    }
+
+    pub(super) fn take_report(&mut self, report: Report) {
+        self.is_damaged = report.damaged > 0;
+        self.verified = if self.is_damaged { self.verified } else { Some(report) };
+    }
+
+    /// Whether no other server can have become the owner by this monotonic time.
+    pub(super) fn is_unfenced_at(&self, time_ms: u64) -> bool {
+        match self.role {
+            Role::Owner => self.confirmed_ms.is_some_and(|at| time_ms <= at + LEASE_MS),
+            role => role == Role::Copy,
+        }
+    }
+
+    /// Gives up the requests that need this server to be the writer. Returns their callers.
+    pub(super) fn cancel_requests(&mut self) -> Vec<Done> {
+        let mut callers = self.snapshots.complete(self.snapshots.ticket());
+        callers.extend(self.verifications.complete(self.verifications.ticket()));
+        callers
     }
 
     pub(super) fn holds(&self, claim: &Claim) -> bool {
@@ -112,13 +201,48 @@ impl State {
 pub(super) struct Shared {
     pub archive: Archive,
     pub settings: Settings,
+    pub marker: Marker,
+    /// Identifies this process in owner records. It is not 0.
+    pub holder: u64,
     pub state: Mutex<State>,
     pub changed: Condvar,
 }
 
 impl Shared {
-    pub(super) fn new(archive: Archive, settings: Settings) -> Shared {
-        Shared { archive, settings, state: Mutex::default(), changed: Condvar::new() }
+    pub(super) fn new(archive: Archive, settings: Settings, marker: Marker) -> Shared {
+        let (holder, state) = (fastrand::u64(1..), Mutex::default());
+        Shared { archive, settings, marker, holder, state, changed: Condvar::new() }
+    }
+
+    /// Has the workers start over with another timeline, or wait for one.
+    pub(super) fn assign(&self, timeline: Option<Timeline>) {
+        self.update(|state| {
+            (state.timeline, state.role, state.confirmed_ms) = (timeline, Role::Unknown, None);
+            (state.assignments, state.needs_coordinator) = (state.assignments + 1, true);
+            (state.is_recognized, state.is_diverged) = (false, false);
+            (state.claim, state.end, state.snapshot) = (None, None, None);
+            (state.verified, state.is_damaged, state.damaged_parts) = Default::default();
+            state.phase = if state.is_stopping { state.phase } else { Phase::Starting };
+        });
+    }
+
+    pub(super) fn forbid_deleting(&self) {
+        if !std::mem::replace(&mut self.state.lock().is_deleting_refused, true) {
+            log::info!("archive: deleting is refused, so retention is left to the bucket's rules");
+        }
+    }
+
+    /// Takes a refusal of work that deletes for a policy of the bucket, if it refuses a probe's too.
+    pub(super) fn unless_deleting_refused(&self, outcome: Result<()>) -> Result<()> {
+        match outcome {
+            Err(Error::Bucket(ferric_bucket::Error::Refused(_)))
+                if !ferric_bucket::probe(self.archive.bucket())? =>
+            {
+                self.forbid_deleting();
+                Ok(())
+            }
+            outcome => outcome,
+        }
     }
 
     /// Not to be kept during a request: a node that reopens its store needs the old one's memory.
@@ -129,10 +253,13 @@ impl Shared {
 
     /// The engine, if it is open and continues this folder's timeline.
     pub(super) fn engine_of(&self, folder: &Folder) -> Result<Arc<Engine>> {
-        match self.engine()? {
-            engine if !engine.is_closed() && engine.timeline() == folder.timeline => Ok(engine),
-            _ => Err(std::io::Error::other("the store is closed").into()),
+        let (engine, state) = (self.engine()?, self.state.lock());
+        if engine.is_closed() {
+            return Err(std::io::Error::other("the store is closed").into());
         }
+        let is_current =
+            state.timeline == Some(folder.timeline) && engine.timeline() == state.history;
+        if is_current { Ok(engine) } else { Err(Error::Superseded) }
     }
 
     /// Lets writes go on until the log is a backlog ahead of `archived`, if they are limited.
@@ -152,7 +279,9 @@ impl Shared {
     }
 
     pub(super) fn is_flushing(&self) -> bool {
-        self.state.lock().flushes > 0
+        let state = self.state.lock();
+        let has_callers = state.snapshots.has_callers() || state.verifications.has_callers();
+        state.flushes > 0 || has_callers || !state.takeovers.is_empty()
     }
 
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
@@ -163,7 +292,7 @@ impl Shared {
 
     /// Notes what was learned about a folder, unless the store has left its timeline meanwhile.
     pub(super) fn update_for(&self, folder: &Folder, change: impl FnOnce(&mut State)) {
-        self.update(|state| (state.timeline == folder.timeline).then(|| change(state)));
+        self.update(|state| (state.timeline == Some(folder.timeline)).then(|| change(state)));
     }
 
     pub(super) fn pause(&self, time: Duration) {
@@ -194,12 +323,15 @@ impl Shared {
         let lacking = archived.filter(|_| is_behind).map(|archived| archived.address);
         Status {
             phase: state.phase,
+            role: state.role,
             error: state.errors.iter().flatten().next().cloned(),
-            timeline: engine.map(|engine| engine.timeline()).unwrap_or_default(),
+            timeline: state.timeline.unwrap_or(state.history),
             frame: archived.map_or(0, |archived| archived.frame - 1),
             lag_ms: now_ms.saturating_sub(since_ms),
             lag_bytes: lacking.map_or(0, |address| committed.address.saturating_sub(address)),
-            is_restorable: state.is_restorable(),
+            is_restorable: state.has_snapshot() && !state.is_damaged && state.role != Role::Unknown,
+            verified: state.verified,
+            damaged_objects: state.damaged_objects,
             snapshot_ms: state.snapshot.map_or(0, |snapshot| snapshot.taken_ms),
             gaps: state.gaps,
             is_refusing_writes,
@@ -224,8 +356,8 @@ const FIRST_DELAY_MS: u64 = 100;
 const FLUSH_DELAY_MS: u64 = 400;
 
 impl Retries {
-    pub(super) fn new(slot: usize, task: &'static str, max_delay_ms: u64) -> Retries {
-        Retries { slot, task, max_delay_ms, failures: 0, failed_at_ms: 0 }
+    pub(super) fn new(worker: Worker, task: &'static str, max_delay_ms: u64) -> Retries {
+        Retries { slot: worker as usize, task, max_delay_ms, failures: 0, failed_at_ms: 0 }
     }
 
     pub(super) fn is_due(&self, shared: &Shared) -> bool {
@@ -251,7 +383,7 @@ impl Retries {
         (self.failures, self.failed_at_ms) = (self.failures.saturating_add(1), shared.steady_ms());
         // A node that reopens its store, or loses an election among archivers, has not failed.
         let is_closed = shared.engine().map_or(true, |engine| engine.is_closed());
-        if matches!(error, Error::Superseded) || is_closed {
+        if matches!(error, Error::Superseded | Error::Diverged) || is_closed {
             return false;
         }
         let (text, mut state) = (error.to_string(), shared.state.lock());
@@ -261,6 +393,10 @@ impl Retries {
         if is_new && !state.is_stopping {
             log::error!("archive: {task} has failed: {text}");
         }
+        let mut callers = std::mem::take(&mut state.takeovers);
+        callers.extend(state.snapshots.dismiss().into_iter().chain(state.verifications.dismiss()));
+        drop(state);
+        callers.into_iter().for_each(|done| done(Err(format!("archive: {text}"))));
         false
     }
 }

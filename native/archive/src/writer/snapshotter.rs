@@ -1,13 +1,14 @@
 //! Uploads snapshots: the files that the last one lacks, and then a manifest.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use ferric_engine::history::SnapshotFile;
 
 use super::retention::{self, Survey};
-use super::shared::{Claim, Retries, Shared};
-use crate::objects::{End, FileEntry, Manifest, Part, PartId, SnapshotId, compress};
+use super::shared::{Claim, Retries, Role, Shared, Worker};
+use crate::objects::{End, FileEntry, Manifest, Part, PartId, SnapshotId, Source, compress};
 use crate::{Error, Result};
 
 /// Files are uploaded in parts of so many bytes.
@@ -15,16 +16,20 @@ const PART_BYTES: u64 = 16 << 20;
 const MAX_RETRY_DELAY_MS: u64 = 60_000;
 /// The longest time between two looks at what has expired, or is missing.
 const COLLECT_INTERVAL_MS: u64 = 3_600_000;
+/// Replacements in a row after which one uploads the store, so that older timelines can expire.
+const MAX_SPANS: usize = 8;
 
 /// What a writer knows in one epoch.
 struct Work {
     claim: Claim,
     /// The newest snapshot that has all its parts.
-    newest: Option<Manifest>,
+    newest: Option<Source>,
     /// Unchanging files that need no upload: those of `newest`, and of failed attempts since.
     uploaded: HashMap<(String, u128), Vec<Part>>,
     /// A snapshot whose files are uploaded. It is published once the log has reached it.
     pending: Option<Manifest>,
+    /// The requests that it answers.
+    ticket: u64,
     /// Whether an attempt to publish it may have taken effect, or may still.
     is_sent: bool,
     next_serial: u64,
@@ -40,7 +45,8 @@ pub struct Snapshotter {
 
 impl Snapshotter {
     pub(super) fn new(shared: Arc<Shared>) -> Snapshotter {
-        let retries = Retries::new(1, "taking or deleting snapshots", MAX_RETRY_DELAY_MS);
+        let retries =
+            Retries::new(Worker::Snapshotter, "taking or deleting snapshots", MAX_RETRY_DELAY_MS);
         Snapshotter { shared, work: None, retries }
     }
 
@@ -69,6 +75,7 @@ impl Snapshotter {
                 newest: None,
                 uploaded: HashMap::new(),
                 pending: None,
+                ticket: 0,
                 is_sent: false,
                 next_serial: 0,
                 collect_at_ms: 0,
@@ -82,7 +89,11 @@ impl Snapshotter {
             return work.publish(shared, &end);
         }
         // Before a snapshot too, or attempts that keep failing would fill the bucket.
-        if shared.steady_ms() >= work.collect_at_ms && shared.engine()?.is_clock_steady() {
+        let now_ms = shared.steady_ms();
+        if now_ms >= work.collect_at_ms
+            && shared.engine()?.is_clock_steady()
+            && shared.state.lock().is_unfenced_at(now_ms)
+        {
             let interval_ms = COLLECT_INTERVAL_MS.min(shared.settings.retention_ms / 4);
             work.collect_at_ms = shared.steady_ms() + interval_ms;
             work.collect(shared)?;
@@ -96,31 +107,48 @@ impl Snapshotter {
 }
 
 impl Work {
-    fn set_newest(&mut self, shared: &Shared, newest: Option<Manifest>) {
-        let files = newest.iter().flat_map(|manifest| &manifest.files);
+    fn set_newest(&mut self, shared: &Shared, newest: Option<Source>) {
+        let own = newest.iter().filter(|source| !source.id.is_link());
+        let files = own.flat_map(|source| &source.manifest.files);
         let unchanging = files.filter(|file| file.fingerprint != 0);
         self.uploaded =
             unchanging.map(|it| ((it.name.clone(), it.fingerprint), it.parts.clone())).collect();
         shared.update(|state| {
             if state.holds(&self.claim) {
-                state.snapshot = newest.as_ref().map(|manifest| manifest.id);
+                state.snapshot = newest.as_ref().map(|source| source.id);
             }
         });
         self.newest = newest;
     }
 
     fn collect(&mut self, shared: &Shared) -> Result<()> {
-        let survey = Survey::take(&self.claim.folder, shared)?;
-        let id = |manifest: &Option<Manifest>| manifest.as_ref().map(|manifest| manifest.id);
+        let survey = Survey::take(&self.claim, shared)?;
+        let id = |source: &Option<Source>| source.as_ref().map(|source| source.id);
         if id(&survey.newest) != id(&self.newest) {
             self.set_newest(shared, survey.newest.clone());
         }
+        if shared.state.lock().is_deleting_refused {
+            return self.renew_old_parts(shared, survey.now_ms);
+        }
         let kept = self.uploaded.values().flatten().map(|part| part.id);
-        survey.collect(shared, &self.claim, kept)
+        shared.unless_deleting_refused(survey.collect(shared, &self.claim, kept))
+    }
+
+    /// A bucket's rules delete objects by their age, so no snapshot may depend on an old one.
+    fn renew_old_parts(&mut self, shared: &Shared, now_ms: u64) -> Result<()> {
+        let Some(Source { folder, manifest, .. }) = &self.newest else { return Ok(()) };
+        let Some(oldest) = manifest.parts().map(|part| part.id).min() else { return Ok(()) };
+        let uploaded_ms = folder.uploaded_ms(&folder.part_name(oldest))?;
+        if uploaded_ms.is_none_or(|at| at + shared.settings.retention_ms <= now_ms) {
+            self.uploaded.clear();
+            shared.update(|state| state.snapshots.add(None));
+        }
+        Ok(())
     }
 
     fn is_due(&self, shared: &Shared, end: &End) -> Result<bool> {
-        let (settings, committed) = (&shared.settings, shared.engine()?.committed());
+        let (settings, engine) = (&shared.settings, shared.engine()?);
+        let (committed, durable) = (engine.committed(), engine.durable());
         // Only a chunk shows that the run is this store's, and not a copy's.
         if committed.frame < end.run || end.chunk.is_none() && settings.node.is_none() {
             return Ok(false);
@@ -128,6 +156,15 @@ impl Work {
         let Some(newest) = self.newest.as_ref().filter(|it| it.id.frame >= end.run) else {
             return Ok(true);
         };
+        let state = shared.state.lock();
+        if state.snapshots.is_pending() {
+            return Ok(durable >= state.snapshot_lsn);
+        }
+        // A copy must not keep the original's objects from expiring for long.
+        if newest.id.is_link() && (state.role != Role::Owner || newest.spans.len() > MAX_SPANS) {
+            return Ok(true);
+        }
+        let newest = &newest.manifest;
         let logged = committed.address.saturating_sub(newest.position.address);
         let is_old = shared.now_ms().abs_diff(newest.id.taken_ms) >= settings.snapshot_interval_ms;
         let is_long = || logged > settings.snapshot_log_bytes && logged > newest.bytes();
@@ -135,14 +172,19 @@ impl Work {
     }
 
     fn upload(&mut self, shared: &Shared) -> Result<Manifest> {
-        let engine = shared.engine()?;
-        if engine.timeline() != self.claim.folder.timeline {
-            return Err(Error::Superseded);
-        }
+        let engine = shared.engine_of(&self.claim.folder)?;
+        let state = shared.state.lock();
+        self.ticket = state.snapshots.ticket();
+        self.uploaded
+            .retain(|_, parts| parts.iter().all(|it| !state.damaged_parts.contains(&it.id)));
+        drop(state);
         let (snapshot, shards) = (engine.snapshot()?, engine.shards() as u64);
         drop(engine);
         let (frame, epoch) = (snapshot.position.frame, self.claim.epoch.number);
-        let id = SnapshotId { frame, taken_ms: shared.now_ms(), epoch };
+        // Of two at one frame the later must sort last, whatever the clock says.
+        let same = self.claim.folder.snapshots()?.into_iter().rfind(|it| it.frame == frame);
+        let taken_ms = shared.now_ms().max(same.map_or(0, |it| it.taken_ms + 1));
+        let id = SnapshotId { frame, taken_ms, epoch };
         // By value, so that each file is released as soon as it has been sent.
         let files = snapshot.files.into_iter().map(|file| self.upload_file(shared, &file));
         Ok(Manifest {
@@ -162,13 +204,24 @@ impl Work {
         if let Some(parts) = self.uploaded.get(&key) {
             return Ok(FileEntry { name, fingerprint, parts: parts.clone() });
         }
-        let (len, mut parts, mut bytes) = (file.verify()?, Vec::new(), Vec::new());
+        let (len, is_intact) = match file.verify() {
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                let Some(len) = file.damaged_len() else { return Err(error.into()) };
+                log::warn!("archive: {error}; the snapshot lacks what FERRICSTORE.DAMAGED lists");
+                (len, false)
+            }
+            len => (len?, true),
+        };
+        // A damaged file is not reused, because it may be repaired.
+        let fingerprint = if is_intact { fingerprint } else { 0 };
+        let read = if is_intact { SnapshotFile::read } else { SnapshotFile::read_damaged };
+        let (mut parts, mut bytes) = (Vec::new(), Vec::new());
         for offset in (0..len).step_by(PART_BYTES as usize) {
             if shared.update(|state| state.is_stopping || !state.holds(&self.claim)) {
                 return Err(Error::Superseded);
             }
             bytes.resize(PART_BYTES.min(len - offset) as usize, 0);
-            file.read(&mut bytes, offset)?;
+            read(file, &mut bytes, offset)?;
             let (object, folder) = (compress(&bytes)?, &self.claim.folder);
             let id = PartId { epoch: self.claim.epoch.number, serial: self.next_serial };
             self.next_serial += 1;
@@ -198,8 +251,13 @@ impl Work {
         let (files, last) = (manifest.files.len(), manifest.id.frame - 1);
         log::info!("archive: stored a snapshot of {files} files, up to frame {last}");
         self.is_sent = false;
-        let newest = self.pending.take();
+        let folder = self.claim.folder.clone();
+        let source =
+            |manifest: Manifest| Source { id: manifest.id, folder, manifest, spans: Vec::new() };
+        let newest = self.pending.take().map(source);
         self.set_newest(shared, newest);
+        let callers = shared.update(|state| state.snapshots.complete(self.ticket));
+        callers.into_iter().for_each(|done| done(Ok(())));
         Ok(true)
     }
 }

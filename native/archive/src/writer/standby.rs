@@ -2,7 +2,7 @@
 //!
 //! The nodes coordinate through the bucket alone. Each follows the chunks to move its own pin, and
 //! takes over when the archive stops advancing although there is work. That covers a writer that
-//! is down, cut off from the cluster or cut off from the bucket, and an idle cluster sends nothing.
+//! is down, cut off from the cluster or cut off from the bucket.
 
 use ferric_engine::history::LogError;
 
@@ -24,7 +24,7 @@ const WITHOUT_FRAMES: u64 = 3;
 /// the nodes take turns, since each change restarts a snapshot.
 const RELUCTANCE: u64 = 6;
 const DISPLACEMENT_MEMORY_MS: u64 = 600_000;
-/// Time between two looks at the snapshots while chunks arrive.
+/// Time between two listings of the snapshots and the reports.
 const SNAPSHOTS_INTERVAL_MS: u64 = 60_000;
 
 /// What a node has seen of the writer.
@@ -53,12 +53,24 @@ impl Session {
         let (now_ms, is_flushing) = (shared.steady_ms(), shared.is_flushing());
         let committed = shared.engine_of(&self.folder)?.committed();
         let is_behind = self.end.is_some_and(|end| end.position.frame < committed.frame);
-        let is_restorable = shared.state.lock().is_restorable();
+        let state = shared.state.lock();
+        let is_restorable = state.has_snapshot();
+        let is_asked = state.snapshots.is_pending() || state.verifications.is_pending();
+        drop(state);
         let most_ms = if is_flushing { FLUSH_POLL_MS } else { u64::MAX };
         let poll_ms = shared.settings.interval_ms.min(most_ms);
         let is_ahead = self.end.is_some_and(|end| end.position.frame > committed.frame);
-        if !is_behind && (is_restorable || is_ahead) {
+        if is_asked && !is_ahead {
+            // Only the writer takes snapshots and verifies.
+            self.newest_epoch = self.folder.newest_epoch()?;
+            self.follow(shared)?;
+            self.follow_snapshots(shared, false)?;
+            return self.take_over(shared).map(|()| true);
+        } else if !is_behind && (is_restorable || is_ahead) {
             self.watch.reset();
+            if now_ms >= self.watch.listed_ms + SNAPSHOTS_INTERVAL_MS {
+                self.follow_snapshots(shared, false)?;
+            }
             return Ok(false);
         } else if self.watch.polled_ms.is_some_and(|at| now_ms < at + poll_ms) {
             return Ok(false);
@@ -121,6 +133,7 @@ impl Session {
     fn follow_snapshots(&mut self, shared: &Shared, by_parts: bool) -> Result<bool> {
         let snapshot = self.folder.snapshots()?.pop();
         shared.update_for(&self.folder, |state| state.snapshot = snapshot);
+        self.read_report(shared)?;
         self.watch.listed_ms = shared.steady_ms();
         let part = if by_parts { self.folder.parts(self.watch.part)?.pop() } else { None };
         self.watch.part = part.or(self.watch.part);

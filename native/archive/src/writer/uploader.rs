@@ -2,27 +2,28 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Format;
 use ferric_engine::history::LogPosition;
 
 use super::pending::Pending;
-use super::shared::{Claim, Phase, Retries, Shared, Status};
+use super::shared::{Claim, Phase, Retries, Role, Shared, Status, Worker};
 use super::standby::Watch;
 use super::{PIN, lineage};
-use crate::objects::{End, Folder, OVERLAP, SnapshotId};
+use crate::objects::{ChunkHeader, End, Folder, OVERLAP, SnapshotId};
 use crate::{Error, Result};
 
 const MAX_RETRY_DELAY_MS: u64 = 2000;
 /// A writer confirms its epoch before a chunk if it has not done so for this long.
 const CONFIRM_INTERVAL_MS: u64 = 10_000;
-/// How often a server that has stopped looks whether the archive has been emptied.
-const STOPPED_INTERVAL_MS: u64 = 60_000;
 /// A leader that still lacks archived frames after this long has been rolled back.
 const MAX_LEADER_LAG_MS: u64 = 60_000;
 
 /// What is known about the archive since its state was last read.
 pub(super) struct Session {
     pub folder: Folder,
+    /// The coordinator's assignment that it belongs to.
+    assignment: u64,
+    /// Whether it becomes the writer as soon as its role is known.
+    is_entitled: bool,
     /// The newest epoch that has been seen.
     pub newest_epoch: u64,
     /// `None` on a node that stands by.
@@ -38,6 +39,9 @@ pub(super) struct Session {
     pub may_skip: bool,
     pub watch: Watch,
     pending: Option<Pending>,
+    /// A chunk that has arrived, and when. It counts as archived once it is certain that no
+    /// replacement has read the archive without it.
+    unconfirmed: Option<(ChunkHeader, u64)>,
     confirmed_ms: Option<u64>,
     pub cut_ms: Option<u64>,
 }
@@ -47,8 +51,6 @@ pub struct Uploader {
     shared: Arc<Shared>,
     session: Option<Session>,
     retries: Retries,
-    is_probed: bool,
-    stopped_at_ms: Option<u64>,
     /// When another node last took over from this one.
     displaced_at_ms: Option<u64>,
     was_refusing: bool,
@@ -61,9 +63,7 @@ impl Uploader {
         Uploader {
             shared,
             session: None,
-            retries: Retries::new(0, "uploading the log", MAX_RETRY_DELAY_MS),
-            is_probed: false,
-            stopped_at_ms: None,
+            retries: Retries::new(Worker::Uploader, "uploading the log", MAX_RETRY_DELAY_MS),
             displaced_at_ms: None,
             was_refusing: false,
             buffer: Vec::new(),
@@ -75,33 +75,40 @@ impl Uploader {
         let shared = Arc::clone(&self.shared);
         lineage::retry_saving(&shared);
         // Also starts the clock of the lag.
-        let Status { phase, is_refusing_writes, .. } = shared.status();
+        let Status { is_refusing_writes, .. } = shared.status();
         if !std::mem::replace(&mut self.was_refusing, is_refusing_writes) && is_refusing_writes {
             log::error!("archive: the backlog is full, so writes are refused until it is uploaded");
         }
         let (now_ms, opening) = (shared.steady_ms(), shared.state.lock().openings);
-        let is_stopped = phase == Phase::Stopped
-            && self.stopped_at_ms.is_some_and(|at| now_ms < at + STOPPED_INTERVAL_MS);
-        if is_stopped || !self.retries.is_due(&shared) {
+        if !self.retries.is_due(&shared) {
             return false;
         }
-        let outcome = self.advance();
+        let assignment = shared.state.lock().assignments;
+        let outcome = self.advance(assignment);
         let is_closed = shared.engine().map_or(true, |engine| engine.is_closed());
         let is_reopened = is_closed || shared.state.lock().openings != opening;
         match &outcome {
             // The files of a store that is being replaced prove nothing.
-            Err(Error::Foreign(_) | Error::Local(_)) if is_reopened => return false,
+            Err(Error::Diverged | Error::Local(_)) if is_reopened => return false,
             Err(Error::Foreign(_)) => {
-                self.stopped_at_ms = Some(now_ms);
-                shared.engine().iter().for_each(|engine| engine.pin(PIN, None));
-                self.end_session(Phase::Stopped);
+                // The coordinator finds that too, and stops.
+                shared.assign(None);
+                return false;
             }
-            Err(Error::Superseded) => {
-                if self.session.as_ref().is_some_and(|session| session.claim.is_some()) {
-                    log::info!("archive: another server has taken over");
-                    self.displaced_at_ms = Some(now_ms);
-                }
-                self.end_session(Phase::Starting);
+            Err(error @ (Error::Superseded | Error::Diverged)) => {
+                let was_writer = self.session.take().is_some_and(|session| session.claim.is_some());
+                self.displaced_at_ms = if was_writer { Some(now_ms) } else { self.displaced_at_ms };
+                let callers = shared.update(|state| {
+                    if state.assignments != assignment {
+                        return Vec::new();
+                    }
+                    (state.phase, state.claim) = (Phase::Starting, None);
+                    state.is_diverged = matches!(error, Error::Diverged);
+                    (state.needs_coordinator, state.doubts_owners) = (true, true);
+                    // Or nodes that were all asked for a snapshot would take turns for ever.
+                    state.cancel_requests()
+                });
+                callers.into_iter().for_each(|done| done(Err(error.to_string())));
             }
             // Nobody can tell whether the writer has stopped while the bucket does not answer.
             Err(_) => self.session.iter_mut().for_each(|session| session.watch.reset()),
@@ -110,33 +117,23 @@ impl Uploader {
         self.retries.note(&shared, outcome)
     }
 
-    fn end_session(&mut self, phase: Phase) {
-        self.session = None;
-        self.shared.update(|state| {
-            (state.phase, state.claim) = (phase, None);
-            if phase == Phase::Stopped {
-                (state.end, state.snapshot) = (None, None);
-            }
-        });
-    }
-
-    fn advance(&mut self) -> Result<bool> {
+    fn advance(&mut self, assignment: u64) -> Result<bool> {
         let shared = Arc::clone(&self.shared);
-        let (timeline, format) = shared.engine().map(|it| (it.timeline(), it.format()))?;
-        if format < Format::V5 {
-            self.end_session(Phase::Waiting);
-            let text = "the cluster is not finalized; run `ferricstore cluster finalize`";
-            return Err(std::io::Error::other(text).into());
-        }
-        if self.session.as_ref().is_some_and(|session| session.folder.timeline != timeline) {
-            self.end_session(Phase::Starting);
-        }
+        self.session.take_if(|session| session.assignment != assignment);
+        let state = shared.state.lock();
+        let (timeline, role) = (state.timeline.filter(|_| !state.is_diverged), state.role);
+        drop(state);
+        let Some(timeline) = timeline else { return Ok(false) };
         let Some(session) = &mut self.session else {
-            self.session = Some(self.connect(shared.archive.folder(timeline))?);
-            self.stopped_at_ms = None;
+            self.session = Some(self.connect(shared.archive.folder(timeline), assignment)?);
             return Ok(true);
         };
         session.check_end(&shared)?;
+        if role == Role::Unknown {
+            return Ok(false);
+        } else if session.is_entitled {
+            return session.take_over(&shared).map(|()| true);
+        }
         match session.claim.clone() {
             Some(claim) if shared.state.lock().holds(&claim) => {
                 session.upload(&shared, &claim, &mut self.buffer)
@@ -146,14 +143,10 @@ impl Uploader {
         }
     }
 
-    /// Reads the archive's state, and claims the timeline if that is this server's part.
-    fn connect(&mut self, folder: Folder) -> Result<Session> {
+    /// Reads the archive's state, and compares it with the log.
+    fn connect(&self, folder: Folder, assignment: u64) -> Result<Session> {
         let shared = &*self.shared;
         let identity = shared.engine_of(&folder)?.identity().to_bytes();
-        if !self.is_probed {
-            ferric_bucket::probe(shared.archive.bucket())?;
-            self.is_probed = true;
-        }
         shared.archive.adopt(&identity)?;
         let newest_epoch = folder.newest_epoch()?;
         let (node, engine) = (shared.settings.node.as_deref(), shared.engine_of(&folder)?);
@@ -162,6 +155,8 @@ impl Uploader {
         drop(engine);
         let mut session = Session {
             folder,
+            assignment,
+            is_entitled: false,
             newest_epoch,
             claim: None,
             end: None,
@@ -171,6 +166,7 @@ impl Uploader {
             may_skip: node.is_none(),
             watch: Watch::default(),
             pending: None,
+            unconfirmed: None,
             confirmed_ms: None,
             cut_ms: None,
         };
@@ -178,22 +174,34 @@ impl Uploader {
         session.find_end(shared)?;
         let writer =
             || Ok::<_, Error>(session.folder.intact_epoch(newest_epoch)?.map(|it| it.writer));
-        if node.is_none() || newest_epoch == 0 || writer()?.as_deref() == node {
-            session.take_over(shared)?;
-        }
-        let phase = if session.claim.is_some() { Phase::Archiving } else { Phase::Standby };
-        shared.update_for(&session.folder, |state| state.phase = phase);
+        session.is_entitled = node.is_none() || newest_epoch == 0 || writer()?.as_deref() == node;
+        session.read_report(shared)?;
+        shared.update_for(&session.folder, |state| {
+            state.phase = if session.is_entitled { Phase::Starting } else { Phase::Standby };
+            (state.is_recognized, state.needs_coordinator) = (true, true);
+        });
         Ok(session)
     }
 }
 
 impl Session {
+    /// Takes the result of the last verification from the archive.
+    pub(super) fn read_report(&self, shared: &Shared) -> Result<()> {
+        if shared.settings.verify_rate > 0
+            && let Some(report) = self.folder.report()?
+        {
+            shared.update_for(&self.folder, |state| state.take_report(report));
+        }
+        Ok(())
+    }
+
     /// Becomes the writer, unless another has since `newest_epoch` was read.
     pub(super) fn take_over(&mut self, shared: &Shared) -> Result<()> {
         let node = shared.settings.node.as_deref().unwrap_or_default();
         // A store that has been closed meanwhile must not displace its successor.
         shared.engine_of(&self.folder)?;
         let epoch = self.folder.claim(self.newest_epoch, node, shared.now_ms())?;
+        let steady_ms = shared.steady_ms();
         if shared.settings.node.is_none() {
             // A copy may have gone on since. Its next chunk could expire before this server has one
             // to send, and the name would be free again.
@@ -201,7 +209,8 @@ impl Session {
         }
         log::info!("archive: writing timeline {}, epoch {}", self.folder.timeline, epoch.number);
         (self.newest_epoch, self.confirmed_ms) = (epoch.number, Some(shared.steady_ms()));
-        self.claim = Some(Claim { folder: self.folder.clone(), epoch });
+        self.claim = Some(Claim { folder: self.folder.clone(), epoch, steady_ms });
+        self.is_entitled = false;
         shared.update_for(&self.folder, |state| {
             (state.phase, state.claim) = (Phase::Archiving, self.claim.clone());
             state.end = self.end.filter(|_| self.unchecked_since_ms.is_none());
@@ -215,7 +224,8 @@ impl Session {
         match self.read_end(snapshot)? {
             Some(end) => {
                 self.adopt(shared, end)?;
-                if end.chunk.is_none() && shared.settings.node.is_none() {
+                let is_linked = snapshot.is_some_and(|id| id.is_link());
+                if end.chunk.is_none() && shared.settings.node.is_none() && !is_linked {
                     // Only a snapshot is left, which may be a copy's, so it is not continued.
                     self.first_replayable = shared.engine_of(&self.folder)?.committed().frame;
                 }
@@ -335,6 +345,14 @@ impl Session {
         if self.unchecked_since_ms.is_some() {
             return Ok(false);
         }
+        if let Some((header, arrived_ms)) = self.unconfirmed {
+            if !shared.state.lock().is_unfenced_at(arrived_ms) {
+                return Ok(false);
+            }
+            self.unconfirmed = None;
+            self.set_end(shared, End::after(header));
+            return Ok(true);
+        }
         if self.end.is_none() && self.is_end_damaged {
             return self.resume_after_damage(shared, "the last chunk is damaged").map(|()| true);
         }
@@ -348,7 +366,6 @@ impl Session {
             let name = self.folder.chunk_name(previous.from.frame);
             if !self.folder.exists(&name)? {
                 log::error!("archive: object {name} is gone; resuming from what the archive has");
-                self.claim = None;
                 return Err(Error::Superseded);
             }
         }
@@ -378,7 +395,7 @@ impl Session {
                 if let Some(reason) = self.pending.take().and_then(|it| it.gap_reason) {
                     self.report_gap(shared, header.to.frame, &reason);
                 }
-                self.set_end(shared, End::after(header));
+                self.unconfirmed = Some((header, shared.steady_ms()));
             }
             Ok(other) => self.adopt(shared, End::after(other))?,
             Err(error @ Error::Damaged { .. }) => {

@@ -81,7 +81,7 @@ fn the_pin_has_moved_by_the_time_that_the_new_end_is_reported() {
         }
     }));
     world.pass(1000);
-    while world.servers[0].uploader.step() {}
+    while world.servers[0].workers.uploader.step() {}
     let saved = world.servers[0].engine.saved_pin(PIN).expect("saved");
     assert!(saved.address > SEGMENT && *seen.lock() == Some(saved.address));
 }

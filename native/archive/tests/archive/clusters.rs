@@ -7,9 +7,9 @@ use ferric_engine::history::Timeline;
 use crate::world::{World, archived};
 
 #[test]
-fn an_idle_cluster_sends_no_request() {
+fn an_idle_cluster_only_checks_its_owner() {
     let mut world = World::cluster(1);
-    world.settings.retention_ms = 86_400_000;
+    (world.settings.retention_ms, world.settings.verify_rate) = (86_400_000, 0);
     (0..3).for_each(|at| world.restart(at));
     let mut world = archived(world);
     let requests = |world: &World| -> Vec<_> {
@@ -17,7 +17,10 @@ fn an_idle_cluster_sends_no_request() {
     };
     let before = requests(&world);
     world.run(600);
-    assert_eq!(requests(&world), before);
+    for (after, before) in requests(&world).iter().zip(before) {
+        assert_eq!((after.puts, after.deletes), (before.puts, before.deletes));
+        assert!(after.gets - before.gets <= 301 && after.lists - before.lists <= 11, "{after:?}");
+    }
 }
 
 #[test]

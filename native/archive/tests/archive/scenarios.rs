@@ -1,12 +1,8 @@
 //! What operators do to an archive, and what happens to one.
 
-use std::collections::BTreeMap;
-
-use ferric_archive::Phase;
 use ferric_archive::restore::{Target, histories, verify};
 use ferric_bucket::Bucket;
 use ferric_engine::Clock;
-use ferric_engine::io::sim::SimIo;
 
 use crate::world::{RETENTION_MS, START_MS, World, archived};
 
@@ -47,26 +43,6 @@ fn a_flush_before_a_gap_is_not_taken_for_the_last_one() {
     world.run_unarchived(1, (2, 10));
     world.run(3);
     assert!(world.refusal(Target::BeforeFlush).contains("a later flush may lie in it"));
-}
-
-#[test]
-fn another_store_or_an_old_copy_stops_and_adds_nothing() {
-    let mut world = archived(World::single(1));
-    let copy = world.servers[0].io.snapshot();
-    world.write(0, 1, Some((2, 10)));
-    world.run(2);
-    let names = world.bucket.names();
-    world.add(copy, BTreeMap::new());
-    world.add(SimIo::new(), BTreeMap::new());
-    for (at, cause) in [(1, "copy or has been rolled back"), (2, "belongs to another store")] {
-        world.write(at, 5, Some((5, 10)));
-        world.work(at);
-        let status = world.servers[at].archiver.status();
-        assert!(
-            status.phase == Phase::Stopped && status.error.is_some_and(|it| it.contains(cause))
-        );
-    }
-    assert_eq!(world.bucket.names(), names);
 }
 
 #[test]
@@ -120,7 +96,10 @@ fn what_expires_during_a_verification_is_not_damage() {
     let (archive, part, mut has_waited) = (world.archive(), object(&world, "/files/"), false);
     let mut progress = |_| {
         if !std::mem::replace(&mut has_waited, true) {
-            world.run(2 * RETENTION_MS / 1000);
+            for key in 0..8 {
+                world.write(0, key, Some((3, 10)));
+                world.run(RETENTION_MS / 4000);
+            }
         }
         Ok(())
     };

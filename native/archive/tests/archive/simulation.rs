@@ -3,7 +3,7 @@
 //! `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number. The
 //! engine's background threads are real, so a failing seed may need several runs to fail again.
 
-use ferric_archive::Phase;
+use ferric_archive::Role;
 use ferric_archive::restore::{Target, histories, verify};
 use ferric_bucket::Faults;
 use ferric_test_support::seeds;
@@ -11,9 +11,9 @@ use ferric_test_support::seeds;
 use crate::world::{RETENTION_MS, SEGMENT, World};
 
 const STEPS: u32 = 120;
-const FAULTS: Faults = Faults { lost_request: 0.02, lost_reply: 0.06, late_write: 0.04 };
+pub const FAULTS: Faults = Faults { lost_request: 0.02, lost_reply: 0.06, late_write: 0.04 };
 
-fn value(random: &mut fastrand::Rng) -> Option<(u8, usize)> {
+pub fn value(random: &mut fastrand::Rng) -> Option<(u8, usize)> {
     let most = [0, 100, 9000, 30_000, 30_000, 2 * SEGMENT as usize][random.usize(..6)];
     (most > 0).then(|| (random.u8(..), random.usize(1..=most)))
 }
@@ -34,7 +34,7 @@ fn restore_during_retention(world: &mut World) {
     let all = histories(&world.archive()).expect("a listing");
     let Some(window) = all.first().and_then(|history| history.windows.first()) else { return };
     let (frame, mut has_waited) = ((window.first_frame + 2).min(window.last_frame), false);
-    let restored = world.restore_while(Target::Frame(frame), None, |world| {
+    let restored = world.restore_while(Target::Frame(frame), Some(all[0].timeline), |world| {
         if !std::mem::replace(&mut has_waited, true) {
             world.write(0, 0, Some((1, 1)));
             world.run(2 * RETENTION_MS / 1000);
@@ -60,8 +60,9 @@ fn short_step(world: &mut World, random: &mut fastrand::Rng) {
         0..30 => world.write(writer, random.u8(..), value(random)),
         30..32 => world.flush(writer),
         32..38 => world.write_then(writer, random.u8(..), value(random), check_committed),
-        38..48 if !server.is_interrupted => drop(server.uploader.step()),
-        48..56 if !server.is_interrupted => drop(server.snapshotter.step()),
+        38..48 if !server.is_interrupted => drop(server.workers.uploader.step()),
+        48..52 if !server.is_interrupted => drop(server.workers.snapshotter.step()),
+        52..56 if !server.is_interrupted => drop(server.workers.coordinator.step()),
         56..72 => world.run(random.u64(1..8)),
         72..79 => world.compact(at),
         79..82 => overflow(world, at, random),
@@ -87,7 +88,7 @@ fn step(world: &mut World, random: &mut fastrand::Rng, copies: usize) {
             world.restart(at);
         }
         14..20 if world.servers.len() <= copies => {
-            world.add_copy(at);
+            world.add_volume_snapshot(at);
             // Then its log cannot tell it from the original.
             if random.bool() {
                 world.write(at, random.u8(..), value(random));
@@ -117,12 +118,15 @@ fn simulate(seed: u64, mut world: World) {
     world.check(|first, last| random.u64(first..=last));
     let problems = verify(&world.archive(), None, &mut |_| Ok(())).expect("verified").problems;
     assert_eq!(problems, [""; 0]);
-    // Once the faults are over, the archive has all of some server's log.
+    // A volume snapshot may have displaced the original during an outage.
+    if !world.is_cluster() && !world.roles().contains(&Role::Owner) {
+        assert!(world.servers.len() > 1 && world.take_over(0).is_ok());
+    }
     let latest = world.restore(Target::Latest).expect("restored");
-    let is_live = |at: &usize| world.servers[*at].archiver.status().phase != Phase::Stopped;
-    let live: Vec<usize> = (0..world.servers.len()).filter(is_live).collect();
-    assert!(live.iter().any(|at| world.state(*at) == latest), "{live:?}");
-    assert!(!world.is_cluster() || live.len() == 3);
+    let owners: Vec<usize> =
+        (0..world.servers.len()).filter(|at| world.roles()[*at] == Role::Owner).collect();
+    assert_eq!(owners.len(), if world.is_cluster() { 3 } else { 1 });
+    assert_eq!(world.state(owners[0]), latest);
 }
 
 #[test]
@@ -140,7 +144,7 @@ fn a_crash_after_any_request_loses_nothing() {
     for requests in 0.. {
         let mut world = World::single(requests);
         world.servers[0].bucket.fail_after(requests);
-        for round in 0..2 {
+        for round in 0..3 {
             world.write(0, round, Some((round, 40_000)));
             world.run(2);
             world.pass(RETENTION_MS);

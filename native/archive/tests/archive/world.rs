@@ -1,7 +1,6 @@
 //! Servers that archive to one bucket, and the states that their logs have had.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::swap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
@@ -9,11 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{TryRecvError, channel};
 
 use ferric_archive::restore::{Request, Restored, Target, download, histories};
-use ferric_archive::{Archive, Archiver, Settings, Snapshotter, Uploader};
+use ferric_archive::{Archive, Archiver, Done, Role, Settings, Workers};
 use ferric_bucket::SimulatedBucket;
 use ferric_engine::history::{TIMELINE_FILE, Timeline};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
+use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
 use ferric_engine::replica::{Agreement, FrameAt, Identity};
 use ferric_engine::{Clock, Engine, ManualClock, Meta, Observer, Options, ReadError, WriteError};
 use ferric_test_support::{Deadline, Receive, wait_for};
@@ -52,8 +52,7 @@ pub struct Server {
     pub engine: Arc<Engine>,
     pub bucket: Arc<SimulatedBucket>,
     pub archiver: Archiver,
-    pub uploader: Uploader,
-    pub snapshotter: Snapshotter,
+    pub workers: Workers,
     /// The state from each frame on. A cluster's is with its leader.
     pub states: BTreeMap<u64, State>,
     /// Whether its workers are elsewhere, waiting for a request.
@@ -67,6 +66,8 @@ pub struct World {
     /// In a cluster the first one leads.
     pub servers: Vec<Server>,
     sealed: Option<Arc<Sealed>>,
+    /// The states of the servers that were stopped.
+    retired: Vec<BTreeMap<u64, State>>,
     pub compacts: bool,
     /// A follower that gets no frames.
     pub cut_off: Option<usize>,
@@ -117,12 +118,16 @@ fn settle(engine: &Engine) {
 }
 
 /// Lets a server's workers do all that is due. `single` is its engine unless it has replicas.
-fn drive(uploader: &mut Uploader, snapshotter: &mut Snapshotter, single: Option<&Engine>) {
+fn drive(workers: &mut Workers, single: Option<&Engine>) {
     loop {
         single.into_iter().for_each(settle);
-        let has_more = uploader.step();
+        let has_more = workers.coordinator.step() | workers.uploader.step();
         single.into_iter().for_each(settle);
-        if !(has_more | snapshotter.step()) {
+        if !(has_more
+            | workers.snapshotter.step()
+            | workers.verifier.step()
+            | workers.coordinator.step())
+        {
             return;
         }
     }
@@ -136,6 +141,7 @@ fn read_state(engine: &Engine) -> State {
         loop {
             match access.read(&key, false, |it| it.map(|it| (it.value[0], it.value.len()))) {
                 Err(ReadError::Cold) => access.wait_for_missing(0),
+                Err(ReadError::Damaged) => return None,
                 value => return Some((name, value.expect("an intact value")?)),
             }
         }
@@ -152,16 +158,19 @@ impl World {
             snapshot_interval_ms: 15_000,
             retention_ms: RETENTION_MS,
             max_backlog: 4 * SEGMENT,
+            verify_rate: u64::MAX,
             clock: Arc::clone(&clock) as _,
             ..Settings::default()
         };
         let bucket = Arc::new(SimulatedBucket::new(seed));
+        bucket.set_time(START_MS);
         World {
             clock,
             bucket,
             settings,
             servers: Vec::new(),
             sealed: None,
+            retired: Vec::new(),
             compacts: false,
             cut_off: None,
             observer: None,
@@ -190,34 +199,157 @@ impl World {
         self.sealed.is_some()
     }
 
-    fn archiver(&self, at: usize) -> (Arc<SimulatedBucket>, Archiver) {
+    fn archiver(&self, at: usize, io: &SimIo) -> (Arc<SimulatedBucket>, Archiver) {
         let bucket = Arc::new(self.bucket.new_client());
         let node = self.is_cluster().then(|| format!("node {at}"));
         let settings = Settings { node, ..self.settings.clone() };
-        (Arc::clone(&bucket), Archiver::new(Archive::new(bucket), settings))
+        let marker = Marker::new(Arc::new(io.clone()), Path::new("/store"), ARCHIVE_MARKER);
+        (Arc::clone(&bucket), Archiver::new(Archive::new(bucket), settings, marker))
     }
 
     /// Starts a server on a disk.
     pub fn add(&mut self, io: SimIo, states: BTreeMap<u64, State>) {
-        let (bucket, archiver) = self.archiver(self.servers.len());
-        let engine = self.open(&io, &archiver);
-        let (uploader, snapshotter) = archiver.workers();
+        self.start(self.archiver(self.servers.len(), &io), io, states);
+    }
+
+    fn start(
+        &mut self,
+        (bucket, archiver): (Arc<SimulatedBucket>, Archiver),
+        io: SimIo,
+        states: BTreeMap<u64, State>,
+    ) {
+        let (engine, workers) = (self.open(&io, &archiver), archiver.workers());
         self.servers.push(Server {
             io,
             engine,
             bucket,
             archiver,
-            uploader,
-            snapshotter,
+            workers,
             states,
             is_interrupted: false,
         });
     }
 
-    /// Starts another server on a copy of one's disk.
-    pub fn add_copy(&mut self, of: usize) {
+    fn add_like(&mut self, of: usize, copy: fn(&SimIo) -> SimIo) {
         self.commit();
-        self.add(self.servers[of].io.snapshot(), self.servers[of].states.clone());
+        self.add(copy(&self.servers[of].io), self.servers[of].states.clone());
+    }
+
+    /// Starts another server on a copy of one's files.
+    pub fn add_copy(&mut self, of: usize) {
+        self.add_like(of, SimIo::copy_of_files);
+    }
+
+    pub fn add_volume_snapshot(&mut self, of: usize) {
+        self.add_like(of, SimIo::volume_snapshot);
+    }
+
+    /// The same with a clone of the whole running machine, which nothing tells from the original.
+    pub fn add_clone(&mut self, of: usize) {
+        self.add_like(of, SimIo::snapshot);
+    }
+
+    /// Starts a server on the result of a restore.
+    pub fn add_restored(&mut self, target: Target) -> Result<(), String> {
+        let (restored, state, io) = self.restore_while(target, None, |_| {})?;
+        self.add(io, [(restored.frame, state)].into());
+        Ok(())
+    }
+
+    /// Starts a server that restores itself. False if it is still waiting after so many seconds.
+    pub fn replace(&mut self, seconds: u64) -> bool {
+        let io = SimIo::new();
+        let (bucket, archiver) = self.archiver(0, &io);
+        let mut coordinator = archiver.workers().coordinator;
+        for waited in 0.. {
+            if coordinator.replace().expect("an archive to restore") {
+                break;
+            } else if waited == seconds {
+                return false;
+            }
+            self.run(1);
+        }
+        let restored = self.restore_to(&io, (Target::Latest, None), archiver.holder(), |_| {});
+        let (restored, state) = restored.expect("restored");
+        self.start((bucket, archiver), io, [(restored.frame, state)].into());
+        true
+    }
+
+    /// Kills a server for good.
+    pub fn discard(&mut self, at: usize) {
+        self.retired.push(self.servers.remove(at).states);
+    }
+
+    /// Shuts a single server down cleanly. Returns its disk and its states.
+    pub fn stop(&mut self, at: usize) -> (SimIo, BTreeMap<u64, State>) {
+        self.commit();
+        self.servers[at].archiver.release(std::time::Duration::ZERO);
+        let Server { io, engine, mut workers, states, .. } = self.servers.remove(at);
+        workers.coordinator.step();
+        self.retired.push(states.clone());
+        engine.close().expect("closed");
+        (io.snapshot(), states)
+    }
+
+    /// Starts a second cluster on copies of this one's disks.
+    pub fn copy_of_cluster(&self) -> World {
+        let (bucket, clock) = (Arc::clone(&self.bucket), Arc::clone(&self.clock));
+        let (settings, sealed) = (self.settings.clone(), Some(Arc::default()));
+        let mut copy = World { bucket, clock, settings, sealed, ..World::without_servers(0) };
+        for server in &self.servers {
+            copy.add(server.io.copy_of_files(), server.states.clone());
+            copy.servers.iter().for_each(|it| it.engine.agree(server.engine.committed().frame - 1));
+        }
+        copy.servers[0].engine.lead(3).expect("it leads");
+        copy.commit();
+        copy
+    }
+
+    /// Restarts a follower on a copy of its files.
+    pub fn move_node(&mut self, at: usize) {
+        self.reopen(at, self.servers[at].io.copy_of_files());
+        self.servers[at].engine.agree(self.servers[0].engine.committed().frame - 1);
+        self.restart(at);
+    }
+
+    /// Lets all servers work until one has answered a request.
+    pub fn request(&mut self, at: usize, ask: impl FnOnce(&Archiver, Done)) -> Result<(), String> {
+        let (sender, answer) = channel();
+        ask(&self.servers[at].archiver, Box::new(move |outcome| drop(sender.send(outcome))));
+        let answers = (0..100).find_map(|_| {
+            self.run(1);
+            answer.try_recv().ok()
+        });
+        answers.unwrap_or_else(|| panic!("no answer: {:?}", self.servers[at].archiver.status()))
+    }
+
+    pub fn take_over(&mut self, at: usize) -> Result<(), String> {
+        self.request(at, Archiver::take_over)
+    }
+
+    pub fn verify(&mut self, at: usize) -> Result<(), String> {
+        self.request(at, Archiver::verify)
+    }
+
+    pub fn roles(&self) -> Vec<Role> {
+        self.servers.iter().map(|server| server.archiver.status().role).collect()
+    }
+
+    pub fn timeline(&self, at: usize) -> Timeline {
+        self.servers[at].archiver.status().timeline
+    }
+
+    /// The objects of the timelines that are no copy's, without the reports.
+    pub fn names_of_owner(&self) -> BTreeSet<String> {
+        let all = histories(&self.archive()).expect("a listing");
+        let owned: Vec<_> =
+            all.iter().filter(|it| !it.is_copy()).map(|it| it.timeline.to_string()).collect();
+        let is_owned = |name: &String| owned.iter().any(|it| name.starts_with(it));
+        self.bucket
+            .names()
+            .into_iter()
+            .filter(|it| is_owned(it) && !it.contains("/verified/"))
+            .collect()
     }
 
     fn open(&self, io: &SimIo, archiver: &Archiver) -> Arc<Engine> {
@@ -270,13 +402,13 @@ impl World {
     /// Kills a server and starts it again. A cluster node loses only its archiver's memory.
     pub fn restart(&mut self, at: usize) {
         if self.is_cluster() {
-            let (bucket, archiver) = self.archiver(at);
+            let (bucket, archiver) = self.archiver(at, &self.servers[at].io);
             let server = &mut self.servers[at];
             archiver.attach(&server.engine);
-            (server.uploader, server.snapshotter) = archiver.workers();
+            server.workers = archiver.workers();
             (server.bucket, server.archiver) = (bucket, archiver);
         } else {
-            self.add_copy(at);
+            self.add_clone(at);
             self.servers.swap_remove(at);
         }
     }
@@ -384,6 +516,7 @@ impl World {
 
     pub fn pass(&self, ms: u64) {
         self.clock.set(self.clock.now_ms() + ms);
+        self.bucket.set_time(self.clock.steady_ms());
     }
 
     /// Lets a server do all that is due.
@@ -391,7 +524,7 @@ impl World {
         let (is_single, server) = (!self.is_cluster(), &mut self.servers[at]);
         if !server.is_interrupted {
             let single = is_single.then_some(&*server.engine);
-            drive(&mut server.uploader, &mut server.snapshotter, single);
+            drive(&mut server.workers, single);
         }
     }
 
@@ -404,9 +537,7 @@ impl World {
     ) -> bool {
         let (is_single, server) = (!self.is_cluster(), &mut self.servers[at]);
         let single = is_single.then(|| Arc::clone(&server.engine));
-        let (mut uploader, mut snapshotter) = server.archiver.workers();
-        swap(&mut uploader, &mut server.uploader);
-        swap(&mut snapshotter, &mut server.snapshotter);
+        let mut workers = std::mem::replace(&mut server.workers, server.archiver.workers());
         server.is_interrupted = true;
         let ((has_paused, paused), (resume, resumed)) = (channel(), channel::<()>());
         let (has_ended, bucket) = (has_paused.clone(), Arc::clone(&server.bucket));
@@ -415,10 +546,10 @@ impl World {
             resumed.recv().expect_err("nothing is sent");
         });
         let worker = std::thread::spawn(move || {
-            let work = || drive(&mut uploader, &mut snapshotter, single.as_deref());
+            let work = || drive(&mut workers, single.as_deref());
             let outcome = catch_unwind(AssertUnwindSafe(work));
             has_ended.send(false).expect("the world waits");
-            outcome.map(|()| (uploader, snapshotter))
+            outcome.map(|()| workers)
         });
         let is_paused = paused.receive("the worker's report");
         if is_paused {
@@ -428,7 +559,7 @@ impl World {
         let workers = worker.join().flatten().expect("the worker has not panicked");
         bucket.interrupt_after(0, || {});
         let server = &mut self.servers[at];
-        ((server.uploader, server.snapshotter), server.is_interrupted) = (workers, false);
+        (server.workers, server.is_interrupted) = (workers, false);
         is_paused
     }
 
@@ -468,9 +599,26 @@ impl World {
         &mut self,
         target: Target,
         timeline: Option<Timeline>,
-        mut meanwhile: impl FnMut(&mut World),
+        meanwhile: impl FnMut(&mut World),
     ) -> Result<(Restored, State, SimIo), String> {
-        let (io, dir, archive) = (SimIo::new(), Path::new("/store"), self.archive());
+        let io = SimIo::new();
+        let (restored, state) = self.restore_to(&io, (target, timeline), 0, meanwhile)?;
+        Ok((restored, state, io))
+    }
+
+    /// The latest state of a server's own timeline.
+    pub fn restore_own(&mut self, at: usize) -> Result<State, String> {
+        self.restore_while(Target::Latest, Some(self.timeline(at)), |_| {}).map(|it| it.1)
+    }
+
+    fn restore_to(
+        &mut self,
+        io: &SimIo,
+        (target, timeline): (Target, Option<Timeline>),
+        succeeds: u64,
+        mut meanwhile: impl FnMut(&mut World),
+    ) -> Result<(Restored, State), String> {
+        let (dir, archive) = (Path::new("/store"), self.archive());
         io.create_dir(dir).expect("a directory");
         let clock = Arc::clone(&self.clock);
         let restored = {
@@ -479,14 +627,22 @@ impl World {
                 Ok(())
             };
             let (io, clock) = (Arc::new(io.clone()), Arc::clone(&clock));
-            let mut request =
-                Request { target, timeline, io, dir, tier: None, clock, progress: &mut progress };
+            let mut request = Request {
+                target,
+                timeline,
+                io,
+                dir,
+                tier: None,
+                clock,
+                succeeds,
+                progress: &mut progress,
+            };
             download(&archive, &mut request, &|_| unreachable!("there is no cloud tier"))
                 .map_err(|error| error.to_string())?
         };
         let engine = Engine::open(options(&io.snapshot(), &clock)).map_err(|it| it.to_string())?;
         assert_eq!(engine.committed().frame, restored.frame + 1);
-        Ok((restored, read_state(&engine), io))
+        Ok((restored, read_state(&engine)))
     }
 
     pub fn restore(&mut self, target: Target) -> Result<State, String> {
@@ -500,9 +656,9 @@ impl World {
     /// Whether one server's log had all these states, each after its frame.
     pub fn has_had(&self, states: &[(u64, State)]) -> bool {
         let leaders = &self.servers[..if self.is_cluster() { 1 } else { self.servers.len() }];
-        leaders.iter().any(|server| {
+        leaders.iter().map(|server| &server.states).chain(&self.retired).any(|history| {
             states.iter().all(|(frame, state)| {
-                let last = server.states.range(..=frame).next_back();
+                let last = history.range(..=frame).next_back();
                 last.map_or(state.is_empty(), |(_, had)| had == state)
             })
         })

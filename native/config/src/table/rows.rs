@@ -206,11 +206,17 @@ const ARCHIVE: &[Setting] = &[
     setting("archive-refuse-writes", Bool, "false")
         .doc("Whether writes are refused while the backlog is full, so that there is no gap.")
         .config("archive-refuse-writes", Immutable),
+    setting("archive-verify-rate", SizeOrZero { min: MB }, "16mb")
+        .doc("Bytes per second that are read back from the archive to verify it. 0 turns that off.")
+        .config("archive-verify-rate", Immutable),
     setting("archive-shutdown-timeout", integer(0, 20), "5")
         .doc("Seconds that a shutdown waits for the last upload.")
         .config("archive-shutdown-timeout", Immutable),
     setting("archive-restore", Bool, "false")
-        .doc("Whether a single server with an empty data directory restores the archive at start.")
+        .doc(
+            "Whether a single server with an empty data directory restores the archive at start, \
+             and becomes its owner.",
+        )
         .config("archive-restore", Immutable),
 ];
 
@@ -224,9 +230,9 @@ const CLOUD_TIER: &[Setting] = &[
     ),
     setting("cloud-tier-timeout", integer(100, 600_000), "3000")
         .doc("Milliseconds that a command waits for the bucket before it answers `TRYAGAIN`."),
-    setting("cloud-tier-delete-delay", integer(1, I32_MAX), "60").doc(
-        "Seconds for which an unused object is kept. A copy of the data directory, such as a \
-         volume snapshot, is complete for this long.",
+    setting("cloud-tier-delete-delay", integer(0, I32_MAX), "0").doc(
+        "Seconds for which an unused object is kept. 0 means a minute, or a day for objects from \
+         before the server's start, which the original of a volume snapshot may need.",
     ),
 ];
 

@@ -25,7 +25,15 @@ pub(super) fn prefix(owner: u64) -> String {
     format!("tier/{owner:016x}")
 }
 
+/// A nonce is the object's number, followed by so many random bits.
+pub(super) const RANDOM_BITS: u32 = 28;
+
 impl ObjectName {
+    /// Objects under one prefix are numbered in the order of their creation, from 1.
+    pub(super) fn number(&self) -> u64 {
+        self.nonce >> RANDOM_BITS
+    }
+
     pub(super) fn folder(owner: u64) -> String {
         format!("{}/segments", prefix(owner))
     }

@@ -8,6 +8,7 @@ mod block_cache;
 mod client;
 mod collector;
 mod downloads;
+mod former;
 mod leases;
 mod mover;
 mod owner;
@@ -39,7 +40,7 @@ pub use stats::CloudStats;
 pub(crate) use stub::{NEW_CACHE, NEW_STUB, is_stub};
 pub use tier::{CloudOptions, CloudTier};
 pub use view::RemoteSegments;
-pub(crate) use view::whole_file;
+pub(crate) use view::{remains_of, whole_file};
 pub(crate) use watcher::watch;
 
 /// What the threads of one open store share about its cloud tier.

@@ -11,7 +11,6 @@ use ferric_bucket::Error as BucketError;
 
 use super::Cloud;
 use super::client::Session;
-use super::collector::Collector;
 use super::leases::Lease;
 use super::placement::{Candidate, Placement};
 use super::remote_file::RemoteFile;
@@ -62,7 +61,6 @@ pub(crate) struct Mover<'m> {
     cloud: &'m Cloud,
     files: &'m Files,
     disk: &'m Disk,
-    collector: Collector,
     /// Remote segments that could not be read whole, and when.
     corrupt: HashMap<u64, Instant>,
 }
@@ -72,8 +70,7 @@ impl Mover<'_> {
     pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
         let Some(cloud) = &core.cloud else { return };
         let _ended = Ended(cloud);
-        let (collector, corrupt) = Default::default();
-        let mut mover = Mover { core, cloud, files, disk, collector, corrupt };
+        let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::new() };
         let (mut failures, mut retry_at, mut cooled_at) = (0, Instant::now(), Instant::now());
         while !core.stopped.load(Ordering::Relaxed) {
             cloud.cache.set_capacity(cloud.cache_capacity(core, &disk.budget()));
@@ -135,7 +132,7 @@ impl Mover<'_> {
             self.offload_all(owner, uploads).map(|()| true)
         };
         // Each goes on if the other fails: a bucket that is full needs the deletions.
-        let collected = self.collector.step(core, &cloud.tier, session, owner);
+        let collected = cloud.tier.collector.lock().step(core, &cloud.tier, session, owner);
         match (moved?, collected) {
             (true, _) => Ok(true),
             (false, collected) => collected,

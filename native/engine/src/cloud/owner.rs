@@ -1,6 +1,7 @@
 //! Which copy of a store owns the objects under a prefix.
 //!
-//! A copied data directory cannot tell that it is one. So each start claims the prefix by creating
+//! A directory whose [marker](crate::origin) shows that it is a copy takes a new prefix at once. A
+//! volume snapshot cannot tell that it is one. So each start claims the prefix by creating
 //! its next *epoch*, and an owner checks that its epoch is the last before it deletes an object or
 //! gives up a local file. The copy that finds a later epoch takes a new prefix. It places a *hold*
 //! on the old one, which suspends deletions there until it has copied the objects that it needs.
@@ -12,24 +13,25 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::client::Session;
-use super::leases::{ObjectName, prefix};
+use super::former::Former;
+use super::leases::{ObjectName, RANDOM_BITS, prefix};
 use super::tier::{CloudTier, Failure};
 use crate::io::OpenMode;
+use crate::origin::{ARCHIVE_MARKER, TIER_MARKER};
 use crate::record::u64_at;
 use crate::recovery::random_u64;
 
 const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
-/// The files in a data directory that name its prefix in the cloud tier.
-pub const OWNERSHIP_FILES: [&str; 2] = [FILE, NEW_FILE];
+/// The files in a data directory that say what it owns in a bucket.
+pub const OWNERSHIP_FILES: [&str; 4] = [FILE, NEW_FILE, TIER_MARKER, ARCHIVE_MARKER];
 const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER2");
 /// Words of the file before the holds, and the most that are read.
 const FIXED_WORDS: usize = 7;
 const MAX_FILE: u64 = 1 << 20;
-/// A nonce is the object's number, followed by so many random bits.
-const RANDOM_BITS: u32 = 28;
 
 /// The contents of the file.
 #[derive(Clone, Default)]
@@ -95,6 +97,8 @@ pub(super) struct Owner {
     /// The token that this process has drawn. One from the file may be another copy's too.
     own_token: u64,
     is_claimed: bool,
+    /// Whether the marker has this identity and the former prefixes.
+    is_marked: bool,
     /// The holds that are known to be in place.
     placed: BTreeSet<u64>,
 }
@@ -121,7 +125,13 @@ impl Owner {
             }
         }
         let stored = Identity::decode(&bytes).filter(|it| it.log_id == log_id);
-        let identity = stored.unwrap_or_else(|| Identity::new(log_id));
+        let (mut former, is_copy) = Former::read(tier)?;
+        if let Some(original) = stored.as_ref().filter(|_| is_copy) {
+            former.add(original.id);
+            tier.note_copy(original.id);
+        }
+        *tier.former.lock() = if stored.is_some() { former } else { Former::default() };
+        let identity = stored.filter(|_| !is_copy).unwrap_or_else(|| Identity::new(log_id));
         *self = Owner { identity: Some(identity.clone()), ..Owner::default() };
         Ok(identity)
     }
@@ -195,9 +205,19 @@ impl Owner {
                 false => self.claim(tier, session, log_id)?,
             };
             if is_owner && self.is_claimed {
+                // Not earlier: a copy must stay one until `TIER` no longer names the original.
+                if !self.is_marked {
+                    let former = tier.former.lock().clone();
+                    if let Err(error) = self.mark(tier, former) {
+                        // On a full disk only an upload makes space. The next call tries again.
+                        tier.notices
+                            .push_once(true, &format!("cannot write {TIER_MARKER}: {error}"));
+                    }
+                }
                 return Ok(id);
             }
             if !is_owner {
+                tier.former.lock().add(id);
                 self.start_over(log_id);
                 tier.note_fenced(id);
             }
@@ -217,7 +237,7 @@ impl Owner {
             let objects = session.list(&ObjectName::folder(identity.id))?;
             let mut names =
                 objects.iter().filter_map(|it| ObjectName::parse(identity.id, &it.name));
-            if names.any(|name| name.nonce >> RANDOM_BITS > identity.objects) {
+            if names.any(|name| name.number() > identity.objects) {
                 return Ok(false);
             }
         }
@@ -235,9 +255,35 @@ impl Owner {
             let what = "the object store ignores conditional writes (If-None-Match)";
             return Err(Failure::Other(what.into()));
         }
+        tier.inherited_objects.store(identity.objects, Ordering::Relaxed);
         self.save(tier, Identity { epoch: identity.epoch + 1, token: 0, ..identity })?;
         self.is_claimed = token == self.own_token;
         Ok(true)
+    }
+
+    fn mark(&mut self, tier: &CloudTier, former: Former) -> Result<(), Failure> {
+        let identity = self.identity.as_ref().filter(|_| self.is_claimed);
+        former.write(tier, identity.ok_or(Failure::PrefixChanged)?.id)?;
+        (*tier.former.lock(), self.is_marked) = (former, true);
+        Ok(())
+    }
+
+    /// See [`CloudTier::take_over`].
+    pub(super) fn take_over(
+        &mut self,
+        tier: &CloudTier,
+        session: Session<'_>,
+    ) -> Result<(), Failure> {
+        let mut former = tier.former.lock().clone();
+        former.take_over(session)?;
+        self.mark(tier, former)
+    }
+
+    /// Forgets a former prefix that has no objects left.
+    pub(super) fn forget_former(&mut self, tier: &CloudTier, id: u64) -> Result<(), Failure> {
+        let mut former = tier.former.lock().clone();
+        former.remove(id);
+        self.mark(tier, former)
     }
 
     fn place_holds(
@@ -289,6 +335,6 @@ impl Owner {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
             _ => *self = Owner::default(),
         }
-        Ok(())
+        Ok(tier.marker().remove()?)
     }
 }

@@ -25,6 +25,8 @@ use crate::recovery::random_u64;
 
 /// Bytes of one request.
 const MAX_RANGE: u64 = 8 << 20;
+/// A truncated object is recovered in pieces of this size.
+const REMAINS_BYTES: u64 = 256 << 10;
 
 /// The bytes that a segment's file takes on the local disk.
 pub(crate) fn stored_len(file: &dyn File) -> Result<u64> {
@@ -229,6 +231,25 @@ impl RemoteFile {
             }
             bytes.reserve_exact((range.end - range.start) as usize - bytes.len());
             since = Instant::now();
+        }
+        Ok(bytes)
+    }
+
+    /// The object as far as the bucket has it, then zeros, with the records that the stub keeps.
+    pub(super) fn download_remains(&self) -> Result<Vec<u8>> {
+        let (len, mut bytes) = (self.object_len(), Vec::new());
+        for start in (0..len).step_by(REMAINS_BYTES as usize) {
+            match self.download(start..len.min(start + REMAINS_BYTES), Instant::now(), &|| false) {
+                Err(error) if crate::scrub::is_loss(&error) => break,
+                piece => bytes.extend(piece?),
+            }
+        }
+        bytes.resize(len as usize, 0);
+        let kept = self.index().map_or(&[][..], |index| &index.kept);
+        let ends = kept.iter().skip(1).map(|(_, at)| *at).chain([self.header.stub_len()]);
+        for (&(offset, at), end) in kept.iter().zip(ends) {
+            let record = bytes.get_mut(offset as usize..(offset + end - at) as usize);
+            record.map_or(Ok(()), |record| self.stub.read_exact_at(record, at))?;
         }
         Ok(bytes)
     }

@@ -45,13 +45,15 @@ pub struct CloudStats {
     pub garbage_objects: u64,
     /// Other copies of the store that have suspended deletions.
     pub holds: u64,
+    /// Prefixes that this directory was copied from or has lost, and has not taken over.
+    pub unowned_prefixes: u64,
     /// The tier's requests.
     pub requests: ferric_bucket::Stats,
 }
 
 impl CloudStats {
     /// All numbers, by the names that operators see.
-    pub fn numbers(&self) -> [(&'static str, u64); 20] {
+    pub fn numbers(&self) -> [(&'static str, u64); 21] {
         let requests = &self.requests;
         [
             ("local_limit", self.local_limit),
@@ -67,6 +69,7 @@ impl CloudStats {
             ("returned_segments", self.returned_segments),
             ("garbage_objects", self.garbage_objects),
             ("holds", self.holds),
+            ("unowned_prefixes", self.unowned_prefixes),
             ("get_requests", requests.gets),
             ("put_requests", requests.puts),
             ("list_requests", requests.lists),
@@ -126,6 +129,7 @@ impl Cloud {
             returned_segments: get(&counters.returned_segments),
             garbage_objects: get(&counters.garbage_objects),
             holds: get(&counters.holds),
+            unowned_prefixes: tier.former.lock().ids(false).len() as u64,
             requests: tier.client.bucket.stats(),
         })
     }

@@ -11,6 +11,8 @@ use ferric_bucket::{Bucket, Error as BucketError};
 use parking_lot::Mutex;
 
 use super::client::{Client, Session};
+use super::collector::Collector;
+use super::former::Former;
 use super::leases::{Lease, Leases, ObjectName, prefix};
 use super::owner::Owner;
 use super::stats::Counters;
@@ -19,6 +21,7 @@ use crate::format::Format;
 use crate::io::{File, Io, Mapping, OpenMode};
 use crate::log::files::MERGED_PREFIX;
 use crate::notices::Notices;
+use crate::origin::TAKE_OVER_COMMAND;
 use crate::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::recovery::MANIFEST_FILE;
 
@@ -39,10 +42,13 @@ pub struct CloudOptions {
     pub timeout: Duration,
     /// How long an unused object is kept, during which a copy of the data directory can claim it.
     pub delete_delay: Duration,
+    /// The same for an object from before this start, if that is longer. It is the time for
+    /// noticing that a server runs on a volume snapshot of another one.
+    pub undo_period: Duration,
 }
 
 impl CloudOptions {
-    /// The defaults: no limit, a timeout of 3 s and a delay of one minute.
+    /// The defaults: no limit, a timeout of 3 s, a delay of one minute and no undo period.
     pub fn new(bucket: Arc<dyn Bucket>, io: Arc<dyn Io>, dir: impl Into<PathBuf>) -> CloudOptions {
         CloudOptions {
             bucket,
@@ -52,6 +58,7 @@ impl CloudOptions {
             local_limit: 0,
             timeout: Duration::from_secs(3),
             delete_delay: Duration::from_secs(60),
+            undo_period: Duration::ZERO,
         }
     }
 }
@@ -83,12 +90,19 @@ pub struct CloudTier {
     pub(super) io: Arc<dyn Io>,
     pub(super) dir: PathBuf,
     pub(super) delete_delay: Duration,
+    pub(super) undo_period: Duration,
     local_limit: AtomicU64,
     pub(super) leases: Leases,
     /// Leases that last as long as the process.
     pub(super) kept: Mutex<Vec<Lease>>,
     /// Locked during requests about ownership.
     pub(super) owner: Mutex<Owner>,
+    /// Changed only under the lock of `owner`, and never locked during a request.
+    pub(super) former: Mutex<Former>,
+    /// The number of the last object that the prefix had before this process claimed it.
+    pub(super) inherited_objects: AtomicU64,
+    /// Here, so that reopening the store does not restart the delays.
+    pub(super) collector: Mutex<Collector>,
     /// The ID of the prefix that was last confirmed, or 0.
     pub(super) id: AtomicU64,
     /// The bucket may have objects of this store, used or not.
@@ -115,10 +129,14 @@ impl CloudTier {
             io: options.io,
             dir: options.dir,
             delete_delay: options.delete_delay,
+            undo_period: options.undo_period,
             local_limit: AtomicU64::new(options.local_limit),
             leases: Leases::default(),
             kept: Mutex::default(),
             owner: Mutex::default(),
+            former: Mutex::default(),
+            inherited_objects: AtomicU64::new(0),
+            collector: Mutex::default(),
             id: AtomicU64::new(0),
             has_history: AtomicBool::new(false),
             errors: Mutex::default(),
@@ -170,10 +188,20 @@ impl CloudTier {
         let (location, prefix) = (&self.location, prefix(id));
         let text = format!(
             "another copy of this data directory has taken {location}/{prefix}; this one copies \
-             its remote segments to a new prefix. If the other copy is gone, delete the old prefix \
-             once cloud_tier_foreign_segments is 0"
+             its remote segments to a new prefix. If the other copy is gone for good, run \
+             {TAKE_OVER_COMMAND} to free the old prefix"
         );
         self.notices.push(true, text);
+    }
+
+    pub(super) fn note_copy(&self, id: u64) {
+        let (location, prefix) = (&self.location, prefix(id));
+        let text = format!(
+            "this data directory is a copy, so it deletes nothing in {location}/{prefix}, and \
+             copies its remote segments to a new prefix. If it replaces the original, run \
+             {TAKE_OVER_COMMAND}"
+        );
+        self.notices.push_once(true, &text);
     }
 
     /// A name for a new object with the frames of a segment.
@@ -216,12 +244,12 @@ impl CloudTier {
         name.starts_with(MERGED_PREFIX)
     }
 
-    /// Makes a complete merged segment of a store that is not open remote. Does nothing to other
+    /// Makes an intact merged segment of a store that is not open remote. Does nothing to other
     /// files, or unless the store's manifest is there and allows it. Keep the lease until the
     /// store is open.
     ///
     /// # Errors
-    /// The segment is corrupt, or the disk or the bucket has failed. The file is still valid.
+    /// The disk or the bucket has failed. The file is still valid.
     pub fn offload(&self, path: &Path) -> Result<Option<Lease>, String> {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let Some(dir) = path.parent().filter(|_| CloudTier::can_offload(name)) else {
@@ -240,7 +268,12 @@ impl CloudTier {
             self.io.sync_dir(dir)?;
             Ok(lease)
         };
-        offload().map(Some).map_err(|error| format!("moving {name} to {}: {error}", self.location))
+        match offload() {
+            Ok(lease) => Ok(Some(lease)),
+            // As in an open store, it stays local and costs only its damaged keys.
+            Err(Failure::Corrupt) => Ok(None),
+            Err(error) => Err(format!("moving {name} to {}: {error}", self.location)),
+        }
     }
 
     fn log_id_of_format_5(&self, dir: &Path) -> Option<u64> {

@@ -1,5 +1,6 @@
 //! Remote segments as the complete files that they were, for backups, snapshots and tools.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use super::remote_file::RemoteFile;
 use super::stub::{HEADER_LEN, is_stub};
 use super::tier::CloudTier;
 use crate::io::{BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, read_only_file};
+use crate::scrub::is_loss;
 
 /// Objects that a view keeps in memory. Its callers read a file twice, and in small pieces.
 const KEPT_OBJECTS: usize = 2;
@@ -26,6 +28,8 @@ struct WholeFile {
     downloaded: Downloaded,
     /// Is not tried again: readers would do so for each block.
     failure: OnceLock<Error>,
+    /// See [`remains_of`].
+    has_gaps: bool,
 }
 
 fn copy_of(error: &Error) -> Error {
@@ -37,7 +41,6 @@ fn copy_of(error: &Error) -> Error {
     }
 }
 
-/// Unlike a local file with unreadable blocks, a lost object cannot be copied at all.
 fn with_remedy(error: Error) -> Error {
     let Some(Unreadable { offset, source }) = Unreadable::of(&error) else { return error };
     let text = format!("{source}; restore it, or delete the keys that FERRICSTORE.DAMAGED lists");
@@ -46,10 +49,23 @@ fn with_remedy(error: Error) -> Error {
 
 /// The remote segment `file` with the length that it had as a local file.
 pub(crate) fn whole_file(file: Arc<dyn File>) -> Arc<dyn File> {
-    Arc::new(WholeFile { file, downloaded: Downloaded::default(), failure: OnceLock::new() })
+    Arc::new(WholeFile::new(file, Downloaded::default()))
+}
+
+/// For a [`whole_file`] whose object is missing or truncated: the same segment with zeros in place
+/// of what is lost. It has its hint, which names the affected keys. `None` for other files.
+pub(crate) fn remains_of(file: &dyn File) -> Option<Arc<dyn File>> {
+    let whole: &WholeFile = (file as &dyn Any).downcast_ref()?;
+    let again = || WholeFile::new(Arc::clone(&whole.file), Downloaded::default());
+    let is_lost = whole.failure.get().is_some_and(is_loss);
+    is_lost.then(|| Arc::new(WholeFile { has_gaps: true, ..again() }) as _)
 }
 
 impl WholeFile {
+    fn new(file: Arc<dyn File>, downloaded: Downloaded) -> WholeFile {
+        WholeFile { file, downloaded, failure: OnceLock::new(), has_gaps: false }
+    }
+
     fn remote(&self) -> Result<&RemoteFile> {
         RemoteFile::of(&*self.file).ok_or_else(|| ErrorKind::InvalidInput.into())
     }
@@ -63,7 +79,10 @@ impl WholeFile {
             return Err(copy_of(error));
         }
         downloaded.truncate(KEPT_OBJECTS - 1);
-        let bytes = remote.download(0..remote.object_len(), Instant::now(), &|| false);
+        let bytes = match self.has_gaps {
+            true => remote.download_remains(),
+            false => remote.download(0..remote.object_len(), Instant::now(), &|| false),
+        };
         let bytes = bytes.map_err(with_remedy);
         let bytes = Arc::new(bytes.map_err(|error| copy_of(self.failure.get_or_init(|| error)))?);
         downloaded.push_front((name, Arc::clone(&bytes)));
@@ -74,7 +93,11 @@ impl WholeFile {
 impl File for WholeFile {
     fn len(&self) -> Result<u64> {
         let remote = self.remote()?;
-        if remote.header.was_hinted { remote.len() } else { Ok(remote.object_len()) }
+        if remote.header.was_hinted || self.has_gaps {
+            remote.len()
+        } else {
+            Ok(remote.object_len())
+        }
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
@@ -171,11 +194,7 @@ impl Io for View {
             && let Ok(remote) = RemoteFile::open(Arc::clone(&file), &head, Some(&self.tier))
         {
             let downloaded = Arc::clone(&self.downloaded);
-            return Ok(Arc::new(WholeFile {
-                file: Arc::new(remote),
-                downloaded,
-                failure: OnceLock::new(),
-            }));
+            return Ok(Arc::new(WholeFile::new(Arc::new(remote), downloaded)));
         }
         Ok(file)
     }

@@ -141,13 +141,21 @@ impl Attendant {
     fn look_again(&self, core: &Core) {
         let (now_ms, began) = (core.time.now_ms(), Instant::now());
         let due = |damage: &Damage| !damage.is_lasting && damage.next_look_ms <= now_ms;
+        // One request tells for all records of an object that is still lost.
+        let mut lost_objects = HashSet::new();
         for (at, damage) in Self::find(core, LOOKS, due) {
             if began.elapsed() > LOOKING || core.stopped.load(Ordering::Relaxed) {
                 return;
             }
-            if check(core, damage.record).is_ok() {
+            let object = core.log.segments.number_of(damage.record);
+            let object = object.filter(|_| core.is_remote(damage.record));
+            let is_lost = object.is_some_and(|number| lost_objects.contains(&number));
+            if !is_lost && check(core, damage.record).is_ok() {
                 self.mend(core, at, &damage);
-            } else if let Some(damage) = core.shards[at.0].write().damages.by_entry.get_mut(&at.1) {
+                continue;
+            }
+            lost_objects.extend(object);
+            if let Some(damage) = core.shards[at.0].write().damages.by_entry.get_mut(&at.1) {
                 let wait =
                     FIRST_LOOK_MS.saturating_mul(1 << damage.looks.min(20)).min(LAST_LOOK_MS);
                 (damage.looks, damage.next_look_ms) = (damage.looks + 1, now_ms + wait);
@@ -197,12 +205,13 @@ impl Attendant {
             let is_new = |number| !self.inspected.contains(&number);
             let Some(number) = core.notices.take_suspect(is_new) else { return };
             self.inspected.insert(number);
-            if core.is_remote(core.log.segments.start(number)) {
-                // It would take a request for each record. Damaged keys are found when read.
-                return;
+            if !core.is_remote(core.log.segments.start(number)) {
+                self.restore(core, number);
             }
-            self.restore(core, number);
-            self.inspection = Some(Inspection::begin(core, number));
+            self.inspection = Inspection::begin(core, number);
+            if self.inspection.is_none() {
+                core.notices.confirm(number);
+            }
         }
         let Some(inspection) = &mut self.inspection else { return };
         if inspection.step(core) {

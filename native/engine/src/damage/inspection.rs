@@ -12,9 +12,11 @@ use crossbeam_epoch as epoch;
 use crate::access::{Access, Op};
 use crate::address::ChainPlace;
 use crate::chains::ColdValue;
+use crate::cloud::{RemoteFile, remains_of, whole_file};
 use crate::core::Core;
 use crate::io::File;
 use crate::meta::Meta;
+use crate::record::frame::BLOCK;
 use crate::record::hint::{Hint, HintEntry};
 use crate::record::{HEADER, Header, View};
 use crate::shard::{Damage, Name, Shard};
@@ -28,6 +30,8 @@ pub(super) struct Inspection {
     pub number: u64,
     /// Its records that the index leads to and that have yet to be read, the last one first.
     left: Vec<Needed>,
+    /// A remote segment, downloaded once instead of once for each record.
+    downloaded: Option<Arc<dyn File>>,
 }
 
 /// A record, and the entry that needs it.
@@ -51,9 +55,13 @@ enum Holder {
 
 impl Inspection {
     /// Begins with the segment of this number. Goes by the index, because not every segment has a
-    /// hint.
-    pub(super) fn begin(core: &Core, number: u64) -> Inspection {
+    /// hint. `None` if it is remote, and the bucket does not answer.
+    pub(super) fn begin(core: &Core, number: u64) -> Option<Inspection> {
         let segments = &core.log.segments;
+        let downloaded = match segments.file(number).filter(|it| RemoteFile::of(&**it).is_some()) {
+            Some(remote) => Some(download(remote)?),
+            None => None,
+        };
         let span = segments.state(number).map_or(0, |state| u64::from(state.span));
         let range = segments.start(number)..segments.start(number + span);
         let mut left = Vec::new();
@@ -69,7 +77,7 @@ impl Inspection {
         let unwritten = core.log.durable()..crate::address::MERGED;
         left.retain(|needed| !unwritten.contains(&needed.record));
         left.sort_unstable_by_key(|needed| std::cmp::Reverse(needed.record));
-        Inspection { number, left }
+        Some(Inspection { number, left, downloaded })
     }
 
     /// Continues; false at the end.
@@ -77,12 +85,18 @@ impl Inspection {
         let began = Instant::now();
         while began.elapsed() < STEP {
             match self.left.pop().filter(|_| !core.stopped.load(Ordering::Relaxed)) {
-                Some(needed) => inspect_record(core, needed),
+                Some(needed) => inspect_record(core, needed, self.downloaded.as_deref()),
                 None => return false,
             }
         }
         true
     }
+}
+
+fn download(remote: Arc<dyn File>) -> Option<Arc<dyn File>> {
+    let is_readable = |file: &Arc<dyn File>| file.read_exact_at(&mut [0], BLOCK).is_ok();
+    let whole = whole_file(remote);
+    if is_readable(&whole) { Some(whole) } else { remains_of(&*whole).filter(is_readable) }
 }
 
 /// Adds the records in `range` that one table of an index leads to. False if there is no such table.
@@ -146,12 +160,20 @@ pub(super) fn own_name(core: &Core, record: u64) -> Option<(Header, Name)> {
 
 /// What is wrong with the record at an address, if anything is.
 pub(super) fn check(core: &Core, record: u64) -> Result<(), String> {
+    check_in(core, record, None)
+}
+
+fn check_in(core: &Core, record: u64, downloaded: Option<&dyn File>) -> Result<(), String> {
     let place = core.log.segments.on_disk(record).ok_or("no segment at this address")?;
-    let mut head = [0; HEADER];
-    let read = place.file.read_exact_at(&mut head, place.offset);
+    let downloaded = downloaded.filter(|_| RemoteFile::of(&*place.file).is_some());
+    let (file, mut head) = (downloaded.unwrap_or(&*place.file), [0; HEADER]);
+    let read = file.read_exact_at(&mut head, place.offset);
     read.map_err(|error| error.to_string())?;
+    if downloaded.is_some() && head == [0; HEADER] {
+        return Err("its object in the cloud tier is missing or truncated".into());
+    }
     let header = Header::decode(&head).ok_or("no record at this address")?;
-    check_bytes(&*place.file, place.offset, place.end, header.total_len(), record)
+    check_bytes(file, place.offset, place.end, header.total_len(), record)
 }
 
 fn check_bytes(
@@ -170,9 +192,9 @@ fn check_bytes(
 }
 
 /// Reads a record from disk. If that fails, rewrites its value or notes the damage.
-fn inspect_record(core: &Core, needed: Needed) {
+fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
     let Needed { record, shard: part, space, hash } = needed;
-    let Err(what) = check(core, record) else { return };
+    let Err(what) = check_in(core, record, downloaded) else { return };
     let mut locked = core.shards[usize::from(part)].write();
     let (shard, named) = (&mut *locked, (space, hash));
     let damage = Damage::new(named, record, &what, core.time.now_ms());

@@ -16,15 +16,17 @@ use parking_lot::Mutex;
 use super::LogPosition;
 use crate::Lsn;
 use crate::address::is_in_log;
-use crate::cloud::{RemoteFile, whole_file};
+use crate::checkpoint::read_footer;
+use crate::cloud::{RemoteFile, remains_of, whole_file};
 use crate::core::Core;
 use crate::engine::Engine;
 use crate::io::{File, OpenMode};
 use crate::log::files::LIST;
 use crate::log::{Files, SegmentState};
+use crate::record::frame::BLOCK;
 use crate::record::hint::{HintHeader, LEN as HINT_HEADER};
 use crate::record::segments_file::SegmentsFile;
-use crate::scrub::{VerifyError, verify_checkpoint, verify_segment};
+use crate::scrub::{VerifyError, is_loss, verify_checkpoint, verify_segment};
 
 /// An open file, until the disk budget takes it away.
 type Slot = Mutex<Option<Arc<dyn File>>>;
@@ -98,6 +100,8 @@ enum Source {
         start: Lsn,
         covered: u64,
         end: Option<Lsn>,
+        /// Whether recovery reads it. Otherwise corruption in it costs only the affected keys.
+        is_replayed: bool,
     },
     /// The log's last segment, up to `end`.
     Open {
@@ -121,11 +125,13 @@ impl Engine {
         // listed, so that they have all frames up to it.
         let mark = core.log.mark();
         let mut list = crate::backup::read_list(files)?;
-        let mut sources = Vec::new();
+        let (mut sources, mut replayed_from) = (Vec::new(), None);
         if let Some(list) = list.as_mut().filter(|list| list.newest != 0) {
             list.older = 0;
             let path = files.checkpoint_path(list.newest);
-            let file = core.snapshots.hold(path.clone(), files.open(&path, OpenMode::Read)?);
+            let file = files.open(&path, OpenMode::Read)?;
+            replayed_from = read_footer(&file).ok().map(|footer| footer.of.mark.position);
+            let file = core.snapshots.hold(path.clone(), file);
             sources.push((path, Source::Checkpoint(file)));
         }
         for state in segments.states() {
@@ -147,7 +153,9 @@ impl Engine {
                 sources.push((path, Source::Open { file, start, end: mark.position }));
             } else {
                 let end = state.summary.map(|summary| summary.end);
-                sources.push((path, Source::Sealed { file, start, covered, end }));
+                let is_replayed =
+                    replayed_from.is_none_or(|from| is_in_log(start) && from <= start + covered);
+                sources.push((path, Source::Sealed { file, start, covered, end, is_replayed }));
             }
         }
         sources.extend(list.map(|list| (files.dir.join(LIST), Source::List(list.encode()))));
@@ -189,7 +197,7 @@ impl SnapshotFile {
     /// also reported to the store.
     ///
     /// # Errors
-    /// It is corrupt or unreadable, it has been taken away, or the store is closed.
+    /// It is corrupt (`InvalidData`), it has been taken away, or the store is closed.
     pub fn verify(&self) -> Result<u64> {
         let slot = match &self.source {
             Source::List(bytes) => return Ok(bytes.len() as u64),
@@ -212,6 +220,39 @@ impl SnapshotFile {
             engine.report_corruption(found.clone());
         }
         Ok(verified?)
+    }
+
+    /// For a file that [`SnapshotFile::verify`] has found corrupt: its length, if a store can open
+    /// with it all the same. [`SnapshotFile::read_damaged`] then reads it.
+    pub fn damaged_len(&self) -> Option<u64> {
+        let Source::Sealed { file: slot, is_replayed: false, .. } = &self.source else {
+            return None;
+        };
+        let mut slot = slot.lock();
+        let file = slot.as_mut()?;
+        if let Some(remains) = remains_of(&**file) {
+            *file = remains;
+        }
+        file.len().ok()
+    }
+
+    /// [`SnapshotFile::read`] with zeros for the blocks that the device has lost.
+    ///
+    /// # Errors
+    /// It has been taken away, the store is closed, or a read has failed for a passing reason.
+    pub fn read_damaged(&self, buffer: &mut [u8], offset: u64) -> Result<()> {
+        match self.read(buffer, offset) {
+            Err(error) if is_loss(&error) && buffer.len() > BLOCK as usize => {
+                let mut blocks =
+                    buffer.chunks_mut(BLOCK as usize).zip((offset..).step_by(BLOCK as usize));
+                blocks.try_for_each(|(block, offset)| self.read_damaged(block, offset))
+            }
+            Err(error) if is_loss(&error) => {
+                buffer.fill(0);
+                Ok(())
+            }
+            read => read,
+        }
     }
 
     /// Fills `buffer` from `offset`.

@@ -107,6 +107,11 @@ pub trait Io: Send + Sync + 'static {
         self.free_space(dir).map(Volume::with_free)
     }
 
+    /// Distinguishes the file at `path` from its copies. By default all files are alike.
+    fn identity(&self, _path: &Path) -> Result<FileIdentity> {
+        Ok(FileIdentity::default())
+    }
+
     /// Has a file system that frees the space of removed files late do so now.
     fn settle_removals(&self, _dir: &Path) -> Result<()> {
         Ok(())
@@ -117,6 +122,17 @@ pub trait Io: Send + Sync + 'static {
     /// # Errors
     /// The system refuses a resource: a thread, descriptors, memory.
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>>;
+}
+
+/// See [`Io::identity`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct FileIdentity {
+    /// The inode number.
+    pub inode: u64,
+    /// When the file was created, in Unix nanoseconds; 0 if the file system does not say.
+    pub birth_ns: u64,
+    /// The device number, which can change when the file system is mounted again.
+    pub device: u64,
 }
 
 /// Holds a lock taken by [`Io::lock`]; dropping it releases the lock.

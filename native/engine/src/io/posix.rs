@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
@@ -76,6 +77,13 @@ impl Io for PosixIo {
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         Ok(Arc::new(self.open_file(path, mode)?))
+    }
+
+    fn identity(&self, path: &Path) -> Result<super::FileIdentity> {
+        let metadata = fs::metadata(path)?;
+        let birth = metadata.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let birth_ns = birth.map_or(0, |since| since.as_nanos() as u64);
+        Ok(super::FileIdentity { inode: metadata.ino(), birth_ns, device: metadata.dev() })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {

@@ -93,6 +93,10 @@ impl Io for UringIo {
         Ok(Arc::new(self.open_file(path, mode)?))
     }
 
+    fn identity(&self, path: &Path) -> Result<super::FileIdentity> {
+        PosixIo.identity(path)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         PosixIo.rename(from, to)
     }

@@ -414,6 +414,9 @@ fn cloud_tier(text: &mut Text, stats: &Stats) {
         // Clients split a value at commas.
         text.field("cloud_tier_error", error.replace(['\r', '\n'], " ").replace(',', ";"));
     }
+    if cloud.unowned_prefixes > 0 {
+        text.field("cloud_tier_take_over_with", ferric_engine::origin::TAKE_OVER_COMMAND);
+    }
     for (name, number) in cloud.numbers() {
         text.line(format_args!("cloud_tier_{name}:{number}"));
     }

@@ -191,7 +191,7 @@ fn merge_status(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::sync::Arc;
 
     use ferric_engine::Options;
@@ -203,7 +203,7 @@ mod tests {
     use crate::testing::{Fixture, encode, local_peer};
 
     /// Runs a command that may wait for a job.
-    fn run(fixture: &mut Fixture, words: &[&[u8]]) -> String {
+    pub(crate) fn run(fixture: &mut Fixture, words: &[&[u8]]) -> String {
         let mut input = encode(words);
         loop {
             let (out, progress) = fixture.feed(&input);

@@ -29,6 +29,7 @@ pub(super) fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     start_sync(ctx)?;
     let finish = ctx.caller.server.saves().start_alone().ok_or(SAVING)?;
     ctx.caller.server.engine().checkpoint(finish);
+    ctx.caller.server.request_archive_snapshot();
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background saving scheduled"
     } else {

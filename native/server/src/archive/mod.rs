@@ -1,25 +1,34 @@
-//! The server's part in archiving: its settings, what a start checks, and the files beside the
-//! store. `ferric_archive` does the rest.
+//! The server's part in archiving: its settings, its commands, what a start checks, and the files
+//! beside the store. `ferric_archive` does the rest.
 
+pub(crate) mod commands;
 mod files;
 pub mod restore;
+mod start;
 #[cfg(test)]
 mod tests;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_archive::restore::{Target, is_store};
-use ferric_archive::{Archive, Archiver, Phase, Settings, Status};
+use ferric_archive::{Archive, Archiver, Phase, Role, Settings, Status};
 use ferric_bucket::Location;
 use ferric_config::{Value, table};
+use ferric_engine::io::Io;
+use ferric_engine::origin::{ARCHIVE_MARKER, Marker, TAKE_OVER_COMMAND};
 use ferric_engine::{Engine, Options};
 
 pub(crate) use files::record_files;
+pub(crate) use start::before_opening;
 
 use crate::options::ServerOptions;
 use crate::server::Server;
+
+/// How long a shutdown waits to record that it has stopped. Without that record, the next server
+/// waits a little longer.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The archive of a server that has one.
 pub(crate) struct Archiving {
@@ -36,12 +45,26 @@ fn setting(options: &ServerOptions, name: &str) -> Result<Value, String> {
     row.kind.parse(text).map_err(|_| format!("{name} cannot be {text:?}"))
 }
 
+/// See [`Settings::boot_id`]. Where the system has none, every start is taken for another machine's.
+fn boot_id() -> u64 {
+    let mut hasher = DefaultHasher::new();
+    match std::fs::read("/proc/sys/kernel/random/boot_id") {
+        Ok(id) => id.hash(&mut hasher),
+        Err(_) => fastrand::u64(..).hash(&mut hasher),
+    }
+    hasher.finish()
+}
+
 impl Archiving {
     /// Reads the settings. Sends no request.
     ///
     /// # Errors
     /// Names the setting that is wrong.
-    pub(crate) fn configure(options: &ServerOptions) -> Result<Option<Archiving>, String> {
+    pub(crate) fn configure(
+        options: &ServerOptions,
+        io: Arc<dyn Io>,
+        data_dir: &Path,
+    ) -> Result<Option<Archiving>, String> {
         let restores = setting(options, "archive-restore")? == Value::Bool(true);
         let refuses_writes = setting(options, "archive-refuse-writes")? == Value::Bool(true);
         let given = options.parameters.iter().rfind(|(parameter, _)| parameter == "archive");
@@ -74,41 +97,14 @@ impl Archiving {
             retention_ms: number("archive-retention")? * 1000,
             max_backlog: number("archive-max-backlog")?,
             refuses_writes,
+            verify_rate: number("archive-verify-rate")?,
+            boot_id: boot_id(),
             ..Settings::default()
         };
         let shutdown_timeout = Duration::from_secs(number("archive-shutdown-timeout")?);
-        let archiver = Archiver::new(Archive::new(bucket), settings);
+        let marker = Marker::new(io, data_dir, ARCHIVE_MARKER);
+        let archiver = Archiver::new(Archive::new(bucket), settings, marker);
         Ok(Some(Archiving { location, archiver, restores, shutdown_timeout }))
-    }
-
-    /// Restores a single server's empty directory, or keeps it from hiding what the archive has.
-    fn look_at_empty(&self, engine: &Options) -> Result<(), String> {
-        let (location, dir) = (&self.location, engine.dir.display());
-        let in_use = match location {
-            // It looks empty when its volume is not mounted.
-            Location::Directory(path) if !path.parent().is_none_or(Path::is_dir) => {
-                Err("its parent directory does not exist".to_owned())
-            }
-            _ => self.archiver.archive().is_in_use().map_err(|error| error.to_string()),
-        };
-        match (in_use, self.restores) {
-            (Ok(false), _) | (Err(_), false) => Ok(()),
-            (Err(why), true) => Err(format!(
-                "{dir} is empty, and the archive {location} cannot be read to restore it: {why}"
-            )),
-            (Ok(true), false) => Err(format!(
-                "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
-                 {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
-                 give it an archive of its own"
-            )),
-            (Ok(true), true) => {
-                log::info!("{dir} is empty; restoring the archive {location}");
-                let summary = restore::at_start(self.archiver.archive(), Target::Latest, engine)
-                    .map_err(|why| format!("cannot restore {location} to {dir}: {why}"))?;
-                log::info!("{summary}");
-                Ok(())
-            }
-        }
     }
 
     pub(crate) fn prepare(&self, engine: &mut Options) {
@@ -117,34 +113,6 @@ impl Archiving {
 
     pub(crate) fn attach(&self, engine: &Arc<Engine>) {
         self.archiver.attach(engine);
-    }
-}
-
-/// Makes sure that the directory may be opened, and fills it from the archive if that is asked for.
-///
-/// # Errors
-/// Why the server must not start.
-pub(crate) fn before_opening(
-    archiving: Option<&Archiving>,
-    engine: &Options,
-    data_dir: &Path,
-) -> Result<(), String> {
-    let is_interrupted = restore::is_interrupted(&*engine.io, data_dir);
-    if !archiving.is_some_and(|archiving| archiving.restores) {
-        ferric_engine::history::refuse_unfinished_restore(&*engine.io, data_dir)
-            .map_err(|error| error.to_string())?;
-    }
-    let Some(archiving) = archiving.filter(|_| engine.agreement.is_none()) else { return Ok(()) };
-    // Opening the store reports a directory that cannot be listed.
-    if is_interrupted || is_store(&*engine.io, &engine.dir).is_ok_and(|has_store| !has_store) {
-        archiving.look_at_empty(engine)?;
-    }
-    match restore::is_interrupted(&*engine.io, data_dir) {
-        true => Err(format!(
-            "a restore to {} has not finished, and the archive is empty",
-            data_dir.display()
-        )),
-        false => Ok(()),
     }
 }
 
@@ -173,6 +141,11 @@ impl Server {
         self.archiving().is_some_and(|archiving| archiving.archiver.flush(timeout))
     }
 
+    /// Has a snapshot uploaded, if there is an archive, without waiting for it.
+    pub(crate) fn request_archive_snapshot(&self) {
+        self.archiving().iter().for_each(|archiving| archiving.archiver.snapshot(None));
+    }
+
     /// The last upload before the store is closed for good.
     pub fn finish_archive(&self) {
         let Some(Archiving { archiver, shutdown_timeout, .. }) = self.archiving() else { return };
@@ -181,6 +154,7 @@ impl Server {
             let why = archiver.status().error.unwrap_or_else(|| "the time is up".into());
             log::warn!("stopping before the archive is complete: {why}");
         }
+        archiver.release(RELEASE_TIMEOUT);
         archiver.stop();
     }
 
@@ -193,11 +167,15 @@ impl Server {
         let error = status.error.unwrap_or_default().replace(['\r', '\n'], " ").replace(',', ";");
         let texts = [
             ("archive_state", status.phase.name().to_owned()),
+            ("archive_role", status.role.name().to_owned()),
             ("archive_error", error),
             ("archive_timeline", status.timeline.to_string()),
         ];
         let numbers = [
             ("archive_restorable", status.is_restorable.into()),
+            ("archive_verified_time", status.verified.map_or(0, |it| it.time_ms / 1000)),
+            ("archive_verified_frame", status.verified.map_or(0, |it| it.frame)),
+            ("archive_damaged_objects", status.damaged_objects),
             ("archive_frame", status.frame),
             ("archive_lag_ms", status.lag_ms),
             ("archive_lag_bytes", status.lag_bytes),
@@ -211,6 +189,12 @@ impl Server {
             ("archive_failed_requests", status.requests.errors),
             ("archive_uploaded_bytes", status.requests.bytes_uploaded),
         ];
-        texts.into_iter().chain(numbers.map(|(name, it)| (name, it.to_string()))).collect()
+        let command = (status.role == Role::Copy)
+            .then(|| ("archive_take_over_with", TAKE_OVER_COMMAND.into()));
+        texts
+            .into_iter()
+            .chain(command)
+            .chain(numbers.map(|(name, it)| (name, it.to_string())))
+            .collect()
     }
 }

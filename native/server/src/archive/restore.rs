@@ -139,7 +139,8 @@ fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
 fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let (io, dir) = (&Arc::clone(&options.io), options.dir.clone());
     (options.maintenance, options.spare_segments) = (false, false);
-    options.scrub_interval = Duration::ZERO;
+    // A timeline that is linked to the archived one begins with the frames of this opening.
+    (options.scrub_interval, options.replayable) = (Duration::ZERO, true);
     let engine = Engine::open(options)?;
     let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
     let (keys, remote_bytes) = (stats.keys, stats.cloud.map_or(0, |cloud| cloud.remote_bytes));
@@ -166,7 +167,12 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
 }
 
 /// [`restore`] for a server that is about to open its store with `engine`.
-pub(super) fn at_start(archive: &Archive, target: Target, engine: &Options) -> Outcome<Summary> {
+pub(super) fn at_start(
+    archive: &Archive,
+    target: Target,
+    engine: &Options,
+    succeeds: u64,
+) -> Outcome<Summary> {
     let mut logged = Instant::now();
     let mut progress = |Progress { stage, done, total }| {
         if logged.elapsed() >= LOG_INTERVAL {
@@ -180,6 +186,7 @@ pub(super) fn at_start(archive: &Archive, target: Target, engine: &Options) -> O
     };
     let (io, clock) = (Arc::clone(&engine.io), Arc::clone(&engine.clock));
     let (dir, tier) = (&engine.dir, engine.cloud.clone());
-    let request = Request { target, timeline: None, io, dir, tier, clock, progress: &mut progress };
+    let request =
+        Request { target, timeline: None, io, dir, tier, clock, succeeds, progress: &mut progress };
     restore(archive, request, engine.max_memory)
 }

@@ -1,3 +1,4 @@
+mod owners;
 mod tiered;
 
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ fn start(disk: SimIo, options: ServerOptions) -> Fixture {
 fn restored(fixture: &Fixture, target: Target) -> Fixture {
     assert!(fixture.server.flush_archive(TIMEOUT), "{:?}", fixture.server.archive_status());
     let (disk, archive) = (SimIo::new(), fixture.server.archive().expect("an archive"));
-    at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone()))).expect("restored");
+    at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone())), 0).expect("restored");
     start(disk, ServerOptions::default())
 }
 
@@ -82,7 +83,7 @@ fn a_restore_leaves_alone_what_gets_into_the_directory_just_before_its_lock() {
             }
         }));
         let options = Options::new(DIR, Arc::new(disk.clone()));
-        let error = at_start(&archive, Target::Latest, &options).expect_err(name).to_string();
+        let error = at_start(&archive, Target::Latest, &options, 0).expect_err(name).to_string();
         assert!(error.contains(why), "{error}");
         let files = disk.list(Path::new(DIR)).expect("listed");
         assert!(files.contains(&path), "{files:?}");
@@ -150,7 +151,10 @@ fn an_empty_directory_never_hides_an_archive() {
     assert!(fixture.server.flush_archive(TIMEOUT));
     assert!(refusal(SimIo::new(), place.options(false)).contains("has a store"));
     let unmounted = Place(place.0.join("volume/archive"));
-    assert!(refusal(SimIo::new(), unmounted.options(true)).contains("cannot be read"));
+    for restores in [true, false] {
+        assert!(refusal(SimIo::new(), unmounted.options(restores)).contains("cannot be read"));
+    }
+    fixture.server.finish_archive();
 
     let disk = SimIo::new();
     disk.create_dir(Path::new(DIR)).expect("a directory");

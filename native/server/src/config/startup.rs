@@ -56,12 +56,13 @@ pub fn dry_run(settings: &Settings) -> Result<Effective, String> {
     };
     disabled(settings.get("disabled-commands").list())
         .map_err(|why| format!("FERRICSTORE_DISABLED_COMMANDS: {why}"))?;
-    crate::archive::Archiving::configure(&ServerOptions {
+    let of_archive = ServerOptions {
         data_dir: text("data-dir").unwrap_or_default().to_owned(),
         node: settings.cluster.as_ref().map(|_| String::new()),
         s3: settings.s3_options()?,
         ..options.clone()
-    })?;
+    };
+    crate::archive::Archiving::configure(&of_archive, Arc::new(PosixIo), data_dir)?;
     let acl = open_users(Arc::new(PosixIo), data_dir.join(sidecars::USERS), &options)?;
     let config = Config::new(options, Arc::clone(&acl))?;
     config.restore(&File::new(Arc::new(PosixIo), data_dir.join(sidecars::SETTINGS)))?;

@@ -53,7 +53,7 @@ struct State {
 
 /// What downloads the chunk with this frame, if there is an archive.
 fn download(server: &Server, frame: u64) -> Option<Download> {
-    let (archive, timeline) = (server.archive()?, server.engine().timeline());
+    let (archive, timeline) = (server.archive()?, server.archive_status()?.timeline);
     // A slow bucket must not keep a closed engine in memory.
     let engine = Arc::downgrade(server.engine());
     Some(Box::new(move || {
@@ -87,8 +87,8 @@ pub(super) fn frames(
         })?;
         return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
     }
-    // A copy of a store has its original's timeline, in which the archive has other changes. So
-    // only frames that the archiver has found to be this store's are read.
+    // A volume snapshot of a store may have its original's timeline, with other changes. So only
+    // frames that the archiver has found to be this store's are read.
     match server.archive_status().map(|status| (status.phase, status.frame)) {
         None | Some((Phase::Stopped | Phase::Waiting, _)) => return Ok(None),
         Some((_, last)) if frame > last => return Err(UNCHECKED),

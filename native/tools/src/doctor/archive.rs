@@ -2,11 +2,15 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
-use ferric_archive::restore::histories;
+use ferric_archive::restore::{History, Ownership, histories};
 use ferric_archive::time;
 use ferric_bucket::Location;
 use ferric_config::{Environment, Settings};
+use ferric_engine::io::PosixIo;
+use ferric_engine::origin::{ARCHIVE_MARKER, Marker, TAKE_OVER_COMMAND};
+use ferric_engine::{Clock, SystemClock};
 
 use super::finding::Finding;
 use crate::{Outcome, health, restore, variables};
@@ -14,16 +18,19 @@ use crate::{Outcome, health, restore, variables};
 const SUBJECT: &str = "archive";
 /// As the alert rule, in seconds.
 const MAX_LAG: f64 = 60.0;
+/// As the alert rule.
+const MAX_VERIFICATION_AGE_MS: u64 = 3 * 86_400_000;
 
 /// `running` is the environment of a server that runs with these settings.
 pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec<Finding> {
     let location = settings.get("archive").text().and_then(|text| Location::parse(text).ok());
     let Some(location) = location else { return Vec::new() };
-    let contents = contents(&location, settings).unwrap_or_else(|error| {
-        Finding::new(SUBJECT, format!("{location}: {error}"))
-            .problem("Nothing is archived. Check the location, its permissions and credentials.")
-    });
-    let mut findings = vec![contents];
+    let mut findings =
+        contents(&location, settings).unwrap_or_else(|error| {
+            vec![Finding::new(SUBJECT, format!("{location}: {error}")).problem(
+                "Nothing is archived. Check the location, its permissions and credentials.",
+            )]
+        });
     let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     if matches!(&location, Location::Directory(dir) if device(dir) == device(data)) {
@@ -38,23 +45,57 @@ pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec
             .ok()
     });
     findings.extend(metrics.as_deref().and_then(lag));
+    let is_copy = match &metrics {
+        Some(metrics) => metrics.lines().any(|line| line == "ferricstore_archive_copy 1"),
+        None => is_copied(data, ARCHIVE_MARKER),
+    };
+    findings.extend(is_copy.then(|| not_the_owner("archive owner")));
     findings
 }
 
-fn contents(location: &Location, settings: &Settings) -> Outcome<Finding> {
+/// Whether a directory's marker was written in another one.
+pub(super) fn is_copied(data: &Path, marker: &str) -> bool {
+    Marker::new(Arc::new(PosixIo), data, marker)
+        .read()
+        .is_ok_and(|it| it.is_some_and(|it| it.is_copy))
+}
+
+pub(super) fn not_the_owner(subject: &'static str) -> Finding {
+    Finding::new(subject, "this store is a copy, a backup or a restore, and not the owner")
+        .advise(&format!("If it replaces the original, run `ferricstore cli {TAKE_OVER_COMMAND}`."))
+}
+
+fn verification(history: &History, now_ms: u64) -> Finding {
+    let finding = Finding::new("archive verified", restore::listing::verification(history));
+    match history.report {
+        Some(report) if report.damaged > 0 => {
+            finding.problem("A restore may fail. The running server repairs that with a snapshot.")
+        }
+        Some(report) if now_ms < report.time_ms + MAX_VERIFICATION_AGE_MS => finding,
+        _ => finding.advise("Run FERRICSTORE.ARCHIVE VERIFY, or `ferricstore restore --verify`."),
+    }
+}
+
+fn contents(location: &Location, settings: &Settings) -> Outcome<Vec<Finding>> {
     if let Location::S3(_) = location {
         // Not in a directory, where this user's files could lock the server out.
         ferric_bucket::probe(&*location.open(&settings.s3_options()?)?)?;
     }
     let all = histories(&restore::open(location, || Ok(settings.clone()))?)?;
-    let newest = all.iter().filter_map(|history| history.windows.last()).max_by_key(|it| it.to_ms);
+    let eligible = all.iter().filter(|history| !history.is_copy());
+    let order =
+        |it: &&History| (it.ownership == Ownership::Owner, it.windows.last().map(|it| it.to_ms));
+    let newest = eligible.max_by_key(order).and_then(|it| Some((it, it.windows.last()?)));
     Ok(match newest {
-        Some(window) => {
+        Some((history, window)) => {
             let (from, to) = (time::show(window.from_ms), time::show(window.to_ms));
-            Finding::new(SUBJECT, format!("{location} can be restored from {from} to {to}"))
+            let found = format!("{location} has the states from {from} to {to}");
+            vec![Finding::new(SUBJECT, found), verification(history, SystemClock.now_ms())]
         }
-        None => Finding::new(SUBJECT, format!("{location} has no snapshot yet"))
-            .advise("Nothing can be restored before the server has uploaded one."),
+        None => vec![
+            Finding::new(SUBJECT, format!("{location} has no snapshot yet"))
+                .advise("Nothing can be restored before the server has uploaded one."),
+        ],
     })
 }
 

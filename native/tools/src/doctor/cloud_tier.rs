@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use ferric_config::{Environment, Settings};
+use ferric_engine::origin::TIER_MARKER;
 
+use super::archive::{is_copied, not_the_owner};
 use super::finding::Finding;
 use crate::show::size;
 use crate::{health, variables};
@@ -32,14 +34,18 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     });
     let limit =
         if limit > 0 { format!("a local limit of {}", size(limit)) } else { "no limit".into() };
-    vec![match probed {
-        Ok(()) => {
+    let bucket = match probed {
+        Ok(false) => Finding::new(SUBJECT, format!("{location} refuses deletions"))
+            .problem("Unused objects stay there. Grant s3:DeleteObject on its folder tier/."),
+        Ok(true) => {
             let ms = began.elapsed().as_millis();
             Finding::new(SUBJECT, format!("{limit}; three requests to {location} took {ms} ms"))
         }
         Err(error) => Finding::new(SUBJECT, format!("{location} cannot be used: {error}"))
             .problem("Remote values answer TRYAGAIN, and the disk fills. Check the bucket."),
-    }]
+    };
+    let copy = is_copied(data, TIER_MARKER).then(|| not_the_owner("cloud tier owner"));
+    [bucket].into_iter().chain(copy).collect()
 }
 
 /// From the metrics of the running server, if it serves them and has a tier.
@@ -60,6 +66,9 @@ fn describe(metrics: &str) -> Option<Finding> {
     let finding = Finding::new("cloud tier use", found);
     if of_tier("healthy")? == 0.0 {
         return Some(finding.problem("The server cannot use it: see cloud_tier_error in INFO."));
+    }
+    if of_tier("unowned_prefixes").is_some_and(|count| count > 0.0) {
+        return Some(not_the_owner("cloud tier owner"));
     }
     let is_costly = misses / value("ferricstore_uptime_seconds")?.max(60.0) > COSTLY_MISSES;
     Some(finding.advise_if(is_costly, "Each miss is a billed request. Raise the local limit."))

@@ -1,6 +1,6 @@
 //! What `restore --list` and `restore --verify` print.
 
-use ferric_archive::restore::{History, Verification};
+use ferric_archive::restore::{History, Ownership, Verification};
 use ferric_archive::time;
 use ferric_engine::history::Flush;
 
@@ -14,7 +14,14 @@ pub(super) fn show(all: &[History]) -> String {
 fn lines(history: &History) -> Vec<String> {
     let (timeline, count) = (history.timeline, history.snapshot_count());
     let since = time::show(history.started_ms);
-    let mut lines = vec![format!("timeline {timeline}, since {since}, snapshots: {count}")];
+    let whose = match history.ownership {
+        Ownership::Owner => ", the owner's",
+        Ownership::Former => ", an earlier owner's",
+        Ownership::Copy => ", a copy's",
+        Ownership::Unrecorded => "",
+    };
+    let mut lines = vec![format!("timeline {timeline}, since {since}, snapshots: {count}{whose}")];
+    lines.extend(history.parent().map(|parent| format!("  continues   {parent}")));
     for (at, window) in history.windows.iter().enumerate() {
         // Rounded up, so that both times can be given to `--to`.
         let from_ms = window.from_ms + 999;
@@ -29,6 +36,7 @@ fn lines(history: &History) -> Vec<String> {
             None => {}
         }
     }
+    lines.push(format!("  verified    {}", verification(history)));
     for flush in &history.flushes {
         let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
         let before = match history.window_of(flush.frame - 1) {
@@ -38,6 +46,16 @@ fn lines(history: &History) -> Vec<String> {
         lines.push(format!("  {command:10}  {}; {before}", time::show(flush.time_ms)));
     }
     lines
+}
+
+/// The result of its server's last verification.
+pub(crate) fn verification(history: &History) -> String {
+    let Some(report) = history.report else { return "never".into() };
+    let (time, frame) = (time::show(report.time_ms), report.frame);
+    match report.damaged {
+        0 => format!("{time}: frame {frame} was intact"),
+        count => format!("{time}: frame {frame} was DAMAGED in {count} objects"),
+    }
 }
 
 pub(super) fn show_verification(found: &Verification) -> String {

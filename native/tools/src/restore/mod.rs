@@ -1,6 +1,6 @@
 //! `restore`: makes a data directory from an archive, and lists or verifies an archive.
 
-mod listing;
+pub(crate) mod listing;
 mod moment;
 
 use std::ffi::OsString;
@@ -13,6 +13,7 @@ use ferric_bucket::Location;
 use ferric_config::{Environment, Settings, parse_size};
 use ferric_engine::history::Timeline;
 use ferric_engine::io::PosixIo;
+use ferric_engine::origin::TAKE_OVER_COMMAND;
 use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
 use ferric_server::archive::restore::{MARKER, restore};
 use lexopt::{Parser, ValueExt};
@@ -28,17 +29,17 @@ restore --verify ARCHIVE
 
 Makes the data directory DIR, which must be empty or not exist, from an archive. ARCHIVE is a
 directory or s3://bucket/prefix, for which the FERRICSTORE_S3_* variables apply. Without an option
-it restores the latest state. A server may go on archiving meanwhile.
+it restores the latest state of the archive's owner. A server may be archiving meanwhile.
 
     --to TIME        the state at that time: `2026-11-20 14:30`, `2026-11-20T13:30:00Z`, `14:30`,
                      `yesterday 18:00`, `10 minutes ago` or Unix time. Without a zone it is local
     --frame N        the state after that frame of the log
     --before-flush   the state just before the last FLUSHALL or FLUSHDB that deleted keys
-    --timeline ID    use this timeline, if there are several
+    --timeline ID    use this timeline instead of the owner's
     --local-limit SIZE
                      keep about so much in DIR, and put the rest into the cloud tier
     --bucket URL     that cloud tier; by default FERRICSTORE_CLOUD_TIER, or else ARCHIVE
-    --list           show the timelines, the times that can be restored, gaps and flushes
+    --list           show the timelines, their times, gaps, flushes and last verification
     --verify         download and check every object; with DIR, check the restored store
     --progress       show progress on the standard error even if it is not a terminal
 
@@ -197,6 +198,7 @@ fn execute(options: &Options) -> Outcome<u8> {
         dir,
         tier: tier.clone(),
         clock: Arc::new(SystemClock),
+        succeeds: 0,
         progress: &mut progress,
     };
     let summary = restore(&archive, request, MEMORY).inspect_err(|_| {
@@ -211,6 +213,10 @@ fn execute(options: &Options) -> Outcome<u8> {
             show::size(summary.remote_bytes)
         );
     }
+    text += &format!(
+        "A server on it leaves the archive to its owner. If it replaces that one, run \
+         {TAKE_OVER_COMMAND} on it\n"
+    );
     let status = print(&text, WELL);
     if !options.verifies {
         return Ok(status);

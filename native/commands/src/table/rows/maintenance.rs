@@ -19,6 +19,15 @@ const JOB: Command = Command { flags: &[Admin, NoScript, NoMulti], ..ROW };
 /// Its rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
+        name: "ferricstore.archive",
+        arity: -2,
+        categories: &["slow"],
+        summary: "Commands about the continuous backup.",
+        complexity: "Depends on the subcommand.",
+        subcommands: ARCHIVE,
+        ..ROW
+    },
+    Command {
         name: "ferricstore.backup",
         arity: 2,
         summary: "Writes a copy of the store, as of now, with saved users and settings, to a new or empty directory.",
@@ -92,6 +101,13 @@ pub static COMMANDS: &[Command] = &[
         subcommands: MERGE,
         ..ROW
     },
+    Command {
+        name: "ferricstore.takeover",
+        arity: 1,
+        summary: "Makes a copied or restored store the owner of its archive and cloud tier.",
+        of_server: true,
+        ..JOB
+    },
 ];
 
 const HELP: Command = Command {
@@ -105,6 +121,15 @@ const HELP: Command = Command {
 };
 
 const ON_LEADER: Command = Command { of_server: true, runs: Runs::Leader, ..JOB };
+
+const OF_ARCHIVE: Command =
+    Command { arity: 2, complexity: "O(N) with N bytes of data", of_server: true, ..JOB };
+
+static ARCHIVE: &[Command] = &[
+    HELP,
+    Command { name: "snapshot", summary: "Uploads a snapshot.", ..OF_ARCHIVE },
+    Command { name: "verify", summary: "Reads the latest state's objects back.", ..OF_ARCHIVE },
+];
 
 static FOLLOW: &[Command] = &[
     HELP,

@@ -10,11 +10,12 @@ use std::cell::Cell;
 use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, ReentrantMutex};
 
 use super::batch::ImmediateReader;
-use super::{BatchReader, File, Io, LockGuard, OpenMode, Volume};
+use super::{BatchReader, File, FileIdentity, Io, LockGuard, OpenMode, Volume};
 
 mod content;
 mod crash;
@@ -49,9 +50,16 @@ pub struct SimIo(Arc<Shared>);
 
 struct Shared {
     disk: Mutex<Disk>,
+    /// The birth time and the device of all files.
+    identity: FileIdentity,
     /// Held while the hook runs, so that calls of other threads wait for it. Reentrant, as the hook
     /// may use the disk; empty meanwhile, so that it is not called for what it does itself.
     hook: ReentrantMutex<Cell<Option<Hook>>>,
+}
+
+fn unique_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl Default for SimIo {
@@ -64,12 +72,16 @@ impl SimIo {
     /// An empty disk without a limit worth mentioning.
     #[must_use]
     pub fn new() -> Self {
-        Self::of(Disk::new(Default::default(), Default::default(), Default::default()))
+        let disk = Disk::new(Default::default(), Default::default(), Default::default());
+        Self::of(
+            disk,
+            FileIdentity { inode: 0, birth_ns: unique_number(), device: unique_number() },
+        )
     }
 
-    fn of(disk: Disk) -> Self {
+    fn of(disk: Disk, identity: FileIdentity) -> Self {
         let hook = ReentrantMutex::new(Cell::new(None));
-        Self(Arc::new(Shared { disk: Mutex::new(disk), hook }))
+        Self(Arc::new(Shared { disk: Mutex::new(disk), identity, hook }))
     }
 
     /// How many calls there have been.
@@ -163,14 +175,28 @@ impl SimIo {
     #[must_use]
     pub fn crash_images(&self, seed: u64, max: usize) -> Vec<SimIo> {
         let images = crash::images(&self.0.disk.lock(), seed, max);
-        images.into_iter().map(Self::of).collect()
+        images.into_iter().map(|disk| Self::of(disk, self.0.identity)).collect()
     }
 
     /// A copy of what reads see now, as after a clean shutdown.
     #[must_use]
     pub fn snapshot(&self) -> SimIo {
         let disk = self.0.disk.lock().snapshot();
-        Self::of(disk)
+        Self::of(disk, self.0.identity)
+    }
+
+    /// [`SimIo::snapshot`] as another device, whose files keep their inodes and birth times.
+    #[must_use]
+    pub fn volume_snapshot(&self) -> SimIo {
+        let disk = self.0.disk.lock().snapshot();
+        Self::of(disk, FileIdentity { device: unique_number(), ..self.0.identity })
+    }
+
+    /// [`SimIo::snapshot`] with new files, as `cp -a` makes them.
+    #[must_use]
+    pub fn copy_of_files(&self) -> SimIo {
+        let disk = self.0.disk.lock().snapshot();
+        Self::of(disk, FileIdentity { birth_ns: unique_number(), ..self.0.identity })
     }
 
     /// Inverts the bits of `mask` in the byte at `offset`, on disk and as reads see it, as failing
@@ -248,6 +274,11 @@ impl Io for SimIo {
             Ok(inode)
         })?;
         Ok(Arc::new(SimFile::new(self.clone(), inode, mode != OpenMode::Read)))
+    }
+
+    fn identity(&self, path: &Path) -> Result<FileIdentity> {
+        let inode = self.call(CallKind::Query, |disk, _| disk.names.lookup(path))?;
+        Ok(FileIdentity { inode, ..self.0.identity })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {

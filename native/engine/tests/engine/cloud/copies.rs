@@ -27,8 +27,9 @@ fn open_snapshot(snapshot: &Snapshot) -> Arc<Engine> {
     };
     other.io.create_dir(Path::new("/store")).expect("created");
     for file in &snapshot.files {
-        let mut bytes = vec![0; file.verify().expect("intact") as usize];
-        file.read(&mut bytes, 0).expect("read");
+        let len = file.verify().ok().or_else(|| file.damaged_len());
+        let mut bytes = vec![0; len.expect("usable") as usize];
+        file.read_damaged(&mut bytes, 0).expect("read");
         write_file(file.name(), &bytes);
     }
     write_file("STORE", &snapshot.manifest);
@@ -181,13 +182,93 @@ fn the_prefix_is_reported_before_the_bucket_has_answered() {
     assert!(node.objects()[0].starts_with(prefix));
 }
 
+/// The keys of a model that a store reports as damaged. All others must have their values.
+fn lost_keys(engine: &Engine, model: &Model) -> Vec<Vec<u8>> {
+    let is_lost = |(name, value): &(&Vec<u8>, &Vec<u8>)| match read(engine, name) {
+        Err(ReadError::Damaged) => true,
+        found => (found == Ok(Some(value.to_vec()))).then_some(false).expect("the right value"),
+    };
+    model.iter().filter(is_lost).map(|(name, _)| name.clone()).collect()
+}
+
 #[test]
-fn a_backup_that_lacks_an_object_names_the_way_out() {
-    let (node, _) = Node::with_remote(29, 60);
-    node.objects().iter().for_each(|name| node.bucket.delete(name).expect("deleted"));
+fn a_lost_object_costs_only_its_keys_which_are_listed_without_being_read() {
+    let (node, model) = Node::with_remote(29, 120);
+    let holds_key = |it: &String| {
+        let object = node.bucket.get(it).expect("it exists");
+        object.windows(64).any(|bytes| *bytes == model[&name(30)][..64])
+    };
+    node.bucket
+        .delete(&node.objects().into_iter().find(holds_key).expect("an object"))
+        .expect("deleted");
     let engine = node.open(TINY);
-    let error = backup(|done| engine.backup(Path::new("/backup"), Vec::new(), done));
-    assert!(error.as_ref().is_err_and(|it| it.contains("FERRICSTORE.DAMAGED")), "{error:?}");
+    let summary = backup(|done| engine.backup(Path::new("/backup"), Vec::new(), done));
+    assert!(summary.expect("a backup").unreadable_bytes > 0);
+    let lost = lost_keys(&open_plain(&node, "/backup"), &model);
+    assert!(lost.contains(&name(30)) && lost.len() < 60, "{}", lost.len());
+    assert_eq!(lost_keys(&open_snapshot(&engine.snapshot().expect("a snapshot")), &model), lost);
+    eventually("the lost keys are listed", || {
+        let mut listed: Vec<_> = engine.damaged(1000).into_iter().filter_map(|it| it.key).collect();
+        listed.sort();
+        listed == lost
+    });
+}
+
+#[test]
+fn a_copy_of_a_stopped_store_deletes_its_objects_only_after_taking_over() {
+    let (node, model) = Node::with_remote(31, 60);
+    let (other, objects) =
+        (Node::of(node.io.copy_of_files(), node.bucket.new_client()), node.objects());
+    let copy = other.open(TINY);
+    flush(&copy);
+    eventually("the copy has deleted its own objects", || {
+        other.clock.set(other.clock.now_ms() + LONG_MS);
+        let stats = cloud(&copy);
+        stats.state == "ok" && stats.remote_segments == 0 && node.objects() == objects
+    });
+    copy.close().expect("closed");
+    drop(copy);
+    let original = node.open(TINY);
+    eventually("the original has claimed", || cloud(&original).state == "ok");
+    assert_eq!((cloud(&original).unowned_prefixes, cloud(&original).foreign_segments), (0, 0));
+    verify(&original, &model);
+    original.close().expect("closed");
+
+    let copy = other.open(TINY);
+    eventually("the copy has claimed", || cloud(&copy).state == "ok");
+    assert_eq!(cloud(&copy).unowned_prefixes, 1);
+    assert_eq!(copy.cloud().expect("a tier").take_over(), Ok(()));
+    assert_eq!(cloud(&copy).unowned_prefixes, 0);
+    other.await_objects(|| 0);
+}
+
+#[test]
+fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_not_extend() {
+    let (node, model) = Node::with_remote(32, 60);
+    let (twin, objects) =
+        (Node::of(node.io.volume_snapshot(), node.bucket.new_client()), node.objects());
+    let open = || {
+        let undo_period = Duration::from_millis(3 * LONG_MS);
+        let cloud = Some(CloudTier::new(CloudOptions { undo_period, ..twin.cloud(TINY) }));
+        Engine::open(Options { cloud, ..twin.options(TINY) }).expect("open")
+    };
+    let engine = open();
+    flush(&engine);
+    let notices = || node.bucket.names().iter().filter(|name| name.contains("/unused/")).count();
+    eventually("all objects are unused", || notices() == objects.len());
+    let lists = twin.bucket.stats().lists;
+    twin.clock.set(twin.clock.now_ms() + LONG_MS);
+    eventually("the collector has listed them again", || twin.bucket.stats().lists > lists + 2);
+    engine.close().expect("closed");
+    drop(engine);
+    let original = Options { maintenance: false, ..node.options(TINY) };
+    verify(&Engine::open(original).expect("open"), &model);
+
+    node.bucket.set_time(3 * LONG_MS);
+    let (engine, started_ms) = (open(), twin.clock.now_ms());
+    eventually("they are listed", || cloud(&engine).garbage_objects == objects.len() as u64);
+    twin.clock.set(started_ms + 2000);
+    eventually("they are deleted", || node.objects().is_empty() && notices() == 0);
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl Node {
         assert!(from.server.flush_archive(TIMEOUT), "{:?}", from.server.archive_status());
         let archive = from.server.archive().expect("an archive");
         let options = Options { cloud: tier, ..Options::new(DIR, Arc::new(self.disk.clone())) };
-        let summary = at_start(&archive, Target::Latest, &options);
+        let summary = at_start(&archive, Target::Latest, &options, 0);
         summary.map(|it| it.remote_bytes).map_err(|error| error.to_string())
     }
 }

@@ -96,16 +96,21 @@ fn a_restored_store_refuses_old_cursors_and_reads_its_own_timeline() {
 fn a_copy_of_a_store_is_not_fed_the_changes_of_the_original() {
     let directory = Directory::new();
     let mut store = open_archived(SimIo::new(), &directory.archive());
-    let (cursor, disk) = (store.cursor(), store.disk.snapshot());
+    // A link needs a snapshot from before the copy's last archived frame.
+    store.write("SET earlier 1");
+    flush(&mut store);
+    let (mut cursor, disk) = (store.cursor(), store.disk.snapshot());
     store.write("SET a original");
     flush(&mut store);
 
     let mut copy = Store(Fixture::over_with(disk, settings(&directory.archive(), None), manual));
-    assert!(!copy.server.flush_archive(TIMEOUT));
+    flush(&mut copy);
+    copy.write("SET a copy");
     copy.fill(4);
+    flush(&mut copy);
     copy.compact();
-    let reply = copy.say(&format!("FERRICSTORE.CHANGES {cursor} MATCH a"));
-    assert!(reply.starts_with("NOCURSOR"), "{reply:.200}");
+    assert!(!copy.has_first_segment());
+    assert_eq!(copy.events(&mut cursor, "MATCH a"), "set 0 a string nil copy, |");
 }
 
 #[test]

@@ -1,0 +1,50 @@
+//! What a data directory records about its place in the archive, in a
+//! [marker](ferric_engine::origin) that its copies can tell from their own.
+
+use ferric_engine::history::{LogPosition, Timeline};
+use ferric_engine::origin::Marker;
+
+use crate::Result;
+use crate::objects::{Parent, SnapshotId};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Saved {
+    /// The engine's timeline, and the archive's timeline that its log goes to. A restore leaves
+    /// neither, because each server that starts on its result gets new ones.
+    pub timelines: Option<(Timeline, Timeline)>,
+    /// The holder of the owner record that this directory succeeds, or 0.
+    pub succeeds: u64,
+    /// For a link that may not have been published yet.
+    pub parent: Option<Parent>,
+}
+
+impl Saved {
+    /// Also returns whether it was written in another directory. `None` without a marker.
+    pub(crate) fn read(marker: &Marker) -> Result<Option<(Saved, bool)>> {
+        Ok(marker.read()?.map(|marked| {
+            let value = |at: usize| marked.values.get(at).copied().unwrap_or(0);
+            let parent = Parent {
+                timeline: Timeline(value(4)),
+                snapshot: SnapshotId { frame: value(5), taken_ms: value(6), epoch: value(7) },
+                position: LogPosition { frame: value(8), address: value(9) },
+            };
+            let saved = Saved {
+                timelines: (value(0) != 0).then_some((Timeline(value(1)), Timeline(value(2)))),
+                succeeds: value(3),
+                parent: (parent.position.frame != 0).then_some(parent),
+            };
+            (saved, marked.is_copy)
+        }))
+    }
+
+    pub(crate) fn write(&self, marker: &Marker) -> std::io::Result<()> {
+        let (history, timeline) = self.timelines.unwrap_or_default();
+        let mut values =
+            vec![self.timelines.is_some().into(), history.0, timeline.0, self.succeeds];
+        if let Some(Parent { timeline, snapshot, position }) = self.parent {
+            values.extend([timeline.0, snapshot.frame, snapshot.taken_ms, snapshot.epoch]);
+            values.extend([position.frame, position.address]);
+        }
+        marker.write(&values)
+    }
+}

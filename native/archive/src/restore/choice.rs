@@ -1,0 +1,138 @@
+//! Chooses the timeline that was in use at a time: the owner's.
+
+use ferric_engine::history::Timeline;
+
+use super::overview::{History, Overview, Ownership};
+use crate::time::show;
+use crate::{Error, Result};
+
+/// Without owner records, a timeline has replaced an older one once it has been written to for
+/// this much longer.
+const RIVALRY_MS: u64 = 3_600_000;
+/// Timelines that a restore names as passed over.
+const MAX_NAMED: usize = 5;
+
+pub(super) fn name(history: &History) -> String {
+    let (timeline, since) = (history.timeline, show(history.started_ms));
+    match history.changed_ms {
+        0 => format!("{timeline} (since {since}, without writes)"),
+        changed_ms => format!("{timeline} (since {since}, last write {})", show(changed_ms)),
+    }
+}
+
+pub(super) fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
+    let names: Vec<_> = among.iter().copied().map(name).collect();
+    Err(Error::NotRestorable(format!(
+        "{why}: {}. Choose one with --timeline; see --list",
+        names.join(" and ")
+    )))
+}
+
+impl Overview {
+    fn find(&self, timeline: Timeline) -> Option<&History> {
+        self.histories.iter().find(|history| history.timeline == timeline)
+    }
+
+    /// The timelines that a restore can take without being told to.
+    pub(super) fn eligible(&self) -> Vec<&History> {
+        self.histories.iter().filter(|history| !history.is_copy()).collect()
+    }
+
+    fn without_snapshot<T>(&self, timeline: Timeline) -> Result<T> {
+        let others: Vec<_> = self.histories.iter().filter(|it| !it.windows.is_empty()).collect();
+        ambiguous(&format!("timeline {timeline} has no complete snapshot. Others have"), &others)
+    }
+
+    /// The timeline that was in use at a time. It has a snapshot.
+    pub(super) fn current(&self, time_ms: u64) -> Result<&History> {
+        if self.owners.is_damaged && self.histories.len() > 1 {
+            let all: Vec<_> = self.histories.iter().collect();
+            return ambiguous("the record of the archive's owner is damaged", &all);
+        }
+        let tenures: Vec<_> = self.owners.owner.iter().flat_map(|it| it.tenures()).collect();
+        // Those that have expired are no candidates, but the current one always is.
+        let has_objects =
+            |at: &usize| *at + 1 == tenures.len() || self.find(tenures[*at].timeline).is_some();
+        let known = || (0..tenures.len()).filter(has_objects);
+        let chosen = match known().rfind(|at| tenures[*at].since_ms <= time_ms) {
+            Some(at) => {
+                let Some(owner) = self.find(tenures[at].timeline) else {
+                    return self.without_snapshot(tenures[at].timeline);
+                };
+                // A directory that was moved is in use before it takes over.
+                let next = tenures.get(at + 1).and_then(|it| self.find(it.timeline));
+                let has_begun =
+                    |it: &History| it.windows.first().is_some_and(|it| it.from_ms <= time_ms);
+                next.filter(|it| has_begun(it) && owner.changed_ms <= it.started_ms)
+                    .unwrap_or(owner)
+            }
+            None if self.eligible().is_empty() => {
+                let all: Vec<_> = self.histories.iter().collect();
+                return ambiguous("only copies have written to this archive", &all);
+            }
+            None => by_activity(&self.eligible(), time_ms)?,
+        };
+        if chosen.windows.is_empty() { self.without_snapshot(chosen.timeline) } else { Ok(chosen) }
+    }
+
+    /// Whether links show that `chosen` began with all that `other` has.
+    fn includes(&self, chosen: &History, other: &History) -> bool {
+        let end = other.windows.last().map(|window| window.last_frame + 1);
+        let parent = |it: &&History| self.find(it.spans.first()?.timeline);
+        let ancestors = std::iter::successors(Some(chosen), parent).take(self.histories.len());
+        let mut spans = ancestors.flat_map(|history| &history.spans);
+        !other.awaits_snapshot
+            && spans.any(|it| it.timeline == other.timeline && Some(it.end) >= end)
+    }
+
+    /// Names the timelines that had begun by a time, and have writes that `chosen` may lack.
+    pub(super) fn passed_over(&self, chosen: &History, time_ms: u64) -> Vec<String> {
+        let others = self.histories.iter().rev().filter(|it| {
+            it.timeline != chosen.timeline
+                && it.started_ms <= time_ms
+                && it.changed_ms > 0
+                && !self.includes(chosen, it)
+        });
+        let mut notes: Vec<String> = others
+            .map(|other| {
+                let what = if other.is_copy() { ", a copy's," } else { "" };
+                let name = name(other);
+                format!(
+                    "timeline {name}{what} has writes that this may lack; --timeline chooses it"
+                )
+            })
+            .collect();
+        if notes.len() > MAX_NAMED {
+            let more = notes.split_off(MAX_NAMED).len();
+            notes.push(format!("so have {more} older timelines; see --list"));
+        }
+        notes
+    }
+}
+
+/// For the time before an archive had owner records: the timeline that was last begun or written
+/// to. That is in doubt if a newer one has writes too, if an older one was still written to shortly
+/// before, or if it is only an older state of another.
+fn by_activity<'h>(all: &[&'h History], time_ms: u64) -> Result<&'h History> {
+    let changed = |it: &History| it.changed_ms.min(time_ms);
+    let activity = |it: &History| changed(it).max(it.started_ms);
+    // A server that was stopped at once has nothing that its parent lacks.
+    let counts = |it: &&History| !it.windows.is_empty() || it.changed_ms > 0;
+    let begun = || all.iter().copied().filter(counts).filter(|it| it.started_ms <= time_ms);
+    let oldest = || all.iter().copied().find(counts).unwrap_or(all[0]);
+    let chosen = begun().max_by_key(|it| (activity(it), it.started_ms)).unwrap_or_else(oldest);
+    let last_frame = |it: &History| it.windows.last().map(|window| window.last_frame);
+    let is_ahead = |it: &History| {
+        let is_opened_only = chosen.changed_ms == 0 && chosen.ownership == Ownership::Unrecorded;
+        is_opened_only && it.changed_ms > 0 && last_frame(it) > last_frame(chosen)
+    };
+    let is_candidate = |it: &&History| match it.started_ms > chosen.started_ms {
+        _ if it.timeline == chosen.timeline || is_ahead(it) => true,
+        true => it.changed_ms > 0,
+        false => changed(it) > chosen.started_ms && changed(it) + RIVALRY_MS > activity(chosen),
+    };
+    match &begun().filter(is_candidate).collect::<Vec<_>>()[..] {
+        [] | [_] => Ok(chosen),
+        candidates => ambiguous("several timelines may be the one that was in use", candidates),
+    }
+}

@@ -1,0 +1,89 @@
+//! A server whose clock is wrong for a while.
+
+use std::collections::BTreeMap;
+
+use ferric_archive::restore::{Target, histories};
+use ferric_bucket::Bucket;
+use ferric_engine::Clock;
+use ferric_engine::io::sim::SimIo;
+
+use crate::world::{RETENTION_MS, State, World, archived};
+
+const HOUR_MS: i64 = 3_600_000;
+
+fn write(world: &mut World, key: u8) {
+    world.write(0, key, Some((2, 10)));
+    world.run(5);
+}
+
+fn without_further_snapshots() -> World {
+    let mut world = World::without_servers(1);
+    (world.settings.retention_ms, world.settings.snapshot_interval_ms) = (86_400_000, 86_400_000);
+    world.add(SimIo::new(), BTreeMap::new());
+    archived(world)
+}
+
+/// Has the clock ahead for one write. Returns a later time, and the state then.
+fn after_a_step_forward() -> (World, u64, State) {
+    let mut world = without_further_snapshots();
+    world.clock.step(HOUR_MS);
+    write(&mut world, 1);
+    world.clock.step(-HOUR_MS);
+    write(&mut world, 2);
+    let (time_ms, state) = (world.clock.now_ms(), world.state(0));
+    write(&mut world, 3);
+    (world, time_ms, state)
+}
+
+#[test]
+fn a_frame_from_the_future_does_not_end_a_restore() {
+    let (mut world, time_ms, state) = after_a_step_forward();
+    assert_eq!(world.restore(Target::Time(time_ms)), Ok(state));
+}
+
+#[test]
+fn in_a_copy_of_the_archive_a_frame_from_the_future_is_refused() {
+    let (mut world, time_ms, _) = after_a_step_forward();
+    world.pass(5 * HOUR_MS as u64);
+    for name in world.bucket.names() {
+        let object = world.bucket.get(&name).expect("it exists");
+        world.bucket.delete(&name).expect("deleted");
+        world.bucket.create(&name, std::sync::Arc::new(object)).expect("created");
+    }
+    assert!(world.refusal(Target::Time(time_ms)).contains("--frame"));
+}
+
+#[test]
+fn a_time_at_which_the_clock_was_wrong_is_refused() {
+    for step_ms in [HOUR_MS, -HOUR_MS] {
+        let mut world = without_further_snapshots();
+        world.clock.step(step_ms);
+        write(&mut world, 1);
+        let time_ms = world.clock.steady_ms() - 1000;
+        world.run(5);
+        write(&mut world, 2);
+        assert!(world.refusal(Target::Time(time_ms)).contains("is in doubt"), "{step_ms}");
+    }
+}
+
+#[test]
+fn a_clock_that_stays_far_ahead_expires_nothing() {
+    let mut world = archived(World::single(1));
+    let (time_ms, state) = (world.clock.now_ms(), world.state(0));
+    world.run(2);
+    world.clock.step(100 * 24 * HOUR_MS);
+    world.restart(0);
+    for key in 0..9 {
+        write(&mut world, key);
+    }
+    assert!(histories(&world.archive()).expect("listed")[0].snapshot_count() > 3);
+    assert_eq!(world.restore(Target::Time(time_ms)), Ok(state));
+}
+
+#[test]
+fn two_snapshots_stay_however_old_they_are() {
+    let mut world = archived(World::single(1));
+    (0..12).for_each(|key| write(&mut world, key));
+    world.run(4 * RETENTION_MS / 1000);
+    assert_eq!(histories(&world.archive()).expect("listed")[0].snapshot_count(), 2);
+}

@@ -1,0 +1,68 @@
+//! FERRICSTORE.ARCHIVE and FERRICSTORE.TAKEOVER.
+
+use ferric_archive::Archiver;
+use ferric_commands::families::help;
+
+use crate::context::{Args, Context, Fault, Functions, Outcome};
+use crate::job::Done;
+
+/// The handlers of these commands.
+pub(crate) const FUNCTIONS: Functions = &[
+    ("ferricstore.archive|help", print_help),
+    ("ferricstore.archive|snapshot", snapshot),
+    ("ferricstore.archive|verify", verify),
+    ("ferricstore.takeover", take_over),
+];
+
+const HELP: &[&str] = &[
+    "SNAPSHOT",
+    "    Upload a snapshot of all earlier writes, and reply when it is complete.",
+    "VERIFY",
+    "    Read back what a restore of the latest state needs, and reply when done.",
+];
+
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    help(ctx.reply, "FERRICSTORE.ARCHIVE", HELP)
+}
+
+fn snapshot(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    run(ctx, |archiver, done| archiver.snapshot(Some(done)))
+}
+
+fn verify(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    run(ctx, Archiver::verify)
+}
+
+fn run(ctx: &mut Context<'_, '_>, start: impl FnOnce(&Archiver, Done)) -> Outcome {
+    let archiving = ctx.caller.server.archiving();
+    let archiving =
+        archiving.ok_or(Fault::error("ERR no archive is set: see FERRICSTORE_ARCHIVE"))?;
+    ctx.caller.job(|_, done| start(&archiving.archiver, done))?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// Takes the archive first, and then the cloud tier, which may delete the original's objects.
+fn take_over(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let server = ctx.caller.server;
+    let tier = server.engine().cloud();
+    if server.archiving().is_none() && tier.is_none() {
+        return Err(Fault::error("ERR this server has neither an archive nor a cloud tier"));
+    }
+    ctx.caller.job(|_, done| {
+        let take_tier: Done = Box::new(move |outcome| match tier.filter(|_| outcome.is_ok()) {
+            Some(tier) => {
+                let thread = std::thread::Builder::new().name("ferric-takeover".into());
+                // Without a thread, dropping `done` fails the command.
+                drop(thread.spawn(move || done(tier.take_over())));
+            }
+            None => done(outcome),
+        });
+        match server.archiving() {
+            Some(archiving) => archiving.archiver.take_over(take_tier),
+            None => take_tier(Ok(())),
+        }
+    })?;
+    ctx.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! Keeps an empty data directory from hiding what the archive has, and restores it on request.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use ferric_archive::Error;
+use ferric_archive::restore::{Target, is_store};
+use ferric_bucket::Location;
+use ferric_engine::Options;
+
+use super::{Archiving, restore};
+
+/// How long a start waits for a bucket that does not answer.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a replacement waits for the archive's owner to stop.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Makes sure that the directory may be opened, and fills it from the archive if that is asked for.
+///
+/// # Errors
+/// Why the server must not start.
+pub(crate) fn before_opening(
+    archiving: Option<&Archiving>,
+    engine: &Options,
+    data_dir: &Path,
+) -> Result<(), String> {
+    let is_interrupted = restore::is_interrupted(&*engine.io, data_dir);
+    if !archiving.is_some_and(|archiving| archiving.restores) {
+        ferric_engine::history::refuse_unfinished_restore(&*engine.io, data_dir)
+            .map_err(|error| error.to_string())?;
+    }
+    let Some(archiving) = archiving else { return Ok(()) };
+    // Opening the store reports a directory that cannot be listed.
+    if is_interrupted || is_store(&*engine.io, &engine.dir).is_ok_and(|has_store| !has_store) {
+        archiving.check_empty(engine, data_dir)?;
+    }
+    match restore::is_interrupted(&*engine.io, data_dir) {
+        true => Err(format!(
+            "a restore to {} has not finished, and the archive is empty",
+            data_dir.display()
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Calls `attempt` until it has a result. `None` if it has none within `timeout`.
+fn poll<T>(
+    engine: &Options,
+    timeout: Duration,
+    mut attempt: impl FnMut() -> Result<Option<T>, Error>,
+) -> Result<Option<T>, String> {
+    let (deadline, mut has_warned) = (Instant::now() + timeout, false);
+    loop {
+        let is_last = Instant::now() >= deadline;
+        match attempt() {
+            Err(Error::Bucket(error @ ferric_bucket::Error::Unavailable(_))) if !is_last => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    log::warn!("waiting for the archive: {error}");
+                }
+            }
+            Ok(None) if !is_last => {}
+            outcome => return outcome.map_err(|error| error.to_string()),
+        }
+        if engine.cancelled.load(Ordering::Relaxed) {
+            return Err("the server is stopping".into());
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+impl Archiving {
+    /// Whether the archive has a store that this directory is not about to become part of.
+    fn has_other_store(&self, engine: &Options) -> Result<bool, String> {
+        // It looks empty when its volume is not mounted.
+        if matches!(&self.location, Location::Directory(path) if !path.parent().is_none_or(Path::is_dir))
+        {
+            return Err("its parent directory does not exist; mount or create it".into());
+        }
+        let archive = self.archiver.archive();
+        let of_cluster = engine.identity.filter(|_| engine.agreement.is_some());
+        let found = poll(engine, OUTAGE_TIMEOUT, || {
+            let is_own = || of_cluster.map_or(Ok(false), |it| archive.belongs_to(&it.to_bytes()));
+            Ok(Some(archive.is_in_use()? && !is_own()?))
+        });
+        found.map(|found| found == Some(true))
+    }
+
+    fn check_empty(&self, engine: &Options, data_dir: &Path) -> Result<(), String> {
+        let (location, dir) = (&self.location, data_dir.display());
+        match self.has_other_store(engine) {
+            Ok(false) => Ok(()),
+            Err(why) => Err(format!(
+                "{dir} is empty, and the archive {location}, which may have its data, cannot be \
+                 read: {why}"
+            )),
+            Ok(true) if engine.agreement.is_some() => Err(format!(
+                "this node has no data, but the archive {location} has another store than its \
+                 cluster's. To restore that, empty the data directories of all nodes, and run \
+                 `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
+                 archive of its own"
+            )),
+            Ok(true) if self.restores => self
+                .replace_owner(engine)
+                .map_err(|why| format!("cannot restore {location} to {dir}: {why}")),
+            Ok(true) => Err(format!(
+                "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
+                 {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
+                 give it an archive of its own"
+            )),
+        }
+    }
+
+    /// Waits until the owner has stopped or is fenced, and restores its latest state.
+    fn replace_owner(&self, engine: &Options) -> Result<(), Box<dyn std::error::Error>> {
+        let (mut coordinator, mut attempts) = (self.archiver.workers().coordinator, 0);
+        let replaced = poll(engine, OWNER_TIMEOUT, || {
+            attempts += 1;
+            if attempts == 2 {
+                log::info!("waiting until the server that writes {} has stopped", self.location);
+            }
+            Ok(coordinator.replace()?.then_some(()))
+        });
+        replaced?.ok_or(
+            "another server is still writing it. Stop that one first, or test the archive with \
+             `ferricstore restore`",
+        )?;
+        // From now on it answers the challenges of other replacements.
+        self.archiver.start()?;
+        log::info!("{} is empty; restoring the archive {}", engine.dir.display(), self.location);
+        let (archive, holder) = (self.archiver.archive(), self.archiver.holder());
+        let summary = restore::at_start(archive, Target::Latest, engine, holder)?;
+        let level =
+            if summary.restored.notes.is_empty() { log::Level::Info } else { log::Level::Warn };
+        log::log!(level, "{summary}");
+        Ok(())
+    }
+}

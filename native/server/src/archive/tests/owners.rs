@@ -1,0 +1,91 @@
+//! Copies, replacements and the operator's commands, through a server.
+
+use ferric_engine::replica::Identity;
+
+use super::*;
+use crate::administration::maintenance::tests::run;
+
+fn job(fixture: &mut Fixture, command: &str) -> String {
+    run(fixture, &command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+fn await_info(fixture: &mut Fixture, field: &str) {
+    eventually(field, || fixture.run("INFO").contains(field));
+}
+
+#[test]
+fn a_copy_names_the_command_that_makes_it_the_owner() {
+    let place = Place::new();
+    let mut original = start(SimIo::new(), place.options(false));
+    original.run("SET a original");
+    original.server.finish_archive();
+    original.server.engine().close().expect("closed");
+    let mut copy = start(original.disk.copy_of_files(), place.options(false));
+    copy.run("SET a copy");
+    await_info(&mut copy, "archive_take_over_with:FERRICSTORE.TAKEOVER");
+    assert_eq!(restored(&copy, Target::Latest).run("GET a"), "$8\r\noriginal\r\n");
+    assert_eq!(job(&mut copy, "FERRICSTORE.TAKEOVER"), "+OK\r\n");
+    assert!(copy.run("INFO").contains("archive_role:owner"));
+    assert_eq!(restored(&copy, Target::Latest).run("GET a"), "$4\r\ncopy\r\n");
+}
+
+#[test]
+fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), place.options(true));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    fixture.run(&format!("SET long {}", "x".repeat(20_000)));
+    for round in 0..3 {
+        fixture.run(&format!("APPEND long {round}"));
+        (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
+        assert!(fixture.server.flush_archive(TIMEOUT));
+        assert_eq!(job(&mut fixture, "FERRICSTORE.MERGE NOW"), "+OK\r\n");
+        fixture.run("APPEND long z");
+        assert!(fixture.server.flush_archive(TIMEOUT));
+        fixture.server.finish_archive();
+        fixture = start(SimIo::new(), place.options(true));
+    }
+    assert_eq!(fixture.run("GETRANGE long -7 -1"), "$7\r\nx0z1z2z\r\n");
+    await_info(&mut fixture, "archive_role:owner");
+    let all = ferric_archive::restore::histories(&fixture.server.archive().expect("an archive"));
+    assert!(all.expect("listed").iter().all(|history| history.snapshot_count() == 1));
+}
+
+#[test]
+fn snapshots_and_verifications_run_on_request() {
+    let place = Place::new();
+    let mut fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let archive = fixture.server.archive().expect("an archive");
+    let count =
+        || ferric_archive::restore::histories(&archive).expect("listed")[0].snapshot_count();
+    assert_eq!((job(&mut fixture, "FERRICSTORE.ARCHIVE SNAPSHOT"), count()), ("+OK\r\n".into(), 2));
+    fixture.run("BGSAVE");
+    eventually("BGSAVE has taken a snapshot", || count() == 3);
+    assert_eq!(job(&mut fixture, "FERRICSTORE.ARCHIVE VERIFY"), "+OK\r\n");
+    assert!(!fixture.run("INFO").contains("archive_verified_time:0"));
+
+    let mut plain = start(SimIo::new(), ServerOptions::default());
+    assert!(plain.run("FERRICSTORE.ARCHIVE SNAPSHOT").starts_with("-ERR no archive"));
+    assert!(plain.run("FERRICSTORE.TAKEOVER").contains("neither an archive nor a cloud tier"));
+}
+
+#[test]
+fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
+    struct Unconnected;
+    impl ferric_engine::replica::Agreement for Unconnected {
+        fn sealed(&self, _: ferric_engine::replica::FrameAt) {}
+        fn written(&self, _: u64, _: u32) {}
+    }
+    let place = Place::new();
+    let fixture = start(SimIo::new(), place.options(false));
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let open = |identity| {
+        let mut engine = Options::new(DIR, Arc::new(SimIo::new()));
+        (engine.identity, engine.agreement) = (Some(identity), Some(Arc::new(Unconnected) as _));
+        let options = ServerOptions { node: Some("a".into()), ..place.options(false) };
+        Server::open(engine, options).map(drop).map_err(|error| error.to_string())
+    };
+    assert!(open(Identity::new(1, 2, 16)).is_err_and(|why| why.contains("has another store")));
+    assert_eq!(open(fixture.server.engine().identity()), Ok(()));
+}

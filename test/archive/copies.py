@@ -1,0 +1,100 @@
+"""Trial restores, and what release 8adf7f8a has written: `scripts/check archive --copies`."""
+
+import os
+import pathlib
+import random
+import shutil
+import subprocess
+
+from servers import wait_for_archive
+from support import TIMEOUT_S, Server, free_port, wait_until
+
+GUIDE = pathlib.Path(__file__).parents[2] / "docs/operations/test-a-restore.md"
+KEYS = 2000
+
+
+def value(number):
+    return random.Random(number).randbytes(15_000).hex()
+
+
+def expect_values(client):
+    for number in range(KEYS):
+        assert client("GET", f"key{number}") == value(number), number
+
+
+def guide(check):
+    """Runs the manual's commands as they are printed, beside a server."""
+    archive = f"{check.options.archive}/guide"
+    server = check.server("production", archive=archive)
+    client = server.launch().connect()
+    client("MSET", "a", 1, "b", 2, "c", 3)
+    wait_for_archive(client)
+    script = GUIDE.read_text().split("```sh\n")[1].split("```")[0]
+    trial = f"{check.options.dir}/trial"
+    variables = {"ARCHIVE": archive, "TRIAL": trial, "PORT": str(free_port())}
+    done = subprocess.run(
+        ["sh", "-ec", script],
+        cwd=pathlib.Path(check.options.program).parents[1],
+        env={**os.environ, **variables, "RELEASE_TMP": f"{trial}.tmp"},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+        check=False,
+    )
+    assert done.returncode == 0 and "the owner's" in done.stdout, (done.stdout, done.stderr)
+    assert "3" in done.stdout.splitlines(), done.stdout
+    assert client.info()["archive_role"] == "owner"
+    server.stop()
+    print("the manual's trial restore works", flush=True)
+
+
+def upgrade(check, previous):
+    """The previous release has no S3 client in this build, so the bucket is a directory."""
+    archive = f"{check.options.dir}/old-bucket"
+    settings = {"archive": archive, "cloud_tier_local_limit": "16mb", "cloud_tier_delete_delay": 1}
+    old = Server(previous, f"{check.options.dir}/upgraded", max_memory="32mb", **settings)
+    client = old.launch().connect()
+    for number in range(KEYS):
+        client("SET", f"key{number}", value(number))
+    wait_until("data is remote", lambda: int(client.info()["cloud_tier_remote_segments"]) > 0)
+    wait_for_archive(client)
+    timeline = client.info()["archive_timeline"]
+
+    trial = check.server(check.restored(archive), **settings)
+    client = trial.launch().connect()
+    expect_values(client)
+    client("FLUSHALL")
+    wait_for_archive(client)
+    assert client.info()["archive_role"] == "copy"
+    trial.stop()
+    old.stop()
+
+    server = check.server("upgraded", **settings)
+    client = server.launch().connect()
+    client("SET", "upgraded", 1)
+    wait_for_archive(client)
+    info = client.info()
+    assert (info["archive_role"], info["archive_timeline"]) == ("owner", timeline), info
+    wait_until("the tier is claimed", lambda: client.info()["cloud_tier_state"] == "ok")
+    assert client.info()["cloud_tier_foreign_segments"] == "0"
+    server.stop()
+    print("the previous release's archive and tier are restored and continued", flush=True)
+
+    shutil.copytree(server.directory, f"{check.options.dir}/staging")
+    staging = check.server("staging", **settings)
+    client = staging.launch().connect()
+    client("FLUSHALL")
+    wait_for_archive(client)
+    wait_until("its tier is empty", lambda: client.info()["cloud_tier_remote_segments"] == "0")
+    assert client.info()["cloud_tier_unowned_prefixes"] == "1"
+    staging.stop()
+
+    client = old.launch().connect()
+    expect_values(client)
+    client("SET", "rolled back", 1)
+    wait_for_archive(client)
+    old.stop()
+    restored = check.server(check.restored(archive))
+    assert restored.launch().connect()("DBSIZE") == KEYS + 2
+    restored.stop()
+    print("a flushed copy has changed nothing, and the previous release continues", flush=True)
