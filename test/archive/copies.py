@@ -22,6 +22,19 @@ def expect_values(client):
         assert client("GET", f"key{number}") == value(number), number
 
 
+def is_copy_for_doctor(check, name, archive):
+    arguments = ["doctor", "--data-dir", f"{check.options.dir}/{name}", "--archive", archive]
+    done = subprocess.run(
+        [check.options.program, *arguments],
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+        check=False,
+    )
+    assert "archive verified" in done.stdout, (done.stdout, done.stderr)
+    return "archive owner" in done.stdout
+
+
 def guide(check):
     """Runs the manual's commands as they are printed, beside a server."""
     archive = f"{check.options.archive}/guide"
@@ -88,6 +101,8 @@ def upgrade(check, previous):
     wait_until("its tier is empty", lambda: client.info()["cloud_tier_remote_segments"] == "0")
     assert client.info()["cloud_tier_unowned_prefixes"] == "1"
     staging.stop()
+    assert is_copy_for_doctor(check, "staging", archive)
+    assert not is_copy_for_doctor(check, "upgraded", archive)
 
     client = old.launch().connect()
     expect_values(client)

@@ -12,6 +12,7 @@ pub mod time;
 mod writer;
 
 pub use error::{Error, Result};
+pub use marker::marked_timeline;
 pub use objects::{Archive, FlushMark, Frames, Report};
 pub use writer::{
     Archiver, Coordinator, Done, Phase, Role, Settings, Snapshotter, Status, Uploader, Verifier,

@@ -18,6 +18,14 @@ pub(crate) struct Saved {
     pub parent: Option<Parent>,
 }
 
+/// The timeline that a data directory was last archived to.
+///
+/// # Errors
+/// The marker cannot be read.
+pub fn marked_timeline(marker: &Marker) -> Result<Option<Timeline>> {
+    Ok(Saved::read(marker)?.and_then(|(saved, _)| saved.timelines).map(|(_, timeline)| timeline))
+}
+
 impl Saved {
     /// Also returns whether it was written in another directory. `None` without a marker.
     pub(crate) fn read(marker: &Marker) -> Result<Option<(Saved, bool)>> {

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// If a result is wrong.
 pub fn check(bucket: &dyn Bucket) -> Result<()> {
     assert_eq!(bucket.list("", None, usize::MAX)?, []);
-    assert!(probe(bucket)?);
+    assert!(probe(bucket)?.may_delete);
     assert_eq!(bucket.folders("")?, [""; 0]);
     check_objects(bucket)?;
     check_listings(bucket)?;

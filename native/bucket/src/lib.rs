@@ -23,7 +23,7 @@ use std::time::Duration;
 
 pub use directory::DirectoryBucket;
 pub use location::{Location, S3Connector, S3Location, register_s3};
-pub use probe::probe;
+pub use probe::{Probe, probe};
 pub use s3_options::{Encryption, S3Options, Secret};
 pub use simulated::{Faults, SimulatedBucket};
 pub use stats::{Counters, Request, Stats};

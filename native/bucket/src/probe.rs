@@ -4,12 +4,20 @@ use std::sync::Arc;
 
 use crate::{Bucket, Error, Result};
 
-/// Creates an object twice under `probe/`, and deletes it. Returns whether the credentials may
-/// delete: those of an archive need not.
+/// What [`probe`] has found out.
+#[derive(Clone, Copy, Debug)]
+pub struct Probe {
+    /// Whether the credentials may delete: those of an archive need not.
+    pub may_delete: bool,
+    /// The bucket's time, in Unix milliseconds.
+    pub time_ms: u64,
+}
+
+/// Creates an object twice under `probe/`, reads its date, and deletes it.
 ///
 /// # Errors
 /// [`Error::Refused`] if the second attempt replaced the object, or whatever a request gave.
-pub fn probe(bucket: &dyn Bucket) -> Result<bool> {
+pub fn probe(bucket: &dyn Bucket) -> Result<Probe> {
     let name = format!("probe/{:032x}", fastrand::u128(..));
     match bucket.create(&name, Arc::new(*b"first")) {
         // The back end has retried after a lost reply.
@@ -17,12 +25,16 @@ pub fn probe(bucket: &dyn Bucket) -> Result<bool> {
         Err(error) => return Err(error),
     }
     let second = bucket.create(&name, Arc::new(*b"second"));
+    let object = bucket.head(&name);
     let deleted = bucket.delete(&name);
     match second {
-        Err(Error::AlreadyExists(_)) => match deleted {
-            Err(Error::Refused(_)) => Ok(false),
-            deleted => deleted.map(|()| true),
-        },
+        Err(Error::AlreadyExists(_)) => {
+            let may_delete = match deleted {
+                Err(Error::Refused(_)) => false,
+                deleted => deleted.map(|()| true)?,
+            };
+            Ok(Probe { may_delete, time_ms: object?.modified_ms })
+        }
         Err(error) => Err(error),
         Ok(()) => Err(Error::Refused(
             "the object store ignores conditional writes (If-None-Match), so two writers could \

@@ -8,6 +8,7 @@ mod log;
 mod manifest;
 mod owner;
 mod reports;
+mod skew;
 mod snapshots;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ pub(crate) use log::{End, ListedChunk, OVERLAP};
 pub(crate) use manifest::{FileEntry, Manifest, Part, PartId, SnapshotId, is_store_file};
 pub(crate) use owner::{Liveness, Owner, Owners, Tenure};
 pub use reports::Report;
+pub(crate) use skew::{MAX_SKEW_MS, Skew, TOLERANCE_MS};
 pub(crate) use snapshots::Lease;
 
 use crate::error::optional;

@@ -34,6 +34,8 @@ pub(crate) enum Liveness {
 pub(crate) struct Tenure {
     pub timeline: Timeline,
     pub since_ms: u64,
+    /// The last archived frame at its last shutdown, or 0. It reveals the loss of the last chunks.
+    pub frame: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +86,7 @@ impl Owner {
         Encoder::new(MAGIC)
             .numbers([self.liveness as u64, self.holder, self.location])
             .numbers([is_cluster.into(), cluster.0, self.earlier.len() as u64])
-            .numbers(self.tenures().flat_map(|it| [it.timeline.0, it.since_ms]))
+            .numbers(self.tenures().flat_map(|it| [it.timeline.0, it.since_ms, it.frame]))
             .finish()
     }
 
@@ -103,6 +105,7 @@ impl Owner {
             Ok::<_, Error>(Tenure {
                 timeline: Timeline(input.number()?),
                 since_ms: input.number()?,
+                frame: input.number()?,
             })
         };
         let earlier = (0..count).map(|_| tenure()).collect::<Result<_>>()?;

@@ -3,6 +3,7 @@
 use ferric_engine::history::Timeline;
 
 use super::overview::{History, Overview, Ownership};
+use crate::objects::Tenure;
 use crate::time::show;
 use crate::{Error, Result};
 
@@ -54,15 +55,30 @@ impl Overview {
         let has_objects =
             |at: &usize| *at + 1 == tenures.len() || self.find(tenures[*at].timeline).is_some();
         let known = || (0..tenures.len()).filter(has_objects);
-        let chosen = match known().rfind(|at| tenures[*at].since_ms <= time_ms) {
+        let by_server = known().rfind(|at| tenures[*at].since_ms <= time_ms);
+        let by_bucket = known().rfind(|at| {
+            let Tenure { timeline, since_ms, .. } = *tenures[*at];
+            self.find(timeline).map_or(since_ms, |it| it.by_bucket_clock(since_ms)) <= time_ms
+        });
+        let find = |at: Option<usize>| self.find(tenures[at?].timeline);
+        if let Some((one, other)) = find(by_bucket).zip(find(by_server))
+            && one.timeline != other.timeline
+        {
+            let why = "a server's clock was wrong. By the bucket's clock the first of these \
+                       timelines was in use, and by the servers' clocks the second";
+            return ambiguous(why, &[one, other]);
+        }
+        let chosen = match by_server.or(by_bucket) {
             Some(at) => {
                 let Some(owner) = self.find(tenures[at].timeline) else {
                     return self.without_snapshot(tenures[at].timeline);
                 };
                 // A directory that was moved is in use before it takes over.
                 let next = tenures.get(at + 1).and_then(|it| self.find(it.timeline));
-                let has_begun =
-                    |it: &History| it.windows.first().is_some_and(|it| it.from_ms <= time_ms);
+                let has_begun = |it: &History| {
+                    let from_ms = it.windows.first().map(|window| window.from_ms);
+                    from_ms.is_some_and(|from| from.max(it.by_bucket_clock(from)) <= time_ms)
+                };
                 next.filter(|it| has_begun(it) && owner.changed_ms <= it.started_ms)
                     .unwrap_or(owner)
             }
@@ -89,7 +105,7 @@ impl Overview {
     pub(super) fn passed_over(&self, chosen: &History, time_ms: u64) -> Vec<String> {
         let others = self.histories.iter().rev().filter(|it| {
             it.timeline != chosen.timeline
-                && it.started_ms <= time_ms
+                && it.by_bucket_clock(it.started_ms) <= time_ms
                 && it.changed_ms > 0
                 && !self.includes(chosen, it)
         });

@@ -4,14 +4,10 @@
 //! each chunk too, and no frame was written after its upload. Where the two disagree, the restore
 //! follows the one that the log supports, or refuses and names the frames to choose from.
 
-use crate::objects::{Chunk, Folder};
+use crate::objects::{Chunk, Folder, MAX_SKEW_MS, Skew, TOLERANCE_MS};
 use crate::time::show;
 use crate::{Error, Result};
 
-/// Both times are rounded down to the second.
-pub(super) const TOLERANCE_MS: u64 = 2000;
-/// Clocks that differ by less are taken to be badly synchronized, and the server's counts.
-const MAX_SKEW_MS: u64 = 300_000;
 /// Chunks in one listing, and the most that are sampled for an earlier time.
 const PAGE: usize = 1000;
 const MAX_SAMPLED: usize = 1 << 16;
@@ -20,6 +16,7 @@ pub(super) struct Cut<'f> {
     pub folder: &'f Folder,
     /// The requested time, or `u64::MAX`.
     end_ms: u64,
+    skews: &'f [Skew],
     /// Earlier frames were uploaded before that time, whatever they say themselves.
     certain_before: u64,
     /// The latest time of a frame that is in the restore, and when the last one was uploaded.
@@ -30,10 +27,17 @@ pub(super) struct Cut<'f> {
 
 impl<'f> Cut<'f> {
     /// For the frames after a snapshot that was taken and uploaded at these times.
-    pub(super) fn new(folder: &'f Folder, end_ms: u64, taken_ms: u64, uploaded_ms: u64) -> Cut<'f> {
+    pub(super) fn new(
+        folder: &'f Folder,
+        end_ms: u64,
+        skews: &'f [Skew],
+        taken_ms: u64,
+        uploaded_ms: u64,
+    ) -> Cut<'f> {
         Cut {
             folder,
             end_ms,
+            skews,
             certain_before: 0,
             latest_ms: taken_ms,
             uploaded_ms,
@@ -52,6 +56,10 @@ impl<'f> Cut<'f> {
             let has_gone_back = time_ms + TOLERANCE_MS < self.latest_ms;
             if has_gone_back && is_late(chunk.uploaded_ms) && !is_late(previous_ms) {
                 return Err(self.doubt("was set back", frame, None));
+            }
+            let hides = |it: &&Skew| it.may_hide(time_ms, chunk.uploaded_ms, self.end_ms);
+            if let Some(skew) = self.skews.iter().find(hides) {
+                return Err(self.doubt(&format!("was {skew}"), frame, None));
             }
             self.latest_ms = self.latest_ms.max(time_ms);
             return Ok(false);

@@ -318,11 +318,11 @@ impl Job<'_, '_> {
         let total = plan.end_frame.saturating_sub(manifest.position.frame);
         for &Span { timeline, end } in spans {
             let folder = own.sibling(timeline);
-            let mut cut = Cut::new(&folder, u64::MAX, 0, 0);
+            let mut cut = Cut::new(&folder, u64::MAX, &[], 0, 0);
             log = self.append_span(log, &mut cut, (end, total), restored)?;
         }
         let uploaded_ms = own.uploaded_ms(&own.manifest_name(*id))?.unwrap_or(0);
-        let mut cut = Cut::new(own, plan.end_ms, id.taken_ms, uploaded_ms);
+        let mut cut = Cut::new(own, plan.end_ms, &plan.skews, id.taken_ms, uploaded_ms);
         log = self.append_span(log, &mut cut, (plan.end_frame, total), restored)?;
         restored.notes.append(&mut cut.notes);
         (self.request.progress)(Progress { stage: "frames", done: total, total })?;

@@ -2,7 +2,7 @@
 
 use ferric_engine::history::Timeline;
 
-use crate::objects::{ChunkHeader, FlushMark, Folder, Owners, Report, SnapshotId, Span};
+use crate::objects::{ChunkHeader, FlushMark, Folder, Owners, Report, Skew, SnapshotId, Span};
 use crate::{Archive, Result};
 
 /// A stretch of a timeline in which every state can be restored.
@@ -62,6 +62,9 @@ pub struct History {
     pub(super) uploaded_ms: Vec<u64>,
     /// Those of its link, if it has one.
     pub(super) spans: Vec<Span>,
+    pub(super) skews: Vec<Skew>,
+    /// A frame that it is known to have had, or 0.
+    pub(super) known_frame: u64,
 }
 
 /// The timelines that have anything, from the oldest to the newest.
@@ -82,6 +85,11 @@ impl Overview {
                 continue;
             }
             history.report = folder.report()?;
+            let tenures = owners.owner.iter().flat_map(|owner| owner.tenures());
+            let at_shutdown =
+                tenures.filter(|it| it.timeline == folder.timeline).map(|it| it.frame);
+            let verified = history.report.map(|report| report.frame);
+            history.known_frame = at_shutdown.chain(verified).max().unwrap_or(0);
             history.ownership = match &owners.owner {
                 Some(owner) if owner.current.timeline == folder.timeline => Ownership::Owner,
                 Some(owner) if owner.has_owned(folder.timeline) => Ownership::Former,
@@ -90,22 +98,28 @@ impl Overview {
             };
             histories.push(history);
         }
-        histories.sort_by_key(|history| (history.started_ms, history.timeline));
+        histories.sort_by_key(|it| (it.by_bucket_clock(it.started_ms), it.timeline));
         Ok(Overview { histories, owners })
     }
 }
 
-/// The spans of a link. `None` if the snapshot that it refers to has expired.
+/// The spans of a link. `None` if what it refers to has expired.
 fn spans_of(folder: &Folder, id: SnapshotId) -> Result<Option<Vec<Span>>> {
-    match folder.link(id) {
-        Ok(link) => {
-            let parent = folder.sibling(link.spans[0].timeline);
-            Ok(parent.exists(&parent.manifest_name(link.base))?.then_some(link.spans))
-        }
+    let link = match folder.link(id) {
         // A restore meets it and names it.
-        Err(error) if error.is_loss() => Ok(Some(Vec::new())),
-        Err(error) => Err(error),
+        Err(error) if error.is_loss() => return Ok(Some(Vec::new())),
+        link => link?,
+    };
+    let mut start = link.base.frame;
+    for (at, span) in link.spans.iter().enumerate() {
+        // Retention keeps a timeline's log from its oldest snapshot on.
+        let snapshots = folder.sibling(span.timeline).snapshots()?;
+        if !snapshots.iter().any(|it| if at == 0 { *it == link.base } else { it.frame <= start }) {
+            return Ok(None);
+        }
+        start = span.end;
     }
+    Ok(Some(link.spans))
 }
 
 /// The last of these chunks, which come from the last to the first. One whose header is damaged
@@ -165,7 +179,17 @@ impl History {
             snapshots,
             uploaded_ms,
             spans,
+            skews: folder.skews()?,
+            known_frame: 0,
         })
+    }
+
+    /// The bucket's time for one that its server has recorded. A time that a clock which was
+    /// behind took long to reach is taken to be from after its correction.
+    pub(super) fn by_bucket_clock(&self, time_ms: u64) -> u64 {
+        let skew = self.skews.iter().rfind(|it| it.server_ms <= time_ms);
+        let skew = skew.filter(|it| it.bucket_ms < it.server_ms || time_ms < it.bucket_ms);
+        skew.map_or(time_ms, |skew| skew.convert(time_ms))
     }
 
     /// Whether it is restored only by name.

@@ -4,9 +4,8 @@ use ferric_engine::history::{Flush, Timeline};
 
 use super::Target;
 use super::choice::{ambiguous, name};
-use super::cut::TOLERANCE_MS;
 use super::overview::{History, Overview, Ownership, Window};
-use crate::objects::{Owners, SnapshotId};
+use crate::objects::{Owners, Skew, SnapshotId, TOLERANCE_MS};
 use crate::time::show;
 use crate::{Archive, Error, Result};
 
@@ -17,6 +16,7 @@ pub(super) struct Plan {
     /// The restore ends before this frame, or before the first one written from this time on.
     pub end_frame: u64,
     pub end_ms: u64,
+    pub skews: Vec<Skew>,
     /// What the user should know about the choice.
     pub notes: Vec<String>,
 }
@@ -110,11 +110,11 @@ fn without_snapshot<T>(history: &History) -> Result<T> {
 }
 
 fn latest(history: &History) -> Result<Plan> {
-    let verified = history.report.map_or(0, |report| report.frame);
+    let known = history.known_frame;
     match history.windows.last() {
-        Some(Window { last_frame, .. }) if *last_frame < verified && !history.awaits_snapshot => {
+        Some(Window { last_frame, .. }) if *last_frame < known && !history.awaits_snapshot => {
             refuse(format!(
-                "the archived log had {verified} frames, and has lost its end. `--timeline {} \
+                "the archived log had {known} frames, and has lost its end. `--timeline {} \
                  --frame {last_frame}` restores what is left",
                 history.timeline
             ))
@@ -132,6 +132,7 @@ fn within(history: &History, window: &Window, usable: impl Fn(&SnapshotId) -> bo
         snapshots: snapshots.copied().filter(usable).collect(),
         end_frame: window.last_frame + 1,
         end_ms: u64::MAX,
+        skews: history.skews.clone(),
         notes: Vec::new(),
     }
 }
@@ -164,6 +165,14 @@ fn at_time(history: &History, time_ms: u64) -> Result<Plan> {
         |id: &SnapshotId| dated().any(|it| it.0 == id && *it.1 <= time_ms + TOLERANCE_MS);
     if plan.snapshots.iter().any(is_certain) {
         plan.snapshots.retain(is_certain);
+    } else if let Some(skew) = history.skews.iter().find(|skew| {
+        let mut usable = dated().filter(|it| plan.snapshots.contains(it.0));
+        usable.any(|(id, uploaded_ms)| skew.may_hide(id.taken_ms, *uploaded_ms, time_ms))
+    }) {
+        return refuse(format!(
+            "{time} may be too early for timeline {}, whose server's clock was {skew}; see --list",
+            history.timeline
+        ));
     }
     match windows.get(at + 1) {
         _ if end_ms <= window.to_ms => {}
@@ -189,16 +198,18 @@ fn before_flush(overview: &Overview) -> Result<Plan> {
     let Some((flush, history)) =
         // Within a timeline the order is that of the frames, whatever the clock said.
         (all.iter().filter_map(|it| Some((it.flushes.last()?, *it))))
-            .max_by_key(|(it, of)| (it.time_ms, of.started_ms))
+            .max_by_key(|(it, of)| (of.by_bucket_clock(it.time_ms), of.started_ms))
     else {
         return refuse("the archive has no FLUSHALL or FLUSHDB that has deleted keys".into());
     };
     let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
     // The flush may be that of a copy which ran beside the store.
-    let in_use = overview.current((flush.time_ms + 999).max(history.started_ms))?;
-    if in_use.timeline != history.timeline && history.ownership == Ownership::Unrecorded {
-        return ambiguous(&format!("two timelines were in use at {what}"), &[history, in_use]);
+    if history.ownership == Ownership::Unrecorded || overview.owners.is_damaged {
+        let in_use = overview.current((flush.time_ms + 999).max(history.started_ms))?;
+        if in_use.timeline != history.timeline {
+            return ambiguous(&format!("two timelines were in use at {what}"), &[history, in_use]);
+        }
     }
     let mut plan = at_frame(history, flush.frame - 1)
         .or_else(|why| refuse(format!("the state before {what} is not in the archive: {why}")))?;

@@ -15,7 +15,7 @@ use super::membership::Search;
 use super::shared::{Phase, Retries, Role, Shared, Worker};
 use super::{PIN, lineage};
 use crate::marker::Saved;
-use crate::objects::{Liveness, Owner, Owners, Tenure};
+use crate::objects::{Liveness, Owner, Owners, Skew, Tenure};
 use crate::restore::{histories, latest_timeline};
 use crate::{Error, Result};
 
@@ -57,6 +57,8 @@ pub struct Coordinator {
     saved: Saved,
     is_unsaved: bool,
     is_probed: bool,
+    /// How wrong the clock was at the start, if it was.
+    skew: Option<Skew>,
     /// A cluster node's search for the timeline that its cluster writes.
     search: Option<Search>,
 }
@@ -74,6 +76,7 @@ impl Coordinator {
             saved: Saved::default(),
             is_unsaved: false,
             is_probed: false,
+            skew: None,
             search: None,
         }
     }
@@ -125,7 +128,7 @@ impl Coordinator {
             Contest::Lost => self.answered_ms = Some(now_ms),
             Contest::Won => {
                 let (timeline, since_ms) = latest_timeline(&shared.archive)?;
-                self.claim(Tenure { timeline, since_ms }, None)?;
+                self.claim(Tenure { timeline, since_ms, frame: 0 }, None)?;
             }
         }
         Ok(self.holds_record())
@@ -221,16 +224,26 @@ impl Coordinator {
         Ok(())
     }
 
+    fn probe(&mut self) -> Result<()> {
+        let (shared, before_ms) = (&self.shared, self.shared.now_ms());
+        let probe = ferric_bucket::probe(shared.archive.bucket())?;
+        if !probe.may_delete {
+            shared.forbid_deleting();
+        }
+        self.skew = Skew::between(before_ms, probe.time_ms, shared.now_ms());
+        if let Some(skew) = self.skew {
+            log::warn!("archive: the server's clock is {skew}, so `restore --to` may be in doubt");
+        }
+        self.is_probed = true;
+        Ok(())
+    }
+
     /// Chooses the timeline for a store that has just been opened, or whose history has changed.
     fn begin(&mut self, history: Timeline) -> Result<()> {
         let shared = Arc::clone(&self.shared);
         let identity = shared.engine()?.identity().to_bytes();
         if !self.is_probed {
-            let may_delete = ferric_bucket::probe(shared.archive.bucket())?;
-            if !may_delete {
-                shared.forbid_deleting();
-            }
-            self.is_probed = true;
+            self.probe()?;
         }
         shared.archive.adopt(&identity)?;
         (self.search, self.challenge) = (None, None);
@@ -271,6 +284,7 @@ impl Coordinator {
         let saved = Saved { timelines: Some((history, timeline)), ..saved };
         self.save(saved);
         let folder = shared.archive.folder(timeline);
+        self.skew.into_iter().try_for_each(|skew| folder.add_skew(skew))?;
         if let Some(parent) = saved.parent.filter(|_| !self.is_node())
             && folder.newest_epoch()? == 0
             && folder.snapshots()?.is_empty()
@@ -411,7 +425,8 @@ impl Coordinator {
             Some(_) => None,
         };
         let since_ms = first_epoch.map_or_else(|| self.shared.now_ms(), |epoch| epoch.claimed_ms);
-        self.claim(Tenure { timeline, since_ms }, self.is_node().then_some(history)).map(|()| true)
+        let tenure = Tenure { timeline, since_ms, frame: 0 };
+        self.claim(tenure, self.is_node().then_some(history)).map(|()| true)
     }
 
     /// Answers a challenge, and replaces a damaged record.
@@ -459,11 +474,19 @@ impl Coordinator {
 
     /// Says that a single server has stopped, so that its successor need not wait.
     fn release(&mut self) -> Result<()> {
-        self.shared.update(|state| state.confirmed_ms = None);
+        let (timeline, end) = self.shared.update(|state| {
+            state.confirmed_ms = None;
+            (state.timeline, state.end)
+        });
         while self.holds_record()
             && let Some(owner) = self.owner().filter(|it| it.liveness != Liveness::Stopped).cloned()
         {
-            self.add(Owner { liveness: Liveness::Stopped, ..owner })?;
+            // An end without a chunk may be one that still awaits its snapshot.
+            let chunk = end.and_then(|end| end.chunk).filter(|chunk| !chunk.is_gap());
+            let chunk = chunk.filter(|_| timeline == Some(owner.current.timeline));
+            let frame = chunk.map_or(owner.current.frame, |chunk| chunk.to.frame - 1);
+            let current = Tenure { frame, ..owner.current };
+            self.add(Owner { liveness: Liveness::Stopped, current, ..owner })?;
         }
         self.shared.update(|state| state.is_stopping = true);
         Ok(())

@@ -236,7 +236,7 @@ impl Shared {
     pub(super) fn unless_deleting_refused(&self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(Error::Bucket(ferric_bucket::Error::Refused(_)))
-                if !ferric_bucket::probe(self.archive.bucket())? =>
+                if !ferric_bucket::probe(self.archive.bucket())?.may_delete =>
             {
                 self.forbid_deleting();
                 Ok(())

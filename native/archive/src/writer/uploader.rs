@@ -179,6 +179,11 @@ impl Uploader {
         shared.update_for(&session.folder, |state| {
             state.phase = if session.is_entitled { Phase::Starting } else { Phase::Standby };
             (state.is_recognized, state.needs_coordinator) = (true, true);
+            let is_empty = session.end.is_none() && !session.is_end_damaged;
+            if state.end.take_if(|end| is_empty && end.chunk.is_some()).is_some() {
+                log::error!("archive: it has been emptied, so earlier states cannot be restored");
+                state.gaps += 1;
+            }
         });
         Ok(session)
     }

@@ -87,3 +87,52 @@ fn two_snapshots_stay_however_old_they_are() {
     world.run(4 * RETENTION_MS / 1000);
     assert_eq!(histories(&world.archive()).expect("listed")[0].snapshot_count(), 2);
 }
+
+/// Replaces the server by one whose clock is set by so much, and writes twice. Returns a time
+/// between the writes, and the state then.
+fn replaced_after_a_step(world: &mut World, step_ms: i64, key: u8) -> (u64, State) {
+    world.stop(0);
+    world.clock.step(step_ms);
+    assert!(world.replace(0));
+    world.run(3);
+    write(world, key);
+    let moment = (world.clock.steady_ms(), world.state(0));
+    world.run(5);
+    write(world, key + 1);
+    moment
+}
+
+#[test]
+fn a_replacement_with_a_wrong_clock_never_gives_another_state() {
+    let mut world = without_further_snapshots();
+    let (first, mut moments) = (world.timeline(0), vec![(world.clock.steady_ms(), world.state(0))]);
+    world.run(5);
+    for (step_ms, key) in [(720 * HOUR_MS, 1), (-744 * HOUR_MS, 3), (24 * HOUR_MS, 5)] {
+        moments.push(replaced_after_a_step(&mut world, step_ms, key));
+    }
+    let mut restore = |at: usize| world.restore(Target::Time(moments[at].0));
+    assert!(restore(0).is_err_and(|why| why.contains("a server's clock was wrong")));
+    assert!(restore(1).is_err_and(|why| why.contains("a server's clock was wrong")));
+    assert!(restore(2).is_err_and(|why| why.contains("was 86400 s behind the bucket's")));
+    assert_eq!(restore(3).as_ref(), Ok(&moments[3].1));
+    let named = world.restore_while(Target::Time(moments[0].0), Some(first), |_| {});
+    assert_eq!(named.map(|it| it.1).as_ref(), Ok(&moments[0].1));
+}
+
+#[test]
+fn a_clock_that_was_behind_at_the_start_leaves_no_doubt_once_it_is_corrected() {
+    let mut world = without_further_snapshots();
+    world.pass(2 * HOUR_MS as u64);
+    world.clock.step(-HOUR_MS);
+    world.restart(0);
+    write(&mut world, 1);
+    let (early_ms, frame) = (world.clock.steady_ms(), world.servers[0].archiver.status().frame);
+    world.run(5);
+    write(&mut world, 2);
+    world.clock.step(HOUR_MS);
+    write(&mut world, 3);
+    let (time_ms, state) = (world.clock.now_ms(), world.state(0));
+    write(&mut world, 4);
+    assert!(world.refusal(Target::Time(early_ms)).contains(&format!("--frame {frame}`")));
+    assert_eq!(world.restore(Target::Time(time_ms)), Ok(state));
+}

@@ -150,3 +150,14 @@ fn credentials_that_may_not_delete_archive_and_renew_what_a_lifecycle_rule_would
     old.iter().for_each(|name| world.bucket.delete(name).expect("deleted"));
     assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
 }
+
+#[test]
+fn a_last_chunk_that_is_lost_after_a_shutdown_is_noticed() {
+    let mut world = archived(World::single(1));
+    world.write(0, 1, Some((2, 10)));
+    world.run(2);
+    world.stop(0);
+    let last = world.bucket.names().into_iter().rfind(|name| name.contains("/log/"));
+    world.bucket.delete(&last.expect("a chunk")).expect("deleted");
+    assert!(world.refusal(Target::Latest).contains("has lost its end"));
+}

@@ -122,6 +122,8 @@ fn an_archive_that_loses_its_newest_objects_gets_no_hole() {
             world.write(0, 3, Some((2, 10)));
             world.run(3);
             assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
+            let gaps: u64 = world.servers.iter().map(|it| it.archiver.status().gaps).sum();
+            assert!(gaps > 0 || !is_emptied, "the loss of the earlier states is not reported");
             world.check(u64::midpoint);
         }
     }

@@ -242,3 +242,21 @@ fn an_archive_whose_store_is_lost_before_any_snapshot_can_be_emptied_and_used_ag
     let mut world = archived(world);
     assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
 }
+
+#[test]
+fn a_link_through_an_expired_timeline_is_not_offered() {
+    let mut world = long_lived();
+    let mut timelines = Vec::new();
+    for _ in 0..2 {
+        world.stop(0);
+        assert!(world.replace(0));
+        write(&mut world, 0);
+        timelines.push(world.timeline(0));
+    }
+    let expired = timelines[0].to_string();
+    let names = world.bucket.names().into_iter().filter(|name| name.starts_with(&expired));
+    names.for_each(|name| world.bucket.delete(&name).expect("deleted"));
+    let all = histories(&world.archive()).expect("listed");
+    let last = all.iter().find(|it| it.timeline == timelines[1]).expect("it has a log");
+    assert_eq!(last.windows, []);
+}

@@ -90,7 +90,16 @@ impl Archiving {
     fn check_empty(&self, engine: &Options, data_dir: &Path) -> Result<(), String> {
         let (location, dir) = (&self.location, data_dir.display());
         match self.has_other_store(engine) {
-            Ok(false) => Ok(()),
+            Ok(false) => {
+                // A mount point without its volume cannot be told from a new archive.
+                if self.restores {
+                    log::warn!(
+                        "the archive {location} is empty, so this is a new store. If it should \
+                         have data, stop the server and check the location or its mount"
+                    );
+                }
+                Ok(())
+            }
             Err(why) => Err(format!(
                 "{dir} is empty, and the archive {location}, which may have its data, cannot be \
                  read: {why}"
@@ -101,9 +110,15 @@ impl Archiving {
                  `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
                  archive of its own"
             )),
-            Ok(true) if self.restores => self
-                .replace_owner(engine)
-                .map_err(|why| format!("cannot restore {location} to {dir}: {why}")),
+            Ok(true) if self.restores => self.replace_owner(engine).map_err(|why| {
+                let hint = match why.to_string().contains("--") {
+                    true => {
+                        format!(". The options are those of `ferricstore restore {location} {dir}`")
+                    }
+                    false => String::new(),
+                };
+                format!("cannot restore {location} to {dir}: {why}{hint}")
+            }),
             Ok(true) => Err(format!(
                 "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
                  {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \

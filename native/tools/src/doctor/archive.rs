@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferric_archive::restore::{History, Ownership, histories};
-use ferric_archive::time;
+use ferric_archive::{marked_timeline, time};
 use ferric_bucket::Location;
 use ferric_config::{Environment, Settings};
 use ferric_engine::io::PosixIo;
@@ -25,12 +25,14 @@ const MAX_VERIFICATION_AGE_MS: u64 = 3 * 86_400_000;
 pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec<Finding> {
     let location = settings.get("archive").text().and_then(|text| Location::parse(text).ok());
     let Some(location) = location else { return Vec::new() };
+    let all = read(&location, settings);
     let mut findings =
-        contents(&location, settings).unwrap_or_else(|error| {
-            vec![Finding::new(SUBJECT, format!("{location}: {error}")).problem(
+        match &all {
+            Ok(all) => contents(&location, all),
+            Err(error) => vec![Finding::new(SUBJECT, format!("{location}: {error}")).problem(
                 "Nothing is archived. Check the location, its permissions and credentials.",
-            )]
-        });
+            )],
+        };
     let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     if matches!(&location, Location::Directory(dir) if device(dir) == device(data)) {
@@ -45,10 +47,9 @@ pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec
             .ok()
     });
     findings.extend(metrics.as_deref().and_then(lag));
-    let is_copy = match &metrics {
-        Some(metrics) => metrics.lines().any(|line| line == "ferricstore_archive_copy 1"),
-        None => is_copied(data, ARCHIVE_MARKER),
-    };
+    let is_copy = is_copied(data, ARCHIVE_MARKER)
+        || all.is_ok_and(|all| writes_as_copy(data, &all))
+        || metrics.is_some_and(|it| it.lines().any(|line| line == "ferricstore_archive_copy 1"));
     findings.extend(is_copy.then(|| not_the_owner("archive owner")));
     findings
 }
@@ -58,6 +59,13 @@ pub(super) fn is_copied(data: &Path, marker: &str) -> bool {
     Marker::new(Arc::new(PosixIo), data, marker)
         .read()
         .is_ok_and(|it| it.is_some_and(|it| it.is_copy))
+}
+
+/// A copy that has been started has a marker of its own, but not the owner's timeline.
+fn writes_as_copy(data: &Path, all: &[History]) -> bool {
+    let timeline = marked_timeline(&Marker::new(Arc::new(PosixIo), data, ARCHIVE_MARKER));
+    let own = timeline.ok().flatten().and_then(|own| all.iter().find(|it| it.timeline == own));
+    own.is_some_and(|it| matches!(it.ownership, Ownership::Copy | Ownership::Former))
 }
 
 pub(super) fn not_the_owner(subject: &'static str) -> Finding {
@@ -76,17 +84,20 @@ fn verification(history: &History, now_ms: u64) -> Finding {
     }
 }
 
-fn contents(location: &Location, settings: &Settings) -> Outcome<Vec<Finding>> {
+fn read(location: &Location, settings: &Settings) -> Outcome<Vec<History>> {
     if let Location::S3(_) = location {
         // Not in a directory, where this user's files could lock the server out.
         ferric_bucket::probe(&*location.open(&settings.s3_options()?)?)?;
     }
-    let all = histories(&restore::open(location, || Ok(settings.clone()))?)?;
+    Ok(histories(&restore::open(location, || Ok(settings.clone()))?)?)
+}
+
+fn contents(location: &Location, all: &[History]) -> Vec<Finding> {
     let eligible = all.iter().filter(|history| !history.is_copy());
     let order =
         |it: &&History| (it.ownership == Ownership::Owner, it.windows.last().map(|it| it.to_ms));
     let newest = eligible.max_by_key(order).and_then(|it| Some((it, it.windows.last()?)));
-    Ok(match newest {
+    match newest {
         Some((history, window)) => {
             let (from, to) = (time::show(window.from_ms), time::show(window.to_ms));
             let found = format!("{location} has the states from {from} to {to}");
@@ -96,7 +107,7 @@ fn contents(location: &Location, settings: &Settings) -> Outcome<Vec<Finding>> {
             Finding::new(SUBJECT, format!("{location} has no snapshot yet"))
                 .advise("Nothing can be restored before the server has uploaded one."),
         ],
-    })
+    }
 }
 
 fn lag(metrics: &str) -> Option<Finding> {

@@ -34,12 +34,12 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     });
     let limit =
         if limit > 0 { format!("a local limit of {}", size(limit)) } else { "no limit".into() };
-    let bucket = match probed {
+    let bucket = match probed.map(|probe| probe.may_delete) {
         Ok(false) => Finding::new(SUBJECT, format!("{location} refuses deletions"))
             .problem("Unused objects stay there. Grant s3:DeleteObject on its folder tier/."),
         Ok(true) => {
             let ms = began.elapsed().as_millis();
-            Finding::new(SUBJECT, format!("{limit}; three requests to {location} took {ms} ms"))
+            Finding::new(SUBJECT, format!("{limit}; four requests to {location} took {ms} ms"))
         }
         Err(error) => Finding::new(SUBJECT, format!("{location} cannot be used: {error}"))
             .problem("Remote values answer TRYAGAIN, and the disk fills. Check the bucket."),
