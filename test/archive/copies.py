@@ -31,7 +31,7 @@ def is_copy_for_doctor(check, name, archive):
         timeout=TIMEOUT_S,
         check=False,
     )
-    assert "archive verified" in done.stdout, (done.stdout, done.stderr)
+    assert "archive check" in done.stdout, (done.stdout, done.stderr)
     return "archive owner" in done.stdout
 
 

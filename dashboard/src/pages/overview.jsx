@@ -104,8 +104,7 @@ function Disk({ disk_bytes, live_bytes, dead_bytes, last_checkpoint_s, ...more }
 }
 
 function Archive({ state, role, error, restorable, lag_ms, gaps, uploaded_bytes, ...times }) {
-  const ago = (time) =>
-    time ? `${seconds(Math.max(Math.round(Date.now() / 1000 - time), 0))} ago` : "not yet";
+  const ago = (time) => (time ? `${seconds(Math.max(Math.round(Date.now() / 1000 - time), 0))} ago` : "not yet");
   return (
     <Card title="Archive" note={error ?? "Continuous backup for point-in-time restore."}>
       <Facts

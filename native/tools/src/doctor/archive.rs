@@ -74,7 +74,7 @@ pub(super) fn not_the_owner(subject: &'static str) -> Finding {
 }
 
 fn verification(history: &History, now_ms: u64) -> Finding {
-    let finding = Finding::new("archive verified", restore::listing::verification(history));
+    let finding = Finding::new("archive check", restore::listing::verification(history));
     match history.report {
         Some(report) if report.damaged > 0 => {
             finding.problem("A restore may fail. The running server repairs that with a snapshot.")

@@ -44,7 +44,7 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
         Err(error) => Finding::new(SUBJECT, format!("{location} cannot be used: {error}"))
             .problem("Remote values answer TRYAGAIN, and the disk fills. Check the bucket."),
     };
-    let copy = is_copied(data, TIER_MARKER).then(|| not_the_owner("cloud tier owner"));
+    let copy = is_copied(data, TIER_MARKER).then(|| not_the_owner("tier owner"));
     [bucket].into_iter().chain(copy).collect()
 }
 
@@ -68,7 +68,7 @@ fn describe(metrics: &str) -> Option<Finding> {
         return Some(finding.problem("The server cannot use it: see cloud_tier_error in INFO."));
     }
     if of_tier("unowned_prefixes").is_some_and(|count| count > 0.0) {
-        return Some(not_the_owner("cloud tier owner"));
+        return Some(not_the_owner("tier owner"));
     }
     let is_costly = misses / value("ferricstore_uptime_seconds")?.max(60.0) > COSTLY_MISSES;
     Some(finding.advise_if(is_costly, "Each miss is a billed request. Raise the local limit."))

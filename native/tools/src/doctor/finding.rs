@@ -49,7 +49,7 @@ impl fmt::Display for Finding {
             Verdict::Advice => "advice",
             Verdict::Problem => "PROBLEM",
         };
-        writeln!(f, "{verdict:9}{:17}{}", self.subject, self.found)?;
-        self.remedy.lines().try_for_each(|line| writeln!(f, "{:26}{line}", ""))
+        writeln!(f, "{verdict:9}{:16}{}", self.subject, self.found)?;
+        self.remedy.lines().try_for_each(|line| writeln!(f, "{:25}{line}", ""))
     }
 }
