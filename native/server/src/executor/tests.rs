@@ -397,8 +397,23 @@ fn time_comes_from_the_caller() {
     assert_eq!(at(b"SET a 1 EX 10\r\n", start), "+OK\r\n");
     assert_eq!(at(b"PTTL a\r\n", start + 9_000_000), ":1000\r\n");
     assert_eq!(at(b"GET a\r\n", start + 11_000_000), "$-1\r\n");
-    let time = at(b"TIME\r\n", 1_700_000_000_000_042);
-    assert_eq!(time, "*2\r\n$10\r\n1700000000\r\n$2\r\n42\r\n");
+    let time = at(b"TIME\r\n", 7_700_000_000_000_042);
+    assert_eq!(time, "*2\r\n$10\r\n7700000000\r\n$2\r\n42\r\n");
+}
+
+#[test]
+fn a_script_whose_batch_began_earlier_sees_no_earlier_time_than_the_one_before_it() {
+    let mut fixture = Fixture::new();
+    let script = "local time = redis.call('TIME') local now = time[1] * 1000000 + time[2] \
+                  local last = redis.call('SET', KEYS[1], string.format('%.0f', now), 'GET') \
+                  return now >= tonumber(last or 0)";
+    let input = encode(&[b"EVAL", script.as_bytes(), b"1", b"last"]);
+    let start_us = wall_clock_us();
+    for batch_us in [start_us, start_us - 1_000_000] {
+        let mut out = Vec::new();
+        fixture.server.execute_at(&mut fixture.session, &input, &mut out, true, batch_us);
+        assert_eq!(out, b":1\r\n");
+    }
 }
 
 #[test]
