@@ -177,10 +177,11 @@ def feed_and_recovery(check):
     consumer.expect_refusal(client)
     wait_for_archive(client)
     consumer = Consumer(client)
-    consumer.write(client)
     others[0].launch()
     address = f"{name_of(others[0])}:{others[0].env['FERRICSTORE_CLUSTER_PORT']}"
     wait_until("a node is added", lambda: control(victim, "add", address))
+    # A recovered node refuses writes until then.
+    wait_until("there is a second voter", lambda: client("DEL", "garbage") >= 0)
     consumer.write(client)
     consumer.expect_all(client)
     wait_for_archive(others[0].connect())
