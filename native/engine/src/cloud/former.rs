@@ -22,15 +22,14 @@ const MAX_PREFIXES: usize = (Marker::MAX_VALUES - 1) / 2;
 pub(super) struct Former(BTreeMap<u64, bool>);
 
 impl Former {
-    /// Reads the marker. Also returns whether it was written in another directory, in which case
-    /// nothing counts as taken over.
-    pub(super) fn read(tier: &CloudTier) -> Result<(Former, bool), Failure> {
-        let marked = tier.marker().read()?;
-        let Some(marked) = marked else { return Ok((Former::default(), false)) };
+    /// Reads the marker, if there is one. Also returns whether it was written in another directory,
+    /// in which case nothing counts as taken over.
+    pub(super) fn read(tier: &CloudTier) -> Result<Option<(Former, bool)>, Failure> {
+        let Some(marked) = tier.marker().read()? else { return Ok(None) };
         let pairs = marked.values.get(1..).unwrap_or_default().chunks_exact(2);
         let mut former = Former(pairs.map(|it| (it[0], it[1] != 0 && !marked.is_copy)).collect());
         marked.values.first().filter(|_| marked.is_copy).inspect(|id| former.add(**id));
-        Ok((former, marked.is_copy))
+        Ok(Some((former, marked.is_copy)))
     }
 
     pub(super) fn write(&self, tier: &CloudTier, own: u64) -> Result<(), Failure> {

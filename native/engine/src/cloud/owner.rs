@@ -46,6 +46,8 @@ struct Identity {
     objects: u64,
     /// Other owners on whose prefixes a hold may have been placed.
     holds: BTreeSet<u64>,
+    /// Whether a marker has been written. Without one, the directory is then an incomplete copy.
+    has_marker: bool,
 }
 
 impl Identity {
@@ -61,6 +63,8 @@ impl Identity {
         let fixed = [MAGIC, 0, self.log_id, self.id, self.epoch, self.token, self.objects];
         let words = fixed.iter().chain(&self.holds);
         let mut bytes: Vec<u8> = words.flat_map(|word| word.to_le_bytes()).collect();
+        // Less than a word, which earlier releases ignore.
+        bytes.extend(self.has_marker.then_some(1));
         let crc = crc32c::crc32c(&bytes[16..]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -72,7 +76,8 @@ impl Identity {
             words.split_first_chunk::<FIXED_WORDS>().map(|(fixed, rest)| (*fixed, rest))?;
         let is_intact = magic == MAGIC && crc == u64::from(crc32c::crc32c(&bytes[16..]));
         let holds = holds.iter().copied().collect();
-        is_intact.then_some(Identity { log_id, id, epoch, token, objects, holds })
+        let has_marker = !bytes.len().is_multiple_of(8);
+        is_intact.then_some(Identity { log_id, id, epoch, token, objects, holds, has_marker })
     }
 }
 
@@ -125,7 +130,8 @@ impl Owner {
             }
         }
         let stored = Identity::decode(&bytes).filter(|it| it.log_id == log_id);
-        let (mut former, is_copy) = Former::read(tier)?;
+        let had_marker = stored.as_ref().is_some_and(|it| it.has_marker);
+        let (mut former, is_copy) = Former::read(tier)?.unwrap_or((Former::default(), had_marker));
         if let Some(original) = stored.as_ref().filter(|_| is_copy) {
             former.add(original.id);
             tier.note_copy(original.id);
@@ -262,9 +268,14 @@ impl Owner {
     }
 
     fn mark(&mut self, tier: &CloudTier, former: Former) -> Result<(), Failure> {
-        let identity = self.identity.as_ref().filter(|_| self.is_claimed);
-        former.write(tier, identity.ok_or(Failure::PrefixChanged)?.id)?;
-        (*tier.former.lock(), self.is_marked) = (former, true);
+        let identity = self.identity.clone().filter(|_| self.is_claimed);
+        let identity = identity.ok_or(Failure::PrefixChanged)?;
+        former.write(tier, identity.id)?;
+        *tier.former.lock() = former;
+        if !identity.has_marker {
+            self.save(tier, Identity { has_marker: true, ..identity })?;
+        }
+        self.is_marked = true;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use ferric_engine::history::Snapshot;
 use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::origin::TIER_MARKER;
 use ferric_engine::{BackupDone, BackupSummary, ReadOnlyStore, Verifier, tools};
 use ferric_test_support::{Receive, eventually};
 
@@ -240,6 +241,20 @@ fn a_copy_of_a_stopped_store_deletes_its_objects_only_after_taking_over() {
     assert_eq!(copy.cloud().expect("a tier").take_over(), Ok(()));
     assert_eq!(cloud(&copy).unowned_prefixes, 0);
     other.await_objects(|| 0);
+}
+
+#[test]
+fn a_copy_that_lacks_its_marker_leaves_the_prefix_to_the_original() {
+    let (node, model) = Node::with_remote(32, 60);
+    let other = Node::of(node.io.copy_of_files(), node.bucket.new_client());
+    other.io.remove(&Path::new("/store").join(TIER_MARKER)).expect("it was copied");
+    let copy = other.open(TINY);
+    eventually("the copy has claimed", || cloud(&copy).state == "ok");
+    assert_eq!(cloud(&copy).unowned_prefixes, 1);
+    let original = node.open(TINY);
+    eventually("the original has claimed", || cloud(&original).state == "ok");
+    assert_eq!(cloud(&original).unowned_prefixes, 0);
+    verify(&original, &model);
 }
 
 #[test]
