@@ -76,8 +76,8 @@ impl Session {
         let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
         let most = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
         let is_full = bytes >= most.min(settings.chunk_bytes as u64);
-        let is_time = self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + settings.interval_ms);
-        Ok(is_full || is_time || shared.is_flushing())
+        let interval_ms = settings.interval_ms.min(shared.max_chunk_interval_ms());
+        Ok(is_full || self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + interval_ms))
     }
 
     /// Makes a chunk of the next frames, or decides what to do because they are gone.

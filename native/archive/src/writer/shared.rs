@@ -279,9 +279,20 @@ impl Shared {
     }
 
     pub(super) fn is_flushing(&self) -> bool {
+        self.max_chunk_interval_ms() < u64::MAX
+    }
+
+    /// The longest pause between two chunks that the waiting callers allow.
+    pub(super) fn max_chunk_interval_ms(&self) -> u64 {
         let state = self.state.lock();
-        let has_callers = state.snapshots.has_callers() || state.verifications.has_callers();
-        state.flushes > 0 || has_callers || !state.takeovers.is_empty()
+        if state.flushes > 0 || !state.takeovers.is_empty() {
+            0
+        } else if state.snapshots.has_callers() || state.verifications.has_callers() {
+            // These can take hours, during which each frame would become an object.
+            1_000
+        } else {
+            u64::MAX
+        }
     }
 
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {

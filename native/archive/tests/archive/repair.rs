@@ -112,6 +112,19 @@ fn verification_keeps_to_its_rate() {
 }
 
 #[test]
+fn waiting_for_a_verification_or_a_snapshot_does_not_make_a_chunk_of_each_write() {
+    let mut world = filled();
+    let before = names(&world, "/log/").len();
+    world.servers[0].archiver.verify(Box::new(drop));
+    world.servers[0].archiver.snapshot(Some(Box::new(drop)));
+    for key in 0..5 {
+        world.write(0, key, Some((3, 10)));
+        while world.servers[0].workers.uploader.step() {}
+    }
+    assert!(names(&world, "/log/").len() <= before + 1);
+}
+
+#[test]
 fn a_corrupt_value_on_the_disk_does_not_block_the_snapshot() {
     let mut world = World::single(1);
     (0..6).for_each(|key| world.write(0, key, Some((key + 1, 50_000))));
