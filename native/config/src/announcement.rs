@@ -1,19 +1,19 @@
-//! Where a node tells Cluster and Sentinel clients to connect.
+//! The addresses that a node announces to Cluster and Sentinel clients.
 
 use std::fmt;
 
 /// A node's addresses as clients see them. Nodes exchange them as text. A port of 0 is closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
-    /// Empty if it is the address that the client has connected to.
+    /// Empty means the address that the client has connected to.
     pub host: String,
-    /// For the commands of Sentinel clients.
+    /// The data port for Sentinel clients.
     pub port: u16,
-    /// For clients in Redis Cluster mode.
+    /// The port for clients in Redis Cluster mode.
     pub cluster_port: u16,
-    /// Of the Sentinel.
+    /// The port that serves the Sentinel protocol.
     pub sentinel_port: u16,
-    /// For ordinary clients with TLS.
+    /// The TLS port for ordinary clients.
     pub tls_port: u16,
 }
 
@@ -33,7 +33,8 @@ impl Announcement {
         }
     }
 
-    /// Reads what `Display` has written. Further fields are left for later versions.
+    /// Parses the output of `Display`. Extra fields are ignored, so that later versions can add
+    /// some.
     pub fn parse(text: &str) -> Option<Announcement> {
         let mut fields = text.split(' ');
         let host = fields.next()?.to_owned();

@@ -1,4 +1,4 @@
-//! Derives a node's place in its cluster from the settings.
+//! Derives a node's cluster configuration from the settings.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -8,7 +8,7 @@ use crate::value::network;
 
 /// The cookie of a named node that was given none.
 pub const PUBLIC_COOKIE: &str = "ferricstore";
-/// As long as the cookies that Erlang generates.
+/// The length of the cookies that Erlang generates.
 const MIN_COOKIE_LEN: usize = 20;
 
 /// A member of a cluster.
@@ -96,8 +96,9 @@ impl Cluster {
         Ok(Some(Cluster { own, nodes, listen, secret }))
     }
 
-    /// The cookie is all that authenticates a peer, and guesses can be tested offline against the
-    /// handshake of a node that has connected to the wrong address.
+    /// Warns of a short cookie on an exposed port. Only the cookie authenticates a peer, and
+    /// guesses can be tested offline against the handshake of a node that has connected to the
+    /// wrong address.
     pub(crate) fn cookie_warning(&self, env: &Environment) -> Option<String> {
         let is_exposed = self.listen.iter().any(|address| !address.ip().is_loopback());
         (is_exposed && self.secret.len() < MIN_COOKIE_LEN).then(|| {

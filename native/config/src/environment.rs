@@ -14,7 +14,7 @@ use crate::{table, text};
 pub(crate) const PARAMETERS: &str = "FERRICSTORE_PARAMETERS";
 /// The largest secret file, in bytes.
 const MAX_SECRET_LEN: u64 = 64 << 10;
-/// Parts of names that were probably meant to protect the server.
+/// Substrings that suggest that an unknown variable was meant to protect the server.
 const PASSWORD_HINTS: &[&str] =
     &["PASS", "PASW", "PSW", "PWD", "SWORD", "SECRET", "AUTH", "CREDENTIAL", "_ACL"];
 
@@ -27,8 +27,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Of two variables with one name the later counts. Empty variables count as unset, since that
-    /// is what `FERRICSTORE_PORT=${PORT}` in a compose file leaves behind.
+    /// Of two variables with the same name, the later one wins. Empty variables count as unset,
+    /// because `FERRICSTORE_PORT=${PORT}` in a compose file yields one when `PORT` is unset.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Environment {
         let is_set =
             |(name, value): &(String, String)| !value.is_empty() && !is_service_link(name, value);

@@ -103,7 +103,7 @@ impl Setting {
         self.variable().filter(|_| self.is_secret).map(|variable| variable + "_FILE")
     }
 
-    /// Its variable and its file variable, as far as it has them.
+    /// Its variable and its file variable, if it has them.
     pub fn variables(&self) -> impl Iterator<Item = String> + use<> {
         self.variable().into_iter().chain(self.file_variable())
     }

@@ -22,7 +22,7 @@ const STORE_OPTIONS: &[&str] = &[
     "unix-socket",
 ];
 
-/// The values of all settings that have a variable, and what follows from them.
+/// The values of all settings that have a variable, and the configuration derived from them.
 #[derive(Clone)]
 pub struct Settings {
     values: Vec<(&'static Setting, Value)>,
@@ -30,7 +30,7 @@ pub struct Settings {
     pub parameters: Vec<(String, String)>,
     /// The cluster, unless this is a single server.
     pub cluster: Option<Cluster>,
-    /// Sentences for the log.
+    /// Warnings to log.
     pub warnings: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ impl Settings {
         &self.values
     }
 
-    /// Where Cluster and Sentinel clients are told to reach this node.
+    /// The addresses that this node announces to Cluster and Sentinel clients.
     pub fn announcement(&self) -> Announcement {
         let text = |name: &str| match self.get(name) {
             Value::None => String::new(),
@@ -117,7 +117,7 @@ impl Settings {
             None if has_limit => Err("FERRICSTORE_CLOUD_TIER_LOCAL_LIMIT needs a bucket: set \
                                       FERRICSTORE_CLOUD_TIER or FERRICSTORE_ARCHIVE"
                 .into()),
-            // The archive's own check names what is wrong with it.
+            // An invalid archive location is reported by its own check.
             archive => Ok(archive.and_then(|text| Location::parse(text).ok())),
         }
     }

@@ -1,21 +1,22 @@
-//! Text files that people write: users, settings, configuration.
+//! Decodes hand-written text files: users, settings, configuration.
 //!
-//! Editors save them with a byte-order mark, in UTF-16 (Notepad, PowerShell's `>`), or with other line ends. Bytes that
-//! are no UTF-8 stay as they are: names and patterns of Redis are any bytes.
+//! Editors may save them with a byte-order mark, in UTF-16 (Notepad, PowerShell's `>`), or with
+//! other line endings. Invalid UTF-8 is left unchanged, because Redis's names and patterns can be
+//! arbitrary bytes.
 
 use std::borrow::Cow;
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// The same text in UTF-8 without a mark, with `\n` between its lines.
+/// Converts the text to UTF-8 with `\n` line endings and no byte-order mark.
 ///
 /// # Errors
-/// Why it is no text.
+/// The file is invalid UTF-16.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => Cow::Owned(utf16(rest, u16::from_le_bytes)?),
         [0xfe, 0xff, rest @ ..] => Cow::Owned(utf16(rest, u16::from_be_bytes)?),
-        // Without a mark it is told by the zero bytes that are half of each letter.
+        // Without a byte-order mark, UTF-16 is detected by the zero byte in each ASCII character.
         [1..=0xff, 0, 1..=0xff, 0, ..] => Cow::Owned(utf16(bytes, u16::from_le_bytes)?),
         [0, 1..=0xff, 0, 1..=0xff, ..] => Cow::Owned(utf16(bytes, u16::from_be_bytes)?),
         _ => Cow::Borrowed(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)),
@@ -26,7 +27,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     let mut lines = Vec::with_capacity(text.len());
     for (index, &byte) in text.iter().enumerate() {
         match byte {
-            // `\r\n` of Windows; alone it is the line end of old Macs.
+            // `\r\n` is the Windows line ending, a lone `\r` that of classic Mac OS.
             b'\r' if text.get(index + 1) == Some(&b'\n') => {}
             b'\r' => lines.push(b'\n'),
             _ => lines.push(byte),
@@ -44,7 +45,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Whether a line says nothing: it is empty, or a comment.
+/// Whether a line is blank or a comment.
 pub fn is_idle(line: &[u8]) -> bool {
     let line = line.trim_ascii_start();
     line.is_empty() || line.starts_with(b"#")
@@ -54,7 +55,7 @@ pub fn is_idle(line: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// In the other encoding, with this mark.
+    /// Encodes `text` as UTF-16, prefixed with `mark`.
     fn utf16_of(text: &str, mark: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         format!("{mark}{text}").encode_utf16().flat_map(bytes).collect()
     }

@@ -1,15 +1,15 @@
-//! Redis's `dir`: where a store is when Redis has kept its own files there.
+//! Locates the store under Redis's `dir`, which may already hold Redis's own files.
 
 use std::path::{Path, PathBuf};
 
-/// What a store of ours has.
+/// The file that marks a directory as a store.
 const MANIFEST: &str = "STORE";
-/// The folder for ours beside what Redis has saved.
+/// The subdirectory for the store when `dir` holds Redis's files.
 const BESIDE: &str = "ferricstore";
-/// By default Redis calls them so.
+/// The default names of Redis's files.
 const OF_REDIS: &[&str] = &["dump.rdb", "appendonly.aof", "appendonlydir"];
 
-/// The directory of the store for this `dir`, and what there is to say about it.
+/// The store's directory for this `dir`, and an optional note for the operator.
 pub(super) fn of_store(dir: &Path) -> (PathBuf, Option<String>) {
     let beside = dir.join(BESIDE);
     let has_store = |dir: &Path| dir.join(MANIFEST).exists();
@@ -40,7 +40,7 @@ mod tests {
         std::fs::write(dir.join("dump.rdb"), "").expect("written");
         let (data, note) = of_store(&dir);
         assert!(data == beside && note.is_some_and(|note| note.contains("import")));
-        // It stays there when Redis's file has gone.
+        // The store stays in the subdirectory after Redis's file is removed.
         std::fs::write(beside.join(MANIFEST), "").expect("written");
         std::fs::remove_file(dir.join("dump.rdb")).expect("removed");
         assert_eq!(of_store(&dir), (beside, None));

@@ -1,4 +1,5 @@
-//! The configuration as Redis writes it: a file, the files that it includes, and the arguments of the start.
+//! Parses configuration in Redis's syntax: a file, the files that it includes, and command-line
+//! arguments.
 
 use std::fs::File;
 use std::io::Read;
@@ -8,18 +9,18 @@ use crate::text;
 
 /// Largest file that is read, in bytes.
 const MAX_LEN: u64 = 16 << 20;
-/// Files that include each other.
+/// Maximum nesting depth of `include`.
 const MAX_DEPTH: usize = 16;
-/// Files in all; each may include many.
+/// Maximum number of files in total, since each may include many.
 const MAX_FILES: usize = 1_000;
 
 /// A parameter and its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Directive {
-    /// In small letters.
+    /// In lowercase.
     pub name: String,
     pub values: Vec<String>,
-    /// Where it is written, to be put before what is wrong with it.
+    /// The file and line, or the flag. Used as the prefix of error messages.
     pub place: String,
 }
 
@@ -31,10 +32,10 @@ impl Directive {
     }
 }
 
-/// The directives of the arguments of a start: `[FILE | -] [--NAME VALUE…]…`, the file's first.
+/// Parses the command line `[FILE | -] [--NAME VALUE…]…`. The file's directives come first.
 ///
 /// # Errors
-/// What is wrong, and where.
+/// A message that gives the problem and its location.
 pub(crate) fn read(arguments: &[String]) -> Result<Vec<Directive>, String> {
     let mut files = Files::default();
     let options = match arguments.split_first() {
@@ -52,7 +53,8 @@ pub(crate) fn read(arguments: &[String]) -> Result<Vec<Directive>, String> {
     Ok(files.directives)
 }
 
-/// As Redis has them: what follows a name is its value, even if it begins with `--`, and so is all up to the next name.
+/// As in Redis, the argument after a name is its value even if it begins with `--`. Further
+/// arguments up to the next name are values too.
 fn parse_options(words: &[String]) -> Result<Vec<Directive>, String> {
     let mut directives: Vec<Directive> = Vec::new();
     for word in words {
@@ -125,7 +127,7 @@ impl Files {
         Ok(())
     }
 
-    /// As in Redis a pattern may match nothing, and a plain name has to be there.
+    /// As in Redis, a glob pattern may match nothing, but a plain file name must exist.
     fn include(&mut self, pattern: &str, place: &str, depth: usize) -> Result<(), String> {
         if !pattern.contains(['*', '?', '[']) {
             return self
@@ -141,8 +143,9 @@ impl Files {
     }
 }
 
-/// The words of a line, which may be in quotes: in double ones with escapes, in single ones with `\'` only. A word that
-/// begins with `#`, behind a name and a value, begins a comment, but for users: there it is a password's hash.
+/// Splits a line into words. Double quotes support escapes, single quotes only `\'`. After a name
+/// and a value, a word that begins with `#` starts a comment, except in a `user` directive, where
+/// it is a password hash.
 fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -171,7 +174,7 @@ fn split(line: &str) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
-/// What is before the closing quote, and what is behind it.
+/// Returns the unescaped text before the closing quote, and the remainder after it.
 fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
     let mut word = Vec::new();
     let mut chars = text.char_indices();

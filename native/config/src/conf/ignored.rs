@@ -1,6 +1,6 @@
 //! Parameters of Redis and Valkey, of all their versions, that have no meaning here.
 
-/// Beginnings of names: of parts that FerricStore does not have, or does its own way.
+/// Name prefixes of features that FerricStore lacks or implements differently.
 const GROUPS: &[&str] = &[
     "active-defrag-",
     "aof-",
@@ -86,7 +86,8 @@ pub(crate) fn is_known(name: &str) -> bool {
     NAMES.contains(&name) || GROUPS.iter().any(|group| name.starts_with(group))
 }
 
-/// Why a directive that FerricStore does not implement cannot be ignored: somebody relies on it.
+/// Why an unimplemented directive must be refused instead of ignored, if the operator would rely on
+/// its effect.
 pub(crate) fn refusal(name: &str, value: &str) -> Option<&'static str> {
     let is_on = !value.is_empty() && !value.eq_ignore_ascii_case("no") && value != "0";
     Some(match name {

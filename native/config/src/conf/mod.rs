@@ -22,21 +22,22 @@ use crate::value::{Kind, words};
 /// Validates a parameter whose syntax only the server knows, such as `notify-keyspace-events`.
 pub type Check<'c> = &'c dyn Fn(&str, &str) -> Result<(), String>;
 
-/// What the arguments of a command change in the environment.
+/// The changes that command-line arguments make to the environment.
 #[derive(Debug, Default)]
 pub struct Overrides {
     /// Variables to set. An empty value unsets one.
     pub variables: BTreeMap<String, String>,
-    /// Sentences for the operator.
+    /// Messages for the operator.
     pub notes: Vec<String>,
     /// The flag or line behind each variable.
     pub(crate) sources: BTreeMap<String, String>,
 }
 
-/// Reads `[FILE | -] [--NAME VALUE...]...`. The last directive of a name counts.
+/// Reads `[FILE | -] [--NAME VALUE...]...`. The last directive with a given name wins.
 ///
 /// # Errors
-/// What is wrong with a directive and where it is, or why it cannot be ignored.
+/// A message that locates an invalid directive and gives the problem, or says why a directive
+/// cannot be ignored.
 pub fn read(arguments: &[String], env: &Environment, check: Check) -> Result<Overrides, String> {
     let mut reader = Reader::default();
     for directive in file::read(arguments)? {
@@ -80,7 +81,7 @@ impl Reader {
             // In Redis, 0 selects the default peer port, and disables TLS.
             ("cluster-port", "0") => {}
             ("tls-port", "0") => self.set(name, "", &source),
-            // There are always at least 16.
+            // There are always at least 16 databases.
             ("databases", count) if matches!(count.parse::<u32>(), Ok(..=16)) => {}
             ("daemonize", "yes") => {
                 self.overrides.notes.push("daemonize is ignored: use `daemon` for that".to_owned());

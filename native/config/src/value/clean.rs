@@ -12,7 +12,7 @@ const QUOTES: [(char, char); 5] =
 const BLANKS: [char; 6] = [' ', '\t', '\r', '\n', '\u{a0}', '\u{feff}'];
 
 impl Kind {
-    /// The value alone, or what it must be instead.
+    /// Returns the cleaned value, or as an error a phrase that says what the value must be.
     pub(crate) fn clean(self, text: &str) -> Result<&str, String> {
         match self {
             _ if self.is_path() => path(text),

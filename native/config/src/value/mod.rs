@@ -91,7 +91,7 @@ pub enum Value {
     Words(Vec<&'static str>),
     /// Text, or an absolute path.
     Text(String),
-    /// Several texts.
+    /// Several strings.
     List(Vec<String>),
     /// IP addresses.
     Addresses(Vec<IpAddr>),
@@ -100,10 +100,10 @@ pub enum Value {
 }
 
 impl Kind {
-    /// Parses a value as variables, flags and configuration files write it.
+    /// Parses a value in the syntax of variables, flags and configuration files.
     ///
     /// # Errors
-    /// What the value must be instead: see [`Kind::expected`].
+    /// The phrase from [`Kind::expected`].
     pub fn parse(self, text: &str) -> Result<Value, String> {
         self.try_parse(text).ok_or_else(|| self.expected())
     }
@@ -260,7 +260,7 @@ fn choice(choices: &[&'static str], word: &str) -> Option<&'static str> {
 
 /// Helm and other generators write whole numbers as `1e+06` or `100.0`.
 fn whole_number(text: &str) -> Option<i64> {
-    /// Up to here every whole number is exact as an `f64`.
+    /// Every integer up to this value is exact as an `f64`.
     const MAX_EXACT: f64 = (1u64 << 53) as f64;
     text.parse().ok().filter(|number| *number != i64::MIN).or_else(|| {
         let number: f64 = text.parse().ok()?;

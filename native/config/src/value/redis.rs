@@ -8,7 +8,7 @@ impl Kind {
     /// a choice is its index and a percentage is negative. Other kinds give `None`.
     ///
     /// # Errors
-    /// Redis's explanation.
+    /// Redis's error text.
     pub fn parse_redis(self, text: &[u8]) -> Result<Option<i64>, String> {
         let position =
             |words: &[&str]| words.iter().position(|it| it.as_bytes().eq_ignore_ascii_case(text));
@@ -45,7 +45,7 @@ impl Kind {
     /// Rewrites a value of a flag or a directive in the syntax of CONFIG SET: `1.5gb` in bytes.
     ///
     /// # Errors
-    /// What the value must be instead.
+    /// A phrase that says what the value must be.
     pub fn normalize(self, text: &str) -> Result<String, String> {
         match self.parse_redis(text.as_bytes()) {
             Ok(Some(number)) => Ok(self.format_redis(number)),
