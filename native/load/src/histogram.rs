@@ -1,4 +1,4 @@
-//! Times, counted in buckets that are about 1.6 % wide.
+//! A latency histogram with buckets about 1.6 % wide.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 const PER_OCTAVE: u32 = 64;
 const OCTAVE_BITS: u32 = PER_OCTAVE.ilog2();
 
-/// Counts of times. Memory does not depend on how many there are.
+/// A histogram of durations, with constant memory use.
 #[derive(Debug, Clone)]
 pub struct Histogram {
     buckets: Vec<u64>,
@@ -20,14 +20,14 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Counts a time.
+    /// Records a sample.
     pub fn add(&mut self, time: Duration) {
-        // 584 years are enough.
+        // A `u64` of nanoseconds covers 584 years.
         self.buckets[bucket(time.as_nanos() as u64)] += 1;
         self.count += 1;
     }
 
-    /// Adds everything that `other` has counted.
+    /// Adds all samples of `other`.
     pub fn merge(&mut self, other: &Histogram) {
         for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
             *mine += theirs;
@@ -35,13 +35,13 @@ impl Histogram {
         self.count += other.count;
     }
 
-    /// The share (0 to 1) of all times that do not exceed this one; 1 without times.
+    /// The fraction (0 to 1) of samples that do not exceed `time`, or 1 if there are no samples.
     pub fn share_within(&self, time: Duration) -> f64 {
         let within: u64 = self.buckets[..=bucket(time.as_nanos() as u64)].iter().sum();
         if within == self.count { 1.0 } else { within as f64 / self.count as f64 }
     }
 
-    /// A time that the share `quantile` (0 to 1) of all times does not exceed; zero without times.
+    /// The duration at `quantile` (0 to 1), or zero if there are no samples.
     pub fn quantile(&self, quantile: f64) -> Duration {
         let rank = (self.count as f64 * quantile).ceil() as u64;
         let mut seen = 0;

@@ -1,8 +1,9 @@
-//! A client that costs the machine as little as one can: many connections on one thread.
+//! A load generator with minimal CPU use: many connections on one thread.
 //!
-//! Servers share their processors with it. redis-benchmark takes about as much time for a request of a pipeline as
-//! redis-server does, and so measures itself: a server that uses both cores is slowed down by it, one that uses a single
-//! core is not. Requests are made once, with only their random digits changed, and replies are counted, not decoded.
+//! It shares the processors with the server under test. redis-benchmark spends about as much time
+//! on a pipelined request as redis-server does, which distorts results: it slows down a server that
+//! uses both cores, but not one that uses a single core. Here requests are built once and only
+//! their random digits change, and replies are counted, not decoded.
 
 mod histogram;
 mod replies;
@@ -21,42 +22,43 @@ pub use histogram::Histogram;
 use replies::Replies;
 use request::Pipeline;
 
-/// A server that says nothing for this long has failed.
+/// The run fails if the server is silent for this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Bytes read at a time.
+/// Size of the read buffer, in bytes.
 const READ: usize = 256 << 10;
 
-/// What is sent.
+/// The workload to send.
 pub struct Load<'a> {
-    /// The command. `__rand_int__` in a word stands for a random number of twelve digits, `__data__` for the value.
+    /// The command and its arguments. `__rand_int__` stands for a random 12-digit number,
+    /// `__data__` for the value.
     pub words: &'a [&'a str],
-    /// A command that ends each pipeline and is not counted, such as `WAIT 1 0`; or no words.
+    /// An uncounted command that ends each pipeline, such as `WAIT 1 0`. Empty for none.
     pub closing: &'a [&'a str],
     /// Bytes of `__data__`.
     pub value: u32,
-    /// Random numbers are below this.
+    /// Exclusive upper bound of the random numbers.
     pub numbers: u64,
-    /// Commands sent at once by a connection.
+    /// Pipeline depth: commands that a connection sends at once.
     pub depth: u32,
 }
 
 /// When a run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
-    /// After at least so many commands.
+    /// After at least this many commands.
     Requests(u64),
-    /// After so long.
+    /// After this duration.
     Time(Duration),
 }
 
-/// What came of it.
+/// The results of a run.
 pub struct Outcome {
     /// Commands that were answered.
     pub requests: u64,
-    /// Requests a second.
+    /// Requests per second.
     pub rate: f64,
-    /// From a pipeline's sending to its last reply.
+    /// Time from sending a pipeline to receiving its last reply.
     pub latency: Histogram,
 }
 
@@ -83,7 +85,7 @@ pub fn run(sockets: Vec<OwnedFd>, load: &Load<'_>, length: Length) -> Result<Out
         for event in &events {
             let client = &mut clients[event.token().0];
             if client.is_idle() {
-                // It has just been connected, or is done.
+                // The client has just connected, or is done.
                 if client.done || !event.is_writable() {
                     continue;
                 }
@@ -118,7 +120,7 @@ pub fn run(sockets: Vec<OwnedFd>, load: &Load<'_>, length: Length) -> Result<Out
 struct Client {
     stream: Socket,
     pipeline: Pipeline,
-    /// What is left to send of it.
+    /// Bytes of the pipeline still to send.
     unsent: usize,
     replies: Replies,
     sent: Instant,
@@ -161,14 +163,15 @@ impl Client {
         Ok(())
     }
 
-    /// Takes in what is there; whether those were the last replies of the pipeline.
+    /// Reads the available bytes. Returns whether the pipeline's last reply has arrived.
     fn receive(&mut self, buffer: &mut [u8]) -> Result<bool> {
         loop {
             match self.stream.read(buffer) {
                 Ok(0) => return Err(Error::other("the server has closed the connection")),
                 Ok(count) => {
                     self.replies.take(&buffer[..count])?;
-                    // Nothing can follow the last reply; otherwise a full buffer says that there is more.
+                    // Nothing can follow the last reply. Before that, a full buffer means that
+                    // there may be more to read.
                     if self.is_idle() {
                         return Ok(true);
                     }

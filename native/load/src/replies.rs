@@ -2,17 +2,17 @@
 
 use std::io::{Error, Result};
 
-/// The longest line that describes a value.
+/// Maximum length of a value's header line, in bytes.
 const MAX_LINE: usize = 1 << 20;
 
-/// Where a stream of replies is, wherever it was cut.
+/// Parser state for a reply stream that may be split at any byte.
 #[derive(Default)]
 pub struct Replies {
-    /// Values that have not come yet, those within arrays included.
+    /// Outstanding values, including array elements.
     awaited: u64,
-    /// Bytes of a string, and the end of its line, that are still to come.
+    /// Remaining bytes of the current bulk string, including its CRLF.
     skip: usize,
-    /// The line that describes a value, as far as it has come.
+    /// The partial header line received so far.
     line: Vec<u8>,
 }
 
@@ -25,7 +25,7 @@ impl Replies {
         self.awaited += u64::from(replies);
     }
 
-    /// Takes in what has been received. Fails when one of the replies is an error.
+    /// Consumes received bytes. Fails on an error reply.
     pub fn take(&mut self, mut bytes: &[u8]) -> Result<()> {
         loop {
             let skipped = self.skip.min(bytes.len());
@@ -51,7 +51,7 @@ impl Replies {
         }
     }
 
-    /// Notes a value's first line.
+    /// Processes a value's header line.
     fn value(&mut self, line: &[u8]) -> Result<()> {
         match line[0] {
             b'+' | b':' => {}

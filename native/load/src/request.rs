@@ -1,20 +1,20 @@
-//! Requests that are made once, and differ in their random numbers.
+//! Requests that are encoded once and reused with new random numbers.
 
 use fastrand::Rng;
 
 use super::Load;
 
-/// Stands for a random number of twelve digits, anywhere in a word.
+/// Placeholder for a random 12-digit number, anywhere in an argument.
 const NUMBER: &str = "__rand_int__";
-/// Stands for the value.
+/// Placeholder for the value.
 const DATA: &str = "__data__";
-/// As many characters as `NUMBER` has.
+/// Equal to the length of `NUMBER`, so that the digits can overwrite it in place.
 const DIGITS: usize = 12;
 
 /// The same command several times.
 pub struct Pipeline {
     bytes: Vec<u8>,
-    /// Where the numbers are.
+    /// Offsets of the random numbers in `bytes`.
     numbers: Vec<usize>,
     below: u64,
     commands: u32,
@@ -39,7 +39,7 @@ impl Pipeline {
         Pipeline { bytes: text.into_bytes(), numbers, below: load.numbers.max(1), commands, rng }
     }
 
-    /// Draws the numbers anew; returns the length in bytes.
+    /// Draws new random numbers. Returns the pipeline's length in bytes.
     pub fn renew(&mut self) -> usize {
         for at in &self.numbers {
             let mut number = self.rng.u64(..self.below);
