@@ -1,4 +1,4 @@
-//! The table `redis` of scripts.
+//! The `redis` table that scripts use.
 
 use ferric_resp::{DoubleText, Protocol};
 use smallvec::SmallVec;
@@ -10,12 +10,12 @@ use crate::reply::{self, error_text};
 use crate::stack::{Kind, Outcome, Stack, native, truncated};
 use crate::watch::Stop;
 
-/// Longest line for the log, in bytes.
+/// Maximum length of a log line, in bytes.
 const MAX_LINE: usize = 16 << 10;
-/// Most bytes of a command: as many as a client may send.
+/// Maximum size of a command, in bytes. Equal to the limit for clients.
 const MAX_COMMAND: usize = 1 << 30;
 
-/// Pushes the table.
+/// Pushes the `redis` table.
 pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
     stack.push_table(0, 32);
     for (name, function) in [
@@ -69,13 +69,13 @@ pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
 }
 
 /// # Errors
-/// There is not one argument.
+/// The number of arguments is not 1.
 fn exactly_one(stack: Stack<'_>, otherwise: &str) -> Result<(), Thrown> {
     if stack.len() == 1 { Ok(()) } else { Err(raised::reply(stack, otherwise)) }
 }
 
 /// # Errors
-/// No script runs: functions are being loaded.
+/// No script is running, because a function library is being loaded.
 fn in_script(stack: Stack<'_>, name: &str) -> Result<(), Thrown> {
     if stack.runtime.is_served() { Ok(()) } else { Err(outside(stack, name)) }
 }
@@ -85,9 +85,9 @@ fn outside(stack: Stack<'_>, name: &str) -> Thrown {
     raised::reply(stack, &format!("{name} can only be called inside a script invocation"))
 }
 
-/// `redis.call` and `redis.pcall`, of which only the first raises errors.
+/// Implements `redis.call` and `redis.pcall`. Only the former raises errors.
 fn command(stack: Stack<'_>, raise: bool) -> Outcome {
-    // Nobody may go on when the script has to end, not even what it has said to be called with errors.
+    // A script that is being stopped may run no more commands, not even from its error handler.
     if stack.runtime.stopped.get().is_some() {
         return Err(Thrown);
     }
@@ -109,15 +109,16 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
     if is_error && raise { Err(Thrown) } else { Ok(1) }
 }
 
-/// The words of a command.
+/// The arguments of a command, including its name.
 type Words<'w> = SmallVec<[&'w [u8]; 16]>;
-/// Which of the words are numbers, and their texts: Lua need not know these.
+/// Indexes and texts of the numeric arguments. They are formatted here, so no Lua strings are
+/// needed.
 type Numbers = SmallVec<[(usize, DoubleText); 4]>;
 
-/// Adds the words of a command: strings, and numbers with all their digits.
+/// Appends the command's arguments to `words`: strings, and numbers at full precision.
 ///
 /// # Errors
-/// There is none, one is neither string nor number, or they are too long.
+/// There are no arguments, one is neither a string nor a number, or their total size is too large.
 fn read_words<'w>(
     stack: Stack<'w>,
     numbers: &'w mut Numbers,
@@ -173,7 +174,7 @@ fn set_protocol(stack: Stack<'_>) -> Outcome {
     Ok(0)
 }
 
-/// There is one log and nothing to choose, but what Redis refuses is refused.
+/// Has no effect, since there is only one log, but rejects the same arguments as Redis.
 fn set_replication(stack: Stack<'_>) -> Outcome {
     in_script(stack, "redis.set_repl")?;
     exactly_one(stack, "redis.set_repl() requires two arguments.")?;

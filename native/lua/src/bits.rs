@@ -1,4 +1,4 @@
-//! The library `bit`: operations on 32 bits, behaving as Lua BitOp.
+//! The `bit` library: 32-bit operations compatible with Lua BitOp.
 
 use std::ffi::c_int;
 
@@ -27,7 +27,7 @@ pub(crate) fn push_library(stack: Stack<'_>) {
     }
 }
 
-/// An argument's bits: the number is rounded to an integer, of which the low 32 bits count.
+/// Rounds a numeric argument to an integer and returns its low 32 bits.
 fn bits(stack: Stack<'_>, position: c_int) -> Result<u32, Thrown> {
     /// Adding this leaves the integer in the low bits of the sum.
     const MAGIC: f64 = 6_755_399_441_055_744.0;

@@ -1,4 +1,4 @@
-//! The names of scripts.
+//! SHA-1 digests, which identify scripts.
 
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -9,10 +9,10 @@ use sha1::{Digest as _, Sha1};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Digest([u8; 20]);
 
-/// What a table of digests is made with: they are as good as random already.
+/// The hasher for maps keyed by digest. Digests are already uniformly distributed.
 pub type ByDigest = BuildHasherDefault<Beginning>;
 
-/// The first eight bytes of a digest.
+/// A hasher that uses the first eight bytes of a digest.
 #[derive(Default)]
 pub struct Beginning(u64);
 
@@ -37,12 +37,12 @@ impl Hasher for Beginning {
 }
 
 impl Digest {
-    /// That of these bytes.
+    /// Computes the digest of `bytes`.
     pub fn of(bytes: &[u8]) -> Digest {
         Digest(Sha1::digest(bytes).into())
     }
 
-    /// The one that 40 hexadecimal digits spell.
+    /// Parses 40 hexadecimal digits.
     pub fn parse(text: &[u8]) -> Option<Digest> {
         let text: &[u8; 40] = text.try_into().ok()?;
         let mut bytes = [0; 20];

@@ -1,19 +1,20 @@
-//! Values and texts that our functions make of a script's values. A few tables that contain each other, or a short template,
-//! can stand for more than any memory holds: so time and memory are looked at while such a text grows.
+//! Bounds the output that native functions build from a script's values. A few nested tables, or a
+//! short template, can expand beyond any amount of memory, so the time and memory limits are
+//! checked while the output grows.
 
 use crate::raised::{self, Thrown};
 use crate::stack::Stack;
 
-/// Bytes, and values, after which is looked.
+/// The limits are checked after this many bytes, or after `VALUES` values.
 const BYTES: usize = 16 << 10;
 const VALUES: usize = 1 << 10;
 
-/// What watches over one text, or over the values that are made of one.
+/// Enforces the limits while one string is built, or decoded into values.
 pub(crate) struct Growth<'s> {
     stack: Stack<'s>,
-    /// The length at which is looked next.
+    /// The output length at which the next check is due.
     next: usize,
-    /// Values since the last look: some add nothing.
+    /// Values since the last check. They are counted because some add no bytes.
     values: usize,
 }
 
@@ -22,10 +23,10 @@ impl<'s> Growth<'s> {
         Growth { stack, next: BYTES, values: 0 }
     }
 
-    /// To be asked before each value, or part of one, that adds to a text of so many bytes.
+    /// Call before adding each value, or part of one, to an output of `len` bytes.
     ///
     /// # Errors
-    /// The script has to end, or has no memory left.
+    /// The script must stop, or is out of memory.
     #[inline]
     pub(crate) fn check(&mut self, len: usize) -> Result<(), Thrown> {
         self.values += 1;
@@ -48,7 +49,8 @@ impl<'s> Growth<'s> {
         Ok(())
     }
 
-    /// Calls `add` with one part of `text` after the other.
+    /// Calls `add` for each chunk of `text`, and checks the limits against the length that it
+    /// returns.
     ///
     /// # Errors
     /// See [`Growth::check`].

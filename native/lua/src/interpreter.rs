@@ -1,4 +1,4 @@
-//! An interpreter with its sandbox, and what running a script in it comes to.
+//! A sandboxed interpreter, and the results of running a script in it.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -20,60 +20,60 @@ use crate::{bits, msgpack, packed};
 /// A Lua state in which scripts run, one after another.
 pub struct Interpreter {
     pub(crate) state: State,
-    /// What scripts change of cjson; the library is never freed.
+    /// The cjson settings that scripts can change. The library is never freed.
     json: *mut Settings,
-    /// Whether KEYS and ARGV are those of a script that has run.
+    /// Whether the globals KEYS and ARGV are still set from an earlier script.
     has_keys: Cell<bool>,
 }
 
-// SAFETY: the settings belong to the state, which may go to another thread.
+// SAFETY: the settings belong to the state, which can be sent to another thread.
 unsafe impl Send for Interpreter {}
 
-/// A compiled script, or a function of a library: a number by which the interpreter that has made it knows it, as long as
-/// that is there.
+/// A handle to a compiled script or a library function. It is valid only in the interpreter that
+/// created it, for that interpreter's lifetime.
 #[derive(Clone, Copy)]
 pub struct Chunk {
     pub(crate) function: c_int,
-    /// It belongs to a library, and is given keys and arguments.
+    /// Whether this is a library function, which takes keys and arguments as parameters.
     pub(crate) of_library: bool,
 }
 
-/// What a script is run with.
+/// The inputs of one script run.
 pub struct Run<'r> {
     /// KEYS.
     pub keys: &'r [&'r [u8]],
     /// ARGV.
     pub arguments: &'r [&'r [u8]],
-    /// Decides the random numbers.
+    /// Seeds `math.random`.
     pub seed: u32,
-    /// How long it may take.
+    /// The limits of this run.
     pub allowance: Allowance,
 }
 
-/// How a script has ended.
+/// How a script ended.
 #[derive(Debug)]
 pub enum End {
-    /// It has returned; its reply is written.
+    /// The script returned, and its reply has been written.
     Done,
-    /// It has raised an error and not caught it.
+    /// The script raised an uncaught error.
     Failed(Failure),
-    /// It was ended from outside.
+    /// The script was stopped from outside.
     Stopped(Stop),
 }
 
-/// An error that has ended a script.
+/// An error that ended a script.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The error line, code first.
     pub text: Vec<u8>,
-    /// Chunk and line where it was raised.
+    /// The chunk name and line where the error was raised.
     pub place: Option<(String, i64)>,
-    /// It is a command's, which has been counted already.
+    /// Whether the error came from a command, and so is already in the error statistics.
     pub counted: bool,
 }
 
 impl Interpreter {
-    /// A new one. `version` is what `redis.REDIS_VERSION` says.
+    /// Creates an interpreter. `version` is the value of `redis.REDIS_VERSION`.
     pub fn new(version: &str) -> Interpreter {
         let state = State::new();
         let stack = state.stack();
@@ -97,22 +97,22 @@ impl Interpreter {
             stack.get_element(-1, index);
             stack.set_element(ffi::LUA_REGISTRYINDEX, place);
         }
-        // What is compiled from now on has this environment.
+        // Code compiled from now on gets this environment.
         stack.get_element(-1, 1);
         stack.replace(ffi::LUA_GLOBALSINDEX);
         stack.truncate(0);
         Interpreter { state, json, has_keys: Cell::new(false) }
     }
 
-    /// What can end the script that runs here.
+    /// The handle through which a running script can be stopped.
     pub fn watch(&self) -> &Arc<Watch> {
         &self.state.runtime().watch
     }
 
-    /// Compiles a script under the name that errors call it by.
+    /// Compiles a script. Error messages refer to it as `name`.
     ///
     /// # Errors
-    /// What is wrong with it, as Lua says it.
+    /// Lua's compile error.
     pub fn compile(&self, source: &[u8], name: &str) -> Result<Chunk, String> {
         let stack = self.state.stack();
         if state::compile(stack, source, name.as_bytes()) {
@@ -123,12 +123,12 @@ impl Interpreter {
         Err(text)
     }
 
-    /// Memory of its values, in bytes.
+    /// Memory held by the Lua state, in bytes.
     pub fn memory(&self) -> usize {
         self.state.runtime().memory.held()
     }
 
-    /// Runs a script and writes what it returns.
+    /// Runs a script and writes its result to `out`.
     pub fn run(
         &self,
         script: &Chunk,
@@ -159,24 +159,25 @@ impl Interpreter {
         end
     }
 
-    /// Gets everything ready for a script, or a library.
+    /// Prepares the state for running a script or loading a library.
     pub(crate) fn begin(&self, allowance: &Allowance) -> Stack<'_> {
         let stack = self.state.stack();
         stack.runtime.watch.begin(allowance);
         stack.runtime.stopped.set(None);
-        // SAFETY: `push_library` has returned it, the library is there, and none of its functions runs.
+        // SAFETY: `push_library` returned this pointer, the library is alive, and none of its
+        // functions is running.
         unsafe { self.json.write(Settings::default()) };
         stack
     }
 
-    /// Forgets what is left of it.
+    /// Lifts the memory limit and clears the stack after a run.
     pub(crate) fn end(&self) {
         self.state.runtime().memory.allow(None);
         self.state.stack().truncate(0);
     }
 
-    /// Gives a script its keys and arguments: as globals, or to a function as what it is called with. How many it is called
-    /// with.
+    /// Passes keys and arguments: as globals to a script, as parameters to a library function.
+    /// Returns the number of parameters pushed.
     fn push_arguments(&self, script: &Chunk, run: &Run<'_>) -> c_int {
         let stack = self.state.stack();
         if script.of_library {
@@ -215,14 +216,14 @@ fn push_texts(stack: Stack<'_>, words: &[&[u8]]) {
     }
 }
 
-/// What the error on top of the stack means, which was not caught.
+/// Converts the uncaught error on top of the stack into the run's result.
 pub(crate) fn failure(stack: Stack<'_>) -> End {
     if let Some(why) = stack.runtime.stopped.get() {
         return End::Stopped(why);
     }
     if stack.kind(-1) != Kind::Table {
         let text = stack.to_text(-1).unwrap_or(b"execution failure");
-        // A short run that has no memory left has to be a long one.
+        // A short run that is out of memory must be retried as a long run.
         if text == NO_MEMORY && stack.runtime.watch.is_short() {
             return End::Stopped(Stop::Long);
         }

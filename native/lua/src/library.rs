@@ -9,14 +9,14 @@ use crate::stack::{Kind, Stack};
 use crate::state;
 use crate::watch::Allowance;
 
-/// The name by which Lua's errors call a library.
+/// The chunk name of a library in Lua's error messages.
 const CHUNK: &[u8] = b"@user_function";
 
 /// A function that a library has registered.
 pub struct Registered {
     /// Its name.
     pub name: String,
-    /// What the library says about it.
+    /// The description that it was registered with.
     pub description: Option<Vec<u8>>,
     /// The names of its flags.
     pub flags: Vec<String>,
@@ -28,7 +28,7 @@ impl Interpreter {
     /// Runs a library, which registers its functions.
     ///
     /// # Errors
-    /// What is wrong with it, as Redis says it.
+    /// Redis's error text for the failure.
     pub fn load_library(
         &self,
         source: &[u8],
@@ -45,7 +45,7 @@ impl Interpreter {
             if is_done { Ok(self.registered(stack)) } else { Err(reason(failure(stack))) }
         };
         self.end();
-        // The time that the library had may be over; this has to be done all the same.
+        // This cleanup must run even if the library has used up its time.
         self.begin(&Allowance { time: Duration::MAX, ..*allowance });
         stack.get_element(ffi::LUA_REGISTRYINDEX, state::LOADED);
         self.state.call(0);

@@ -1,5 +1,6 @@
-//! The memory of a Lua state. Most of what a script makes is small and soon gone, so small blocks are cut from chunks and used
-//! again by their size: no allocator that serves all threads is asked for them.
+//! The allocator of a Lua state. Most allocations of a script are small and short-lived, so small
+//! blocks are carved from chunks and reused through one free list per size class. This bypasses the
+//! global allocator, which all threads share.
 
 use std::alloc::{self, Layout};
 use std::cell::Cell;
@@ -8,36 +9,36 @@ use std::ptr::{self, NonNull};
 
 use crate::runtime::Runtime;
 
-/// Small blocks have a multiple of so many bytes, and at most so many.
+/// Small blocks are multiples of this many bytes, up to `SMALL`.
 const GRAIN: usize = 16;
 const SMALL: usize = 256;
-/// What they are cut from, in bytes.
+/// Size of the chunks that small blocks are carved from, in bytes.
 const CHUNK: usize = 16 << 10;
 const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK, GRAIN) {
     Ok(layout) => layout,
     Err(_) => panic!("no layout"),
 };
 
-/// A block that is free, or a chunk: it begins with where the next one is.
+/// The header of a free block or a chunk: a pointer to the next one in its list.
 struct Link(Option<NonNull<Link>>);
 
 /// The memory of a state.
 #[derive(Default)]
 pub(crate) struct Memory {
-    /// What it takes from others, in bytes: what is free in the chunks counts.
+    /// Bytes obtained from the global allocator, including free space in chunks.
     held: Cell<usize>,
-    /// What may be held; 0 while nothing is refused.
+    /// The enforced limit on `held`, or 0 while no limit is enforced.
     limit: Cell<usize>,
-    /// The limit of the script that runs.
+    /// The running script's limit.
     of_script: Cell<usize>,
-    /// Free blocks by their size.
+    /// One free list per size class.
     free: [Cell<Option<NonNull<Link>>>; SMALL / GRAIN],
-    /// The chunks. What is left of the first one begins after so many bytes.
+    /// The list of chunks. The unused part of the first one starts at offset `cut`.
     chunks: Cell<Option<NonNull<Link>>>,
     cut: Cell<usize>,
 }
 
-/// Which of the sizes of small blocks has room for so many bytes, if one has; there is at least one byte.
+/// The size class for `len` bytes, or `None` for a large block. `len` must be at least 1.
 #[inline]
 fn size_of_small(len: usize) -> Option<usize> {
     (len <= SMALL).then_some((len - 1) / GRAIN)
@@ -48,19 +49,19 @@ fn layout_of_large(len: usize) -> Option<Layout> {
 }
 
 impl Memory {
-    /// What it takes from others, in bytes.
+    /// Bytes obtained from the global allocator.
     pub(crate) fn held(&self) -> usize {
         self.held.get()
     }
 
-    /// Lets the state take so much more from now on; all that it wants if there is no number.
+    /// Allows the state to grow by `more` bytes from now on. `None` removes the limit.
     pub(crate) fn allow(&self, more: Option<usize>) {
         self.of_script.set(more.map_or(0, |more| self.held.get().saturating_add(more)));
         self.enforce();
     }
 
-    /// Lua's functions get no more than the limit. They do not return then: so nothing is refused while one of ours runs,
-    /// whose values have to be dropped.
+    /// Applies the script's limit. A failed allocation makes Lua unwind without returning, so the
+    /// limit is suspended while a native function runs, whose values must be dropped.
     #[inline]
     pub(crate) fn enforce(&self) {
         self.limit.set(self.of_script.get());
@@ -71,20 +72,20 @@ impl Memory {
         self.limit.set(0);
     }
 
-    /// Whether more is used than the script may.
+    /// Whether the script has exceeded its limit.
     #[inline]
     pub(crate) fn is_exceeded(&self) -> bool {
         let limit = self.of_script.get();
         limit != 0 && self.held.get() > limit
     }
 
-    /// Whether so many bytes more may be taken from others.
+    /// Whether `more` additional bytes fit within the enforced limit.
     fn admits(&self, more: usize) -> bool {
         let limit = self.limit.get();
         limit == 0 || self.held.get().saturating_add(more) <= limit
     }
 
-    /// Takes a block from others; null if there is none.
+    /// Allocates from the global allocator. Returns null on failure.
     fn take(&self, layout: Layout) -> *mut u8 {
         if !self.admits(layout.size()) {
             return ptr::null_mut();
@@ -100,61 +101,62 @@ impl Memory {
         block
     }
 
-    /// A block of so many bytes, at least one; null if there is none.
+    /// Allocates `len` bytes, at least 1. Returns null on failure.
     #[inline]
     fn get(&self, len: usize) -> *mut u8 {
         let Some(size) = size_of_small(len) else {
             return layout_of_large(len).map_or(ptr::null_mut(), |layout| self.take(layout));
         };
         let Some(block) = self.free[size].get() else { return self.cut((size + 1) * GRAIN) };
-        // SAFETY: what is free begins with a link.
+        // SAFETY: every free block begins with a link.
         self.free[size].set(unsafe { block.read() }.0);
         block.as_ptr().cast()
     }
 
-    /// Cuts a small block from a chunk.
+    /// Carves a small block from a chunk.
     fn cut(&self, len: usize) -> *mut u8 {
         if self.chunks.get().is_none() || self.cut.get() + len > CHUNK {
             let chunk = self.take(CHUNK_LAYOUT).cast::<Link>();
             let Some(chunk) = NonNull::new(chunk) else { return ptr::null_mut() };
-            // SAFETY: it is new, and large enough for a link.
+            // SAFETY: the chunk is newly allocated, and large enough for a link.
             unsafe { chunk.write(Link(self.chunks.get())) };
             self.chunks.set(Some(chunk));
             self.cut.set(GRAIN);
         }
         let start = self.cut.replace(self.cut.get() + len);
         let chunk = self.chunks.get().map_or(ptr::null_mut(), |chunk| chunk.as_ptr().cast::<u8>());
-        // SAFETY: the chunk has room for the block from there on.
+        // SAFETY: the chunk has `len` bytes left at offset `start`.
         unsafe { chunk.add(start) }
     }
 
-    /// Takes a block back.
+    /// Frees a block.
     ///
     /// # Safety
-    /// It came from [`Memory::get`] for so many bytes, and nobody uses it any more.
+    /// The block came from [`Memory::get`] with this `len`, and is no longer in use.
     #[inline]
     unsafe fn put(&self, block: NonNull<u8>, len: usize) {
         if let Some(size) = size_of_small(len) {
             let block = block.cast::<Link>();
-            // SAFETY: it has room for a link, and its alignment.
+            // SAFETY: the block has the size and alignment for a link.
             unsafe { block.write(Link(self.free[size].get())) };
             self.free[size].set(Some(block));
         } else if let Some(layout) = layout_of_large(len) {
             self.held.set(self.held.get() - len);
-            // SAFETY: it was taken with this layout.
+            // SAFETY: the block was allocated with this layout.
             unsafe { alloc::dealloc(block.as_ptr(), layout) };
         }
     }
 
-    /// Gives a block another length; null if there is no memory, then it stays what it is.
+    /// Resizes a block. If memory is exhausted, returns null and leaves the block unchanged.
     ///
     /// # Safety
-    /// It came from here, and has `old` bytes.
+    /// The block came from this allocator, and has `old` bytes.
     unsafe fn resize(&self, block: NonNull<u8>, old: usize, new: usize) -> *mut u8 {
         match (size_of_small(old), size_of_small(new)) {
             (None, None) if new <= old || self.admits(new - old) => {
                 let Some(layout) = layout_of_large(old) else { return ptr::null_mut() };
-                // SAFETY: it was taken with this layout. Lua asks for no lengths that overflow one.
+                // SAFETY: the block was allocated with this layout. Lua never requests a size that
+                // overflows a layout.
                 let moved = unsafe { alloc::realloc(block.as_ptr(), layout, new) };
                 if !moved.is_null() {
                     self.held.set(self.held.get() - old + new);
@@ -164,13 +166,14 @@ impl Memory {
             (None, None) => ptr::null_mut(),
             (before, after) if before == after => block.as_ptr(),
             _ => {
-                // Lua relies on getting less whenever it asks for less.
+                // Lua assumes that shrinking a block never fails.
                 let limit = self.limit.get();
                 self.limit.set(if new < old { 0 } else { limit });
                 let moved = self.get(new);
                 self.limit.set(limit);
                 if !moved.is_null() {
-                    // SAFETY: both have so many bytes, and one is new; the other is not used any more.
+                    // SAFETY: both blocks hold at least the copied length, and the new one cannot
+                    // overlap the old one, which is not used afterwards.
                     unsafe {
                         moved.copy_from_nonoverlapping(block.as_ptr(), old.min(new));
                         self.put(block, old);
@@ -186,7 +189,8 @@ impl Drop for Memory {
     fn drop(&mut self) {
         let mut next = self.chunks.get();
         while let Some(chunk) = next {
-            // SAFETY: chunks begin with a link and have this layout; the state, which has used them, is closed.
+            // SAFETY: chunks begin with a link and have this layout, and the state that used them
+            // is closed.
             unsafe {
                 next = chunk.read().0;
                 alloc::dealloc(chunk.as_ptr().cast(), CHUNK_LAYOUT);
@@ -195,25 +199,25 @@ impl Drop for Memory {
     }
 }
 
-/// Lua's only way to memory.
+/// Lua's allocator function, through which it gets all its memory.
 ///
 /// # Safety
-/// `runtime` is a [`Runtime`]; `block` is null, or came from here and has `old` bytes.
+/// `runtime` is a [`Runtime`]. `block` is null, or came from this function and has `old` bytes.
 pub(crate) unsafe extern "C" fn allocate(
     runtime: *mut c_void,
     block: *mut c_void,
     old: usize,
     new: usize,
 ) -> *mut c_void {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let memory = unsafe { &(*runtime.cast::<Runtime>()).memory };
     let block = match NonNull::new(block.cast::<u8>()).filter(|_| old > 0) {
         None if new == 0 => ptr::null_mut(),
         None => memory.get(new),
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         Some(block) if new > 0 => unsafe { memory.resize(block, old, new) },
         Some(block) => {
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             unsafe { memory.put(block, old) };
             ptr::null_mut()
         }
@@ -227,7 +231,7 @@ mod tests {
 
     /// Calls [`allocate`] as Lua does.
     fn ask(runtime: &Runtime, block: *mut c_void, old: usize, new: usize) -> *mut c_void {
-        // SAFETY: the tests keep the promises.
+        // SAFETY: the tests uphold the contract of `allocate`.
         unsafe { allocate(ptr::from_ref(runtime).cast_mut().cast(), block, old, new) }
     }
 
@@ -235,7 +239,7 @@ mod tests {
     fn blocks_keep_their_bytes_when_they_grow_and_shrink() {
         let runtime = Runtime::new();
         let (mut block, mut len) = (ask(&runtime, ptr::null_mut(), 0, 1), 1);
-        // SAFETY: there is one byte.
+        // SAFETY: the block has at least one byte.
         unsafe { block.cast::<u8>().write(7) };
         for new in [16, 17, 200, 256, 257, 70_000, 300, 256, 40, 3] {
             (block, len) = (ask(&runtime, block, len, new), new);

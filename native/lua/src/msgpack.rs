@@ -1,4 +1,4 @@
-//! The library `cmsgpack`: MessagePack for scripts, behaving as the lua-cmsgpack that Redis contains.
+//! The `cmsgpack` library: MessagePack for scripts, compatible with the lua-cmsgpack in Redis.
 
 use std::ffi::c_int;
 
@@ -9,7 +9,7 @@ use crate::stack::{Kind, Outcome, Stack, native, truncated};
 
 /// Tables nested deeper than this are written as nil.
 const MAX_WRITTEN_DEPTH: usize = 16;
-/// Deepest nesting that is read.
+/// Maximum nesting depth when decoding.
 const MAX_READ_DEPTH: usize = 1_000;
 const TOO_MANY: &str = "stack overflow (too many return values at once; use unpack_one or \
                         unpack_limit instead.)";
@@ -53,7 +53,8 @@ fn pack(stack: Stack<'_>) -> Outcome {
     Ok(1)
 }
 
-/// Writes the length of something: in the type byte itself, or behind one of these for 8, 16 and 32 bits.
+/// Writes a length: in the type byte itself if it fits `short`, otherwise after the type byte in
+/// `long` for 8, 16 or 32 bits.
 fn write_length(out: &mut Vec<u8>, len: usize, short: (u8, usize), long: [Option<u8>; 3]) {
     let bytes = (len as u32).to_be_bytes();
     match (len, long) {
@@ -67,7 +68,7 @@ fn write_length(out: &mut Vec<u8>, len: usize, short: (u8, usize), long: [Option
     }
 }
 
-/// What values are written to.
+/// Encodes Lua values as MessagePack.
 struct Writer<'s> {
     stack: Stack<'s>,
     out: Vec<u8>,
@@ -75,7 +76,7 @@ struct Writer<'s> {
 }
 
 impl Writer<'_> {
-    /// Writes the value on top of the stack, which stays.
+    /// Writes the value on top of the stack without popping it.
     fn write(&mut self, depth: usize) -> Result<(), Thrown> {
         self.growth.check(self.out.len())?;
         let (stack, out) = (self.stack, &mut self.out);
@@ -161,8 +162,8 @@ fn write_number(out: &mut Vec<u8>, number: f64) {
     }
 }
 
-/// Reads at most `limit` values from `offset` on, and says where it has stopped; all of them, and only them, if both
-/// are 0.
+/// Decodes at most `limit` values from `offset`, and returns the next offset before them. If both
+/// are 0, decodes all values and returns no offset.
 fn unpack(stack: Stack<'_>, limit: i64, offset: i64) -> Outcome {
     let data = stack.text(1)?;
     if offset < 0 || limit < 0 {
@@ -197,7 +198,7 @@ fn unpack(stack: Stack<'_>, limit: i64, offset: i64) -> Outcome {
     Ok(stack.len() - 1)
 }
 
-/// Pushes what it reads.
+/// Decodes MessagePack and pushes the values.
 struct Reader<'s> {
     stack: Stack<'s>,
     growth: Growth<'s>,
@@ -214,7 +215,7 @@ impl<'s> Reader<'s> {
         Ok(taken)
     }
 
-    /// An unsigned number of so many bytes.
+    /// Reads an unsigned big-endian integer of `len` bytes.
     fn number(&mut self, len: usize) -> Result<u64, Thrown> {
         Ok(self.take(len)?.iter().fold(0, |number, &byte| number << 8 | u64::from(byte)))
     }

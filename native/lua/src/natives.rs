@@ -1,5 +1,5 @@
-//! Functions that stand in place of Lua's own, or in front of them: those that could run for ever, catch the end of a script,
-//! change what others use, or take compiled code.
+//! Replacements and guards for the standard Lua functions that could run forever, catch a script's
+//! termination, modify shared state, or load bytecode.
 
 use std::ffi::c_int;
 
@@ -11,15 +11,16 @@ use crate::state::{self, SHOWN};
 use crate::watch::Stop;
 use crate::{MAX_SOURCE, patterns};
 
-/// Most results of a function of ours: what Lua 5.1 has room for, less what else is on its stacks.
+/// Maximum number of results of a native function: Lua 5.1's stack limit, minus a margin for the
+/// other values on its stacks.
 pub(crate) const MAX_RESULTS: usize = 7_000;
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
-/// What a function finds as its first upvalue: what stood in its place.
+/// The first upvalue of a replacement: the original function.
 const ORIGINAL: c_int = ffi::lua_upvalueindex(1);
 
-/// Puts our functions in place of those in a table.
+/// Replaces functions in a table, keeping each original as an upvalue.
 fn replace(stack: Stack<'_>, table: c_int, functions: &[(&str, ffi::lua_CFunction)]) {
     for &(name, function) in functions {
         stack.get_field(table, name);
@@ -28,7 +29,7 @@ fn replace(stack: Stack<'_>, table: c_int, functions: &[(&str, ffi::lua_CFunctio
     }
 }
 
-/// Puts them in place of Lua's own, in its global tables.
+/// Installs the replacements in Lua's global tables.
 pub(crate) fn install(stack: Stack<'_>) {
     let of_all: &[(&str, ffi::lua_CFunction)] = &[
         ("collectgarbage", guarded(collect)),
@@ -61,10 +62,12 @@ pub(crate) fn install(stack: Stack<'_>) {
     }
 }
 
-/// What comes before a function of Lua's: the results, if it is not to be called at all.
+/// The outcome of a guard: `Some` with a result count to skip the original function, or `None` to
+/// call it.
 type Guard = Result<Option<c_int>, Thrown>;
 
-/// A function of Lua's behind a guard. It runs as the function that the script has called, so its errors name that.
+/// Wraps a standard Lua function in a guard. The original runs in the same call frame, so its
+/// errors name the function that the script called.
 fn guarded<F>(_: F) -> ffi::lua_CFunction
 where
     F: for<'s> Fn(Stack<'s>) -> Guard + Copy + 'static,
@@ -77,9 +80,10 @@ unsafe extern "C-unwind" fn behind<F>(state: *mut ffi::lua_State) -> c_int
 where
     F: for<'s> Fn(Stack<'s>) -> Guard + Copy + 'static,
 {
-    // SAFETY: a value without a size has no bytes that could be wrong, and `guarded` was given one.
+    // SAFETY: a zero-sized type has no bytes that could be invalid, and `guarded` was given a value
+    // of it.
     let guard = unsafe { std::ptr::NonNull::<F>::dangling().read() };
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     match unsafe { enter(state, guard) } {
         Some(results) => results,
         // SAFETY: as above.
@@ -87,16 +91,16 @@ where
     }
 }
 
-/// Runs the function of Lua's whose place this one has taken.
+/// Runs the standard function that the running function replaces.
 ///
 /// # Safety
-/// Lua has called the caller with this state; nothing there has a destructor.
+/// The caller was called by Lua with this state, and holds no value with a destructor.
 unsafe fn original(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: the caller's promise; `replace` has kept the function.
+    // SAFETY: guaranteed by the caller. `replace` stored the original function in the upvalue.
     unsafe { ffi::lua_tocfunction(state, ORIGINAL).map_or(0, |function| function(state)) }
 }
 
-/// Whether a script has this table instead of one that it must not change; then that is pushed.
+/// Whether the value at `at` is a read-only proxy. If so, pushes the table behind it.
 fn get_shown(stack: Stack<'_>, at: c_int) -> bool {
     if stack.kind(at) != Kind::Table || !stack.get_metatable(at) {
         return false;
@@ -113,7 +117,7 @@ fn get_shown(stack: Stack<'_>, at: c_int) -> bool {
     is_shown
 }
 
-/// Whether a script has this table instead of one that it must not change.
+/// Whether the value at `at` is a read-only proxy for a shared table.
 pub(crate) fn is_shown(stack: Stack<'_>, at: c_int) -> bool {
     let is_shown = get_shown(stack, at);
     if is_shown {
@@ -122,7 +126,7 @@ pub(crate) fn is_shown(stack: Stack<'_>, at: c_int) -> bool {
     is_shown
 }
 
-/// Refuses to change such a table.
+/// Raises an error if the first argument is a read-only proxy.
 fn unless_shown(stack: Stack<'_>) -> Guard {
     if is_shown(stack, 1) {
         stack.push_text(READ_ONLY);
@@ -156,7 +160,7 @@ fn pairs(stack: Stack<'_>) -> Outcome {
     Ok(3)
 }
 
-/// Ends a short run before so much work that cannot be interrupted.
+/// Stops a short run if `amount` of uninterruptible work exceeds its allowance.
 fn work(stack: Stack<'_>, amount: f64) -> Guard {
     match stack.runtime.watch.check_work(amount) {
         Some(why) => Err(raised::stop(stack, why)),
@@ -170,9 +174,10 @@ fn sort(stack: Stack<'_>) -> Guard {
     work(stack, stack.length(1) as f64)
 }
 
-/// C's function would move what is not there, two thousand million times: it takes the lower half of a number.
+/// Checks the position. Lua's C function truncates it to 32 bits, and could then shift two billion
+/// nonexistent elements.
 fn insert(stack: Stack<'_>) -> Guard {
-    /// The lowest position that scripts use for something, and more.
+    /// Well below any position that real scripts use.
     const LOWEST: f64 = -65_536.0;
     unless_shown(stack)?;
     if stack.kind(1) == Kind::Table
@@ -185,7 +190,7 @@ fn insert(stack: Stack<'_>) -> Guard {
     Ok(None)
 }
 
-/// C's function would count beyond the largest integer.
+/// Checks the range, whose length would overflow an integer in Lua's C function.
 fn unpack(stack: Stack<'_>) -> Guard {
     stack.table(1)?;
     let first = i64::from(stack.integer_or(2, 1)? as i32);
@@ -207,7 +212,7 @@ fn repeat(stack: Stack<'_>) -> Guard {
     work(stack, text.len() as f64 * count / 16.0)
 }
 
-/// Scripts share the collector with those that come after them, so they cannot stop it.
+/// Scripts cannot stop or tune the garbage collector, because later scripts share it.
 fn collect(stack: Stack<'_>) -> Guard {
     let known: [&[u8]; 4] = [b"stop", b"restart", b"setpause", b"setstepmul"];
     if stack.kind(1) == Kind::Text && known.contains(&stack.text(1)?) {
@@ -256,10 +261,11 @@ fn seed(stack: Stack<'_>) -> Outcome {
     Ok(0)
 }
 
-/// `pcall`: of an error in the form of a reply a script sees the text.
+/// `pcall`. For an error in the form of a reply, the script gets only its text.
 unsafe extern "C-unwind" fn protected_call(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor. There is room for one more value
-    // than the arguments, which takes the place that the first result will have.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor. The stack
+    // has space for one value beyond the arguments, which is inserted at the position of the first
+    // result.
     unsafe {
         let arguments = enter(state, |stack| {
             if stack.len() == 0 {
@@ -287,9 +293,9 @@ unsafe extern "C-unwind" fn protected_call(state: *mut ffi::lua_State) -> c_int 
     }
 }
 
-/// A function of Lua's that catches errors, but not the end of a script.
+/// Wraps a standard function that catches errors, so that it cannot catch a script's termination.
 unsafe extern "C-unwind" fn uncaught(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         let results = original(state);
         enter(state, |stack| {
@@ -301,7 +307,7 @@ unsafe extern "C-unwind" fn uncaught(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// Pushes a function, or nil and what is wrong with its text.
+/// Compiles `text`. Pushes the function, or nil and the compile error.
 fn loaded(stack: Stack<'_>, text: &[u8], name: &[u8]) -> Outcome {
     if state::compile(stack, text, name) {
         return Ok(1);
@@ -318,10 +324,10 @@ fn load_string(stack: Stack<'_>) -> Outcome {
     loaded(stack, text, name)
 }
 
-/// `load`: the pieces of the text are what a function returns.
+/// `load`, which gets the source text in parts from a reader function.
 unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
     const PIECES: c_int = 3;
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         enter(state, |stack| {
             if !stack.is_nothing(2) {
@@ -383,12 +389,12 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// Looks at the clock every so many instructions.
+/// The hook that checks the deadline and the kill flag every `STEP` instructions.
 pub(crate) unsafe extern "C-unwind" fn look_at_clock(
     state: *mut ffi::lua_State,
     _: *mut ffi::lua_Debug,
 ) {
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         enter(state, |stack| {
             let why: Option<Stop> = stack.runtime.watch.check();

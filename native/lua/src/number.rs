@@ -2,9 +2,9 @@
 
 use std::io::Write as _;
 
-/// Appends a number with at most so many significant digits, up to 17, as `%.*g` prints it.
+/// Appends a number with at most `digits` significant digits (up to 17), as `%.*g` prints it.
 pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, digits: usize) {
-    /// Whole numbers below this are written with all their digits if 14 are allowed.
+    /// Integers below this are written in full if at least 14 digits are allowed.
     const SMALL: f64 = 1e14;
     if number.fract() == 0.0 && number.abs() < SMALL && digits >= 14 {
         return write_integer(out, number as i64, number.is_sign_negative());
@@ -18,7 +18,7 @@ pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, digits: usize) {
         };
         return out.extend_from_slice(text);
     }
-    // One digit, a point, the others, and the exponent behind an `e`.
+    // Scientific notation: one digit, a point, the other digits, `e` and the exponent.
     let mut scientific = [0; 32];
     let mut room = &mut scientific[..];
     let _ = write!(room, "{:.*e}", digits - 1, number.abs());
@@ -79,8 +79,8 @@ fn write_integer(out: &mut Vec<u8>, number: i64, is_negative: bool) {
     out.extend_from_slice(&digits[start..]);
 }
 
-/// Reads the number at the beginning of `text` as `strtod` does, white space aside: its value and how many bytes it
-/// takes; 0 if there is none.
+/// Parses the number at the start of `text` as `strtod` does, but without skipping white space.
+/// Returns its value and the bytes consumed, which are 0 if there is no number.
 pub(crate) fn read(text: &[u8]) -> (f64, usize) {
     let (sign, start) = match text.first() {
         Some(b'-') => (-1.0, 1),
@@ -106,7 +106,7 @@ pub(crate) fn read(text: &[u8]) -> (f64, usize) {
     value.map_or((0.0, 0), |value| (sign * value, start + length))
 }
 
-/// How many bytes of a text are a decimal number without a sign.
+/// The length of the unsigned decimal number at the start of `text`.
 fn decimal_length(text: &[u8]) -> usize {
     let digits = |from: usize| text[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let whole = digits(0);
@@ -128,7 +128,7 @@ fn decimal_length(text: &[u8]) -> usize {
     end
 }
 
-/// A hexadecimal number behind its `0x`, and how many bytes it takes.
+/// Parses a hexadecimal number after its `0x`. Returns its value and the bytes consumed.
 fn hexadecimal(text: &[u8]) -> (f64, usize) {
     let (mut value, mut scale, mut at, mut in_fraction) = (0.0f64, 0i32, 0, false);
     while let Some(&byte) = text.get(at) {

@@ -1,4 +1,5 @@
-//! The library `struct`: values as the bytes of C's types, behaving as the one of Roberto Ierusalimschy.
+//! The `struct` library: converts values to and from the bytes of C types. Compatible with Roberto
+//! Ierusalimschy's library.
 
 use std::ffi::c_int;
 
@@ -7,9 +8,9 @@ use crate::natives::MAX_RESULTS;
 use crate::raised::Thrown;
 use crate::stack::{Outcome, Stack, native, truncated};
 
-/// Largest integer, in bytes.
+/// Maximum size of an integer, in bytes.
 const MAX_INTEGER: usize = 32;
-/// Alignment that `!` alone asks for.
+/// The alignment for `!` without a number.
 const NATIVE_ALIGNMENT: usize = 8;
 
 /// Pushes the library.
@@ -22,33 +23,33 @@ pub(crate) fn push_library(stack: Stack<'_>) {
     }
 }
 
-/// A format as it is read, with what it has set.
+/// A format string being parsed, with the options that it has set so far.
 struct Format<'s> {
     stack: Stack<'s>,
     text: &'s [u8],
     big_endian: bool,
     alignment: usize,
-    /// Letters that mean nothing are passed over.
+    /// Whether unknown letters and digits are ignored.
     is_lenient: bool,
 }
 
 /// One item of a format.
 struct Item {
     option: u8,
-    /// In bytes; 0 if the value decides.
+    /// In bytes, or 0 if the size depends on the value.
     size: usize,
-    /// Bytes to be left out before it.
+    /// Padding bytes before the item.
     padding: usize,
 }
 
 impl<'s> Format<'s> {
-    /// That of the first argument.
+    /// Reads the format from the first argument.
     fn new(stack: Stack<'s>) -> Result<Format<'s>, Thrown> {
         let text = stack.text(1)?.split(|&byte| byte == 0).next().unwrap_or_default();
         Ok(Format { stack, text, big_endian: false, alignment: 1, is_lenient: false })
     }
 
-    /// The next item, which comes after `position` bytes.
+    /// The next item, which starts at byte offset `position`.
     fn next(&mut self, position: usize) -> Result<Option<Item>, Thrown> {
         while let Some((&option, rest)) = self.text.split_first() {
             self.text = rest;
@@ -68,7 +69,7 @@ impl<'s> Format<'s> {
             let padding = if size == 0 || option == b'c' {
                 0
             } else {
-                // As in C, this is no real alignment for sizes that are no powers of two.
+                // As in the C library, sizes that are not powers of two are not truly aligned.
                 let size = size.min(self.alignment);
                 (size - (position & (size - 1))) & (size - 1)
             };
@@ -120,7 +121,7 @@ impl<'s> Format<'s> {
         Ok(())
     }
 
-    /// Bytes, least significant first, in the order that was asked for; and back.
+    /// Converts between little-endian and the format's byte order, in either direction.
     fn ordered(&self, bytes: &mut [u8]) {
         if self.big_endian {
             bytes.reverse();
@@ -132,7 +133,7 @@ fn pack(stack: Stack<'_>) -> Outcome {
     let mut format = Format::new(stack)?;
     let (mut out, mut position): (Vec<u8>, c_int) = (Vec::new(), 1);
     let mut growth = Growth::new(stack);
-    // To errors a missing value is one that is nil.
+    // Makes error messages report a missing value as nil.
     stack.push_nil();
     while let Some(Item { option, size, padding }) = format.next(out.len())? {
         growth.check(out.len())?;
@@ -170,7 +171,7 @@ fn pack(stack: Stack<'_>) -> Outcome {
     Ok(1)
 }
 
-/// What C makes of a number that becomes an unsigned integer of 64 bits, on the processors that people have.
+/// Converts as C's cast from `double` to `uint64_t` does on common processors.
 fn unsigned(number: f64) -> u64 {
     match number {
         0.0..18_446_744_073_709_551_616.0 => number as u64,
@@ -226,7 +227,7 @@ fn unpack(stack: Stack<'_>) -> Outcome {
     Ok(stack.len() - 2)
 }
 
-/// The number of an option, least significant byte first.
+/// Decodes the little-endian `bytes` as the numeric type `option`.
 fn number(option: u8, bytes: &[u8]) -> f64 {
     let mut low = [0; 8];
     let known = bytes.len().min(8);
@@ -238,7 +239,8 @@ fn number(option: u8, bytes: &[u8]) -> f64 {
         _ if option.is_ascii_uppercase() => value as f64,
         _ if bytes.is_empty() => 0.0,
         _ => {
-            // The sign and what is above it. Of more than 8 bytes C looks at another bit, and so do scripts that expect it.
+            // The sign bit and all bits above it. For more than 8 bytes the shift wraps and selects
+            // another bit, as in the C library, whose results scripts expect.
             let sign = u64::MAX.wrapping_shl(8 * bytes.len() as u32 - 1);
             let value = if value & sign == 0 { value } else { value | sign };
             value.cast_signed() as f64

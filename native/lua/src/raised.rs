@@ -1,4 +1,4 @@
-//! Errors that our functions raise in scripts, and those that end a script.
+//! Errors that native functions raise in scripts, and errors that terminate a script.
 
 use std::ffi::{CStr, c_int};
 
@@ -8,14 +8,14 @@ use crate::natives::is_shown;
 use crate::stack::{Kind, Stack};
 use crate::watch::{NO_MEMORY, Stop};
 
-/// The name of the sandbox's own part in Lua. Errors do not tell of it.
+/// The chunk name of the sandbox's Lua code. Error locations skip its frames.
 pub(crate) const SANDBOX: &CStr = c"=sandbox";
 
-/// An error is on its way: its value lies on top of the stack.
+/// Marks that an error is being raised. The error value is on top of the stack.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Thrown;
 
-/// The end of the script, which it cannot catch.
+/// Terminates the script with an error that it cannot catch.
 #[cold]
 pub(crate) fn stop(stack: Stack<'_>, why: Stop) -> Thrown {
     stack.runtime.stopped.set(Some(why));
@@ -23,7 +23,7 @@ pub(crate) fn stop(stack: Stack<'_>, why: Stop) -> Thrown {
     Thrown
 }
 
-/// There is no memory left. A short run has to be a long one then.
+/// Raises an out-of-memory error. A short run is stopped instead, to be retried as a long run.
 #[cold]
 pub(crate) fn no_memory(stack: Stack<'_>) -> Thrown {
     if stack.runtime.watch.is_short() {
@@ -33,7 +33,7 @@ pub(crate) fn no_memory(stack: Stack<'_>) -> Thrown {
     Thrown
 }
 
-/// Pushes the table that scripts know errors as. `counted` says that it has been counted as an error already.
+/// Pushes an error table. `counted` means that the error is already in the error statistics.
 pub(crate) fn push_error(stack: Stack<'_>, text: &[u8], counted: bool) {
     stack.push_table(0, 4);
     stack.push_text(text);
@@ -44,20 +44,20 @@ pub(crate) fn push_error(stack: Stack<'_>, text: &[u8], counted: bool) {
     }
 }
 
-/// An error in the form of a reply, with the general code.
+/// Raises an error in the form of a reply, with the code `ERR`.
 #[cold]
 pub(crate) fn reply(stack: Stack<'_>, text: &str) -> Thrown {
     push_error(stack, format!("ERR {text}").as_bytes(), false);
     Thrown
 }
 
-/// To be asked after something has failed whose error is on top of the stack: an error that nobody may catch.
+/// Call with a caught error on top of the stack. Raises it again if scripts must not catch it.
 pub(crate) fn check_caught(stack: Stack<'_>) -> Result<(), Thrown> {
     if stack.runtime.stopped.get().is_some() {
         return Err(Thrown);
     }
     let is_short = stack.runtime.watch.is_short();
-    // `coroutine.wrap` puts a place in front.
+    // `coroutine.wrap` prefixes the message with a location.
     let has_none = || stack.to_text(-1).is_some_and(|text| text.ends_with(NO_MEMORY));
     if is_short && stack.kind(-1) == Kind::Text && has_none() {
         return Err(stop(stack, Stop::Long));
@@ -65,7 +65,8 @@ pub(crate) fn check_caught(stack: Stack<'_>) -> Result<(), Thrown> {
     Ok(())
 }
 
-/// Called with an error that ends a script, where it was raised: makes it a table that says where that was.
+/// The message handler for uncaught errors. It runs where the error was raised, and converts the
+/// error into a table with its source and line.
 pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
     if check_caught(stack).is_err() {
         return Ok(1);
@@ -93,11 +94,11 @@ pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
     Ok(1)
 }
 
-/// Source and line of the function that has raised an error, or that has called the one of C that has.
+/// Source and line of the function that raised the error, or of its caller if it is a C function.
 fn place(stack: Stack<'_>) -> Option<(Vec<u8>, c_int)> {
     let look = |level| {
         stack.inspect(level, c"Sl", |frame: &ffi::lua_Debug| {
-            // SAFETY: Lua has filled both in, and they end with a zero.
+            // SAFETY: Lua has set both fields to NUL-terminated strings.
             let (source, what) =
                 unsafe { (CStr::from_ptr(frame.source), CStr::from_ptr(frame.what)) };
             (source.to_bytes().to_vec(), frame.currentline, what == c"C")

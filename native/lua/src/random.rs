@@ -1,4 +1,5 @@
-//! The random numbers of scripts: the generator of `drand48`, so that a seed gives the same numbers as in Redis.
+//! The random numbers of scripts: the generator of `drand48`, so that a seed gives the same numbers
+//! as in Redis.
 
 use std::cell::Cell;
 
@@ -9,7 +10,7 @@ const INCREMENT: u64 = 0xb;
 const LOW: u64 = 0x330e;
 const MASK: u64 = (1 << 48) - 1;
 
-/// A generator of 48 bits.
+/// A generator with 48 bits of state.
 #[derive(Default)]
 pub(crate) struct Random(Cell<u64>);
 
@@ -18,7 +19,7 @@ impl Random {
         self.0.set(u64::from(seed) << 16 | LOW);
     }
 
-    /// A number from 0 to 1, without 1.
+    /// A number from 0 inclusive to 1 exclusive.
     pub(crate) fn next(&self) -> f64 {
         let next = self.0.get().wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & MASK;
         self.0.set(next);

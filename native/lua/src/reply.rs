@@ -8,12 +8,12 @@ use crate::growth::Growth;
 use crate::raised::{Thrown, push_error, reply as fail};
 use crate::stack::{Kind, Stack, truncated};
 
-/// Deepest nesting of a value that becomes a reply.
+/// Maximum nesting depth of a Lua value that is converted into a reply.
 const MAX_DEPTH: usize = 200;
-/// Deepest nesting of a reply that becomes a value.
+/// Maximum nesting depth of a reply that is converted into a Lua value.
 const MAX_REPLY_DEPTH: usize = 128;
 
-/// Pushes a command's reply as a script sees it, and says whether it is an error.
+/// Pushes a command's reply as a Lua value. Returns whether it is an error.
 pub(crate) fn push(stack: Stack<'_>, reply: &[u8], protocol: Protocol) -> Result<bool, Thrown> {
     let mut reader = Reader { stack, growth: Growth::new(stack), protocol, reply, at: 0 };
     reader.value(0)?;
@@ -30,7 +30,7 @@ struct Reader<'r> {
 }
 
 impl<'r> Reader<'r> {
-    /// What comes next up to the end of its line.
+    /// Reads up to the end of the current line.
     #[inline]
     fn line(&mut self) -> &'r [u8] {
         let rest = &self.reply[self.at..];
@@ -46,7 +46,7 @@ impl<'r> Reader<'r> {
         &self.reply[start..end]
     }
 
-    /// Pushes a table with one field, whose value is on top.
+    /// Wraps the value on top of the stack in a table, as its only field `name`.
     fn wrap(&self, name: &str) {
         self.stack.push_table(0, 1);
         self.stack.insert(-2);
@@ -123,7 +123,7 @@ impl<'r> Reader<'r> {
         match kind {
             b'%' => self.wrap("map"),
             b'~' => self.wrap("set"),
-            // What comes in front of a reply to say something about it is not for scripts.
+            // Attributes, which precede a reply, are hidden from scripts.
             _ => {
                 stack.pop(1);
                 self.value(depth)?;
@@ -147,8 +147,8 @@ fn integer(line: &[u8]) -> i64 {
     if is_negative { number.wrapping_neg() } else { number }
 }
 
-/// An error's text as scripts see it: with a code, which is `ERR` unless the text begins with another word and a `-`
-/// in front of it.
+/// An error's text as scripts see it: without a leading `-` or trailing line breaks, and with the
+/// code `ERR` prepended if the text is a single word.
 pub(crate) fn error_text(text: &[u8]) -> Vec<u8> {
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let end = text.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |at| at + 1);
@@ -156,7 +156,8 @@ pub(crate) fn error_text(text: &[u8]) -> Vec<u8> {
     if text.contains(&b' ') { text.to_vec() } else { [b"ERR ", text].concat() }
 }
 
-/// The error reply on top of the stack, if it is one, and whether it has been counted as an error already.
+/// The error reply on top of the stack, if it is one, and whether it has been counted as an error
+/// already.
 pub(crate) fn error_in(stack: Stack<'_>) -> Option<(Vec<u8>, bool)> {
     if stack.kind(-1) != Kind::Table {
         return None;
@@ -171,8 +172,8 @@ pub(crate) fn error_in(stack: Stack<'_>) -> Option<(Vec<u8>, bool)> {
     Some((text, is_counted))
 }
 
-/// Writes what a script has returned, which is on top of the stack. `protocol` is the one that it has set: it decides what
-/// truth values are.
+/// Writes the script's return value, which is on top of the stack. `protocol` is the one that the
+/// script has selected, and determines how booleans are converted.
 ///
 /// # Errors
 /// The reply would take too long, or too much memory.
@@ -191,7 +192,7 @@ struct Writer<'w> {
 }
 
 impl Writer<'_> {
-    /// Writes the value on top of the stack, which stays.
+    /// Writes the value on top of the stack without popping it.
     fn write(&mut self, depth: usize) -> Result<(), Thrown> {
         self.growth.check(self.out.len() - self.start)?;
         if depth > MAX_DEPTH {
@@ -229,7 +230,7 @@ impl Writer<'_> {
             stack.push_nil();
             while stack.next(-2) {
                 len += 1;
-                // The key has to stay what it is.
+                // Work on a copy, because `next` needs the key unchanged.
                 stack.push_copy(-2);
                 self.write(depth)?;
                 stack.pop(1);
@@ -260,7 +261,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes a table that stands for a single value; false if it does not.
+    /// Writes a table that represents a single value, such as `{ok = ...}`. Returns false for other
+    /// tables.
     fn write_special(&mut self) -> bool {
         let (stack, out) = (self.stack, &mut *self.out);
         let text = || stack.to_text(-1).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! What belongs to one Lua state and is found again by the functions that are called in it: its memory, the clock that
-//! ends its scripts, what runs their commands, and what its libraries keep.
+//! Data attached to a Lua state, which native functions retrieve from it: the allocator, the script
+//! limits, the host that runs commands, and the state of the libraries.
 
 use std::cell::Cell;
 use std::ptr::{self, NonNull};
@@ -13,18 +13,18 @@ use crate::memory::Memory;
 use crate::random::Random;
 use crate::watch::{Stop, Watch};
 
-/// Behind each state.
+/// The Rust-side data of one Lua state.
 pub(crate) struct Runtime {
     pub(crate) memory: Memory,
     pub(crate) watch: Arc<Watch>,
-    /// Why the script that runs has to end; no error of it can be caught any more.
+    /// Why the running script must stop. Once this is set, the script can catch no errors.
     pub(crate) stopped: Cell<Option<Stop>>,
     pub(crate) random: Random,
-    /// What the script that runs has chosen with `redis.setresp`.
+    /// The protocol that the running script has selected with `redis.setresp`.
     pub(crate) protocol: Cell<Protocol>,
-    /// What runs the commands of the script that runs; see [`Runtime::ask`].
+    /// Runs the commands of the running script. See [`Runtime::ask`].
     host: Cell<Option<NonNull<dyn Host>>>,
-    /// Memory for texts that are being made; see [`Runtime::take_buffer`].
+    /// Scratch buffer for building strings. See [`Runtime::take_buffer`].
     buffer: Cell<Vec<u8>>,
 }
 
@@ -41,46 +41,48 @@ impl Runtime {
         }
     }
 
-    /// Has a host run the commands of a script while `run` does.
+    /// Installs `host` for the duration of `run`.
     pub(crate) fn serve<R>(&self, host: &mut dyn Host, run: impl FnOnce() -> R) -> R {
-        /// Forgets the host, also if `run` does not return.
+        /// Clears the host, even if `run` unwinds.
         struct Forget<'r>(&'r Runtime);
         impl Drop for Forget<'_> {
             fn drop(&mut self) {
                 self.0.host.set(None);
             }
         }
-        // SAFETY: only the lifetime changes, and it is forgotten before that ends.
+        // SAFETY: only the lifetime changes, and the pointer is cleared before the real lifetime
+        // ends.
         let host = unsafe { std::mem::transmute::<&mut dyn Host, &'static mut dyn Host>(host) };
         self.host.set(Some(NonNull::from(host)));
         let _forget = Forget(self);
         run()
     }
 
-    /// Whether a script runs: while functions are loaded none does.
+    /// Whether a script is running. False while a library is being loaded.
     pub(crate) fn is_served(&self) -> bool {
         let host = self.host.get();
         host.is_some()
     }
 
-    /// Has the host of the script that runs do something; `None` if there is none.
+    /// Calls `act` with the running script's host. Returns `None` if there is no host.
     #[inline]
     pub(crate) fn ask<R>(&self, act: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
         let host = self.host.take()?;
-        // SAFETY: `serve` has put it here and has not returned, and nobody else finds it meanwhile.
+        // SAFETY: `serve` stored the pointer and has not returned, and taking it from the cell
+        // makes this the only reference.
         let answer = act(unsafe { &mut *host.as_ptr() });
         self.host.set(Some(host));
         Some(answer)
     }
 
-    /// An empty buffer that has been used before, so that short texts need no memory of their own.
+    /// Takes an empty, reused buffer, so that short strings need no allocation.
     pub(crate) fn take_buffer(&self) -> Vec<u8> {
         self.buffer.take()
     }
 
-    /// Gives it back.
+    /// Returns the buffer for reuse.
     pub(crate) fn put_buffer(&self, mut buffer: Vec<u8>) {
-        /// What is kept for the next one, in bytes.
+        /// Largest capacity that is kept for reuse, in bytes.
         const KEPT: usize = 64 << 10;
         if buffer.capacity() <= KEPT {
             buffer.clear();
@@ -95,7 +97,8 @@ impl Runtime {
     #[inline]
     pub(crate) unsafe fn of<'r>(state: *mut ffi::lua_State) -> &'r Runtime {
         let mut runtime = ptr::null_mut();
-        // SAFETY: the state is alive; what its allocator is given is its runtime, which lives longer than it.
+        // SAFETY: the state is alive, and its allocator's user data is its runtime, which outlives
+        // it.
         unsafe {
             ffi::lua_getallocf(state, &raw mut runtime);
             &*runtime.cast::<Runtime>()

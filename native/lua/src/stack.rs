@@ -1,4 +1,4 @@
-//! Lua's values as our functions see them: on the stack that Lua gives to each call.
+//! Access to Lua values from native functions, through the stack of the current call.
 
 use std::ffi::{CStr, c_int};
 use std::{ptr, slice};
@@ -8,25 +8,26 @@ use mlua_sys as ffi;
 use crate::raised::{self, Thrown};
 use crate::runtime::Runtime;
 
-/// The stack of a call, and what belongs to its state.
+/// The stack of a call, and the runtime of its state.
 ///
-/// Positions count from 1 at the bottom, where a function's arguments are, and from -1 at the top. There is room for twenty
-/// values beyond the arguments; who needs more asks for it with [`Stack::reserve`]. Nothing here calls a function of a
-/// script, and none of its functions raises an error as Lua does, by leaving all calls at once: [`enter`] sees to it.
+/// Positions count from 1 at the bottom, where a function's arguments are, and from -1 at the top.
+/// There is space for twenty values beyond the arguments; callers that need more use
+/// [`Stack::reserve`]. No method calls a script's function or raises a Lua error, which would
+/// unwind through all callers. Only [`enter`] raises errors.
 #[derive(Clone, Copy)]
 pub(crate) struct Stack<'s> {
     state: *mut ffi::lua_State,
     pub(crate) runtime: &'s Runtime,
 }
 
-/// What a value is.
+/// The type of a Lua value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// There is no value at this position.
     None,
     Nil,
     Boolean,
-    /// The null of JSON.
+    /// Light userdata, used for JSON's null.
     Pointer,
     Number,
     Text,
@@ -37,7 +38,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// As Lua calls it.
+    /// Lua's name for the type.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::None => "no value",
@@ -53,21 +54,22 @@ impl Kind {
     }
 }
 
-/// Calls a function of Lua's interface that takes the state first.
+/// Calls a function of Lua's C API, passing the state as the first argument.
 macro_rules! lua {
     ($stack:expr, $function:ident $(, $argument:expr)*) => {
-        // SAFETY: the state is alive, since `Stack::new` was promised that; there is room for what is pushed, and the
-        // positions are those of values, as `Stack` asks of its users.
+        // SAFETY: the state is alive, as `Stack::new` requires. Users of `Stack` must ensure that
+        // there is space for pushed values and that positions are valid.
         unsafe { ffi::$function($stack.state $(, $argument)*) }
     };
 }
 
 impl<'s> Stack<'s> {
     /// # Safety
-    /// The state was made by [`crate::state::State`], is not closed during `'s`, and nobody else uses it meanwhile.
+    /// The state was created by [`crate::state::State`], and during `'s` is neither closed nor used
+    /// by other code.
     #[inline]
     pub(crate) unsafe fn new(state: *mut ffi::lua_State) -> Stack<'s> {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         Stack { state, runtime: unsafe { Runtime::of(state) } }
     }
 
@@ -75,13 +77,13 @@ impl<'s> Stack<'s> {
         self.state
     }
 
-    /// How many values there are.
+    /// The number of values on the stack.
     #[inline]
     pub(crate) fn len(self) -> c_int {
         lua!(self, lua_gettop)
     }
 
-    /// Has so many remain; new ones are nil.
+    /// Sets the number of values to `len`, padding with nil.
     #[inline]
     pub(crate) fn truncate(self, len: c_int) {
         lua!(self, lua_settop, len);
@@ -92,15 +94,15 @@ impl<'s> Stack<'s> {
         lua!(self, lua_settop, -count - 1);
     }
 
-    /// Makes room for more values.
+    /// Ensures space for `count` more values.
     ///
     /// # Errors
-    /// There is none.
+    /// The stack cannot grow.
     pub(crate) fn reserve(self, count: c_int) -> Result<(), Thrown> {
         if lua!(self, lua_checkstack, count) != 0 {
             return Ok(());
         }
-        // There is always room for an error.
+        // There is always space for an error value.
         Err(self.fail("stack overflow"))
     }
 
@@ -120,7 +122,7 @@ impl<'s> Stack<'s> {
         }
     }
 
-    /// Whether there is nothing, or nil.
+    /// Whether the value is absent or nil.
     #[inline]
     pub(crate) fn is_nothing(self, at: c_int) -> bool {
         matches!(self.kind(at), Kind::None | Kind::Nil)
@@ -132,24 +134,26 @@ impl<'s> Stack<'s> {
         lua!(self, lua_toboolean, at) != 0
     }
 
-    /// Whether it is the null of JSON.
+    /// Whether the value is JSON's null.
     pub(crate) fn is_null(self, at: c_int) -> bool {
         self.kind(at) == Kind::Pointer && lua!(self, lua_touserdata, at).is_null()
     }
 
-    /// A number, or a text that spells one.
+    /// The value as a number, if it is a number or a numeric string.
     #[inline]
     pub(crate) fn to_number(self, at: c_int) -> Option<f64> {
         let number = lua!(self, lua_tonumber, at);
         (number != 0.0 || lua!(self, lua_isnumber, at) != 0).then_some(number)
     }
 
-    /// A text; a number becomes one, in its place. It has to stay on the stack as long as what is returned is used.
+    /// The value as a string. A number is converted in place. The value must stay on the stack
+    /// while the result is in use.
     #[inline]
     pub(crate) fn to_text(self, at: c_int) -> Option<&'s [u8]> {
         let mut len = 0;
         let text = lua!(self, lua_tolstring, at, &raw mut len);
-        // SAFETY: Lua says where the text is; it does not move, and is there as long as the value is.
+        // SAFETY: Lua returned the pointer and length. A string does not move, and lives as long as
+        // its value.
         (!text.is_null()).then(|| unsafe { slice::from_raw_parts(text.cast(), len) })
     }
 
@@ -174,23 +178,23 @@ impl<'s> Stack<'s> {
         lua!(self, lua_pushlstring_, text.as_ptr().cast(), text.len());
     }
 
-    /// Pushes the null of JSON.
+    /// Pushes JSON's null.
     pub(crate) fn push_null(self) {
         lua!(self, lua_pushlightuserdata, ptr::null_mut());
     }
 
-    /// Pushes a value once more.
+    /// Pushes a copy of the value at `at`.
     #[inline]
     pub(crate) fn push_copy(self, at: c_int) {
         lua!(self, lua_pushvalue, at);
     }
 
-    /// Pushes a function of ours or of Lua's, which takes the values on top with it.
+    /// Pushes a C function, popping `values` upvalues for it.
     pub(crate) fn push_function(self, function: ffi::lua_CFunction, values: c_int) {
         lua!(self, lua_pushcclosure, function, values);
     }
 
-    /// Moves the topmost value to a position in place of what is there.
+    /// Pops the top value into position `at`, replacing the value there.
     #[inline]
     pub(crate) fn replace(self, at: c_int) {
         lua!(self, lua_replace, at);
@@ -202,20 +206,20 @@ impl<'s> Stack<'s> {
         lua!(self, lua_insert, at);
     }
 
-    /// Pushes a new table with room for elements and for fields.
+    /// Pushes a new table, preallocated for `elements` array elements and `fields` other fields.
     #[inline]
     pub(crate) fn push_table(self, elements: usize, fields: usize) {
-        /// More is not believed before it is seen.
+        /// Caps the preallocation, because the sizes are not trusted.
         const MOST: usize = 1 << 16;
         lua!(self, lua_createtable, elements.min(MOST) as c_int, fields.min(MOST) as c_int);
     }
 
-    /// Pushes so many bytes of memory; they are there as long as the value is.
+    /// Pushes a userdata of `len` bytes. Its memory lives as long as the value.
     pub(crate) fn push_memory(self, len: usize) -> *mut u8 {
         lua!(self, lua_newuserdata, len).cast()
     }
 
-    /// Where such memory is.
+    /// The address of the userdata at `at`.
     #[inline]
     pub(crate) fn to_memory(self, at: c_int) -> *mut u8 {
         lua!(self, lua_touserdata, at).cast()
@@ -233,7 +237,7 @@ impl<'s> Stack<'s> {
         lua!(self, lua_rawgeti_, table, index);
     }
 
-    /// Pushes a field of a table and says what it is.
+    /// Pushes a field of a table and returns its type.
     #[inline]
     pub(crate) fn get_field(self, table: c_int, name: &str) -> Kind {
         let table = self.absolute(table);
@@ -242,19 +246,19 @@ impl<'s> Stack<'s> {
         self.kind(-1)
     }
 
-    /// Takes a key and a value from the top and puts them into a table. The key is neither nil nor NaN.
+    /// Pops a key and a value and stores them in a table. The key must not be nil or NaN.
     #[inline]
     pub(crate) fn set(self, table: c_int) {
         lua!(self, lua_rawset, table);
     }
 
-    /// Takes a value from the top and makes it an element of a table.
+    /// Pops a value and stores it as an element of a table.
     #[inline]
     pub(crate) fn set_element(self, table: c_int, index: c_int) {
         lua!(self, lua_rawseti_, table, index);
     }
 
-    /// Takes a value from the top and makes it a field of a table.
+    /// Pops a value and stores it as a field of a table.
     pub(crate) fn set_field(self, table: c_int, name: &str) {
         let table = self.absolute(table);
         self.push_text(name);
@@ -262,20 +266,20 @@ impl<'s> Stack<'s> {
         self.set(table);
     }
 
-    /// Replaces the key on top by the next one of a table and its value; false, and no key, at the end. The first key comes
-    /// after nil.
+    /// Replaces the key on top by the table's next key and value. At the end, pops the key and
+    /// returns false. Start with nil as the key.
     #[inline]
     pub(crate) fn next(self, table: c_int) -> bool {
         lua!(self, lua_next, table) != 0
     }
 
-    /// Whether a table can have no field by this name: nil, or what is no number.
+    /// Whether the value is invalid as a table key: nil or NaN.
     pub(crate) fn is_no_key(self, at: c_int) -> bool {
         self.is_nothing(at)
             || self.kind(at) == Kind::Number && self.to_number(at).is_some_and(f64::is_nan)
     }
 
-    /// The length of a table or a text.
+    /// The length of a table or a string.
     #[inline]
     pub(crate) fn length(self, at: c_int) -> usize {
         lua!(self, lua_objlen, at)
@@ -291,10 +295,11 @@ impl<'s> Stack<'s> {
         if at < 0 && at > ffi::LUA_REGISTRYINDEX { self.len() + 1 + at } else { at }
     }
 
-    /// Names the function that runs as the script calls it, and says whether that is as a method.
+    /// The name by which the script called the running function, and whether it was a method call.
     fn name_of_function(self) -> (String, bool) {
         self.inspect(0, c"n", |frame| {
-            // SAFETY: Lua has filled both in; they end with a zero, and a name that is not known is null.
+            // SAFETY: Lua has set both fields to NUL-terminated strings, except that an unknown
+            // name is null.
             let (name, how) = unsafe {
                 let name = (!frame.name.is_null()).then(|| CStr::from_ptr(frame.name));
                 (name, CStr::from_ptr(frame.namewhat))
@@ -305,14 +310,14 @@ impl<'s> Stack<'s> {
         .unwrap_or_else(|| ("?".to_owned(), false))
     }
 
-    /// Asks Lua about a call: 0 is the function that runs, 1 the one that has called it.
+    /// Gets debug information about a call frame. Level 0 is the running function, 1 its caller.
     pub(crate) fn inspect<T>(
         self,
         level: c_int,
         what: &CStr,
         read: impl FnOnce(&ffi::lua_Debug) -> T,
     ) -> Option<T> {
-        // SAFETY: numbers and pointers, for which zeros are values.
+        // SAFETY: the struct holds only integers and pointers, for which zero is valid.
         let mut frame: ffi::lua_Debug = unsafe { std::mem::zeroed() };
         if lua!(self, lua_getstack, level, &raw mut frame) == 0 {
             return None;
@@ -321,11 +326,11 @@ impl<'s> Stack<'s> {
         Some(read(&frame))
     }
 
-    /// An error as Lua's own functions raise it: the place of the caller in front.
+    /// Raises an error as Lua's standard functions do, prefixed with the caller's location.
     #[cold]
     pub(crate) fn fail(self, text: impl AsRef<[u8]>) -> Thrown {
         let place = self.inspect(1, c"Sl", |frame| {
-            // SAFETY: Lua has filled it in, and it ends with a zero.
+            // SAFETY: Lua has set the field to a NUL-terminated string.
             let source = unsafe { CStr::from_ptr(frame.short_src.as_ptr()) };
             let line = frame.currentline;
             if line > 0 { format!("{}:{line}: ", source.to_string_lossy()) } else { String::new() }
@@ -334,7 +339,7 @@ impl<'s> Stack<'s> {
         Thrown
     }
 
-    /// An error about an argument.
+    /// Raises a "bad argument" error.
     #[cold]
     pub(crate) fn bad(self, position: c_int, why: impl AsRef<[u8]>) -> Thrown {
         let (name, is_method) = self.name_of_function();
@@ -345,38 +350,38 @@ impl<'s> Stack<'s> {
         self.fail([text.as_bytes(), why.as_ref(), b")"].concat())
     }
 
-    /// An argument is not what was expected.
+    /// Raises an error for an argument of the wrong type.
     #[cold]
     pub(crate) fn mistyped(self, position: c_int, expected: &str) -> Thrown {
         self.bad(position, format!("{expected} expected, got {}", self.kind(position).name()))
     }
 
-    /// An argument that is a text, or a number.
+    /// A string argument. A number is converted.
     #[inline]
     pub(crate) fn text(self, position: c_int) -> Result<&'s [u8], Thrown> {
         self.to_text(position).ok_or_else(|| self.mistyped(position, "string"))
     }
 
-    /// An argument that is a number, or spells one.
+    /// A number argument. A numeric string is converted.
     #[inline]
     pub(crate) fn number(self, position: c_int) -> Result<f64, Thrown> {
         self.to_number(position).ok_or_else(|| self.mistyped(position, "number"))
     }
 
-    /// The same as an integer, as C makes one of a number.
+    /// A number argument, cast to an integer as in C.
     #[inline]
     pub(crate) fn integer(self, position: c_int) -> Result<i64, Thrown> {
         Ok(truncated(self.number(position)?))
     }
 
-    /// An integer, or another one if there is nothing.
+    /// An integer argument, or `default` if it is absent or nil.
     #[inline]
     pub(crate) fn integer_or(self, position: c_int, default: i64) -> Result<i64, Thrown> {
         if self.is_nothing(position) { Ok(default) } else { self.integer(position) }
     }
 
     /// # Errors
-    /// An argument is no table.
+    /// The argument is not a table.
     #[inline]
     pub(crate) fn table(self, position: c_int) -> Result<(), Thrown> {
         match self.kind(position) {
@@ -386,29 +391,31 @@ impl<'s> Stack<'s> {
     }
 }
 
-/// What C makes of a number that becomes a 64-bit integer: those that do not fit become the smallest.
+/// Converts as C's cast from `double` to `int64_t` does: values out of range become the minimum.
 #[inline]
 pub(crate) fn truncated(number: f64) -> i64 {
     if number >= -(2f64.powi(63)) && number < 2f64.powi(63) { number as i64 } else { i64::MIN }
 }
 
-/// The same for one of 32 bits.
+/// Like `truncated`, for a 32-bit `int`.
 #[inline]
 pub(crate) fn truncated_to_int(number: f64) -> c_int {
     if number > -2_147_483_649.0 && number < 2_147_483_648.0 { number as c_int } else { c_int::MIN }
 }
 
-/// Does something with a stack from within a function that Lua has called. An error is raised when all values that the work
-/// needed are dropped: Lua leaves the calls in between without returning to them.
+/// Runs `work` with the stack of a function that Lua has called. An error is raised only after all
+/// values of `work` are dropped, because Lua unwinds the frames in between without returning to
+/// them.
 ///
 /// # Safety
-/// As for [`Stack::new`]. No value with a destructor is alive in the caller, nor in those up to the next function of Lua's.
+/// As for [`Stack::new`]. No value with a destructor may be alive in the caller, or in any frame up
+/// to the nearest function of Lua's.
 #[inline]
 pub(crate) unsafe fn enter<'s, T: Copy>(
     state: *mut ffi::lua_State,
     work: impl FnOnce(Stack<'s>) -> Result<T, Thrown>,
 ) -> T {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let stack = unsafe { Stack::new(state) };
     let memory = &stack.runtime.memory;
     memory.suspend();
@@ -419,15 +426,15 @@ pub(crate) unsafe fn enter<'s, T: Copy>(
     memory.enforce();
     match outcome {
         Ok(value) => value,
-        // SAFETY: the error is on top of the stack; nothing is left here that would have to be dropped.
+        // SAFETY: the error is on top of the stack, and nothing here still needs to be dropped.
         Err(Thrown) => unsafe { ffi::lua_error(state) },
     }
 }
 
-/// A function of ours: it gets its arguments, and leaves so many results on top.
+/// The result of a native function: the number of results that it left on top of the stack.
 pub(crate) type Outcome = Result<c_int, Thrown>;
 
-/// The form in which Lua calls a function of ours that calls no function of a script.
+/// Wraps a Rust function as a Lua C function. It must not call a script's functions.
 pub(crate) fn native<F>(_: F) -> ffi::lua_CFunction
 where
     F: for<'s> Fn(Stack<'s>) -> Outcome + Copy + 'static,
@@ -440,8 +447,9 @@ unsafe extern "C-unwind" fn called<F>(state: *mut ffi::lua_State) -> c_int
 where
     F: for<'s> Fn(Stack<'s>) -> Outcome + Copy + 'static,
 {
-    // SAFETY: a value without a size has no bytes that could be wrong, and `native` was given one.
+    // SAFETY: a zero-sized type has no bytes that could be invalid, and `native` was given a value
+    // of it.
     let function = unsafe { ptr::NonNull::<F>::dangling().read() };
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe { enter(state, function) }
 }

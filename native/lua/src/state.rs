@@ -1,4 +1,4 @@
-//! A Lua state: made, closed, and given texts to compile.
+//! Creates and closes a Lua state, and compiles source text in it.
 
 use std::ffi::{CString, c_int};
 
@@ -12,16 +12,16 @@ use crate::stack::{Stack, native};
 use crate::watch::STEP;
 use crate::{MAX_SOURCE, natives};
 
-/// Places in Lua's registry. Functions that are kept come behind them.
-/// The tables that scripts may read but not change, by the empty ones that they have in their place.
+/// The first of the fixed slots in Lua's registry, which precede the references to stored
+/// functions. It maps each empty read-only proxy to the shared table behind it.
 pub(crate) const SHOWN: c_int = 1;
 /// The function `next`.
 pub(crate) const NEXT: c_int = 2;
-/// What is called with an error that ends a script.
+/// The message handler for uncaught errors.
 pub(crate) const ANNOTATE: c_int = 3;
 /// The globals of scripts.
 pub(crate) const GLOBALS: c_int = 4;
-/// What loads a library of functions, and what ends that.
+/// The function that loads a library. `LOADED` is the one that cleans up afterwards.
 pub(crate) const LOAD: c_int = 5;
 pub(crate) const LOADED: c_int = 6;
 /// The environment of libraries.
@@ -33,16 +33,17 @@ pub(crate) struct State {
     runtime: *mut Runtime,
 }
 
-// SAFETY: nothing in a state, nor in its runtime, belongs to a thread; who has the `State` is the only one to use them, and
-// others get no more than the `Watch`, which may be shared.
+// SAFETY: neither the state nor its runtime is tied to a thread. Only the owner of the `State` uses
+// them. Other threads get only the `Watch`, which can be shared.
 unsafe impl Send for State {}
 
 impl State {
-    /// A new one with Lua's own libraries, as far as scripts have them, and our functions in their places.
+    /// Creates a state with the standard libraries that scripts may use, and installs the
+    /// replacement functions.
     pub(crate) fn new() -> State {
         let runtime = Box::into_raw(Box::new(Runtime::new()));
-        // SAFETY: `allocate` gets the runtime that it asks for, which is freed after the state. Nothing limits the memory
-        // yet, so no function raises an error.
+        // SAFETY: `allocate` gets the runtime that it requires, which is freed after the state.
+        // There is no memory limit yet, so no function raises an error.
         let state = unsafe {
             let raw = ffi::lua_newstate(allocate, runtime.cast());
             let state = State { raw, runtime };
@@ -69,50 +70,52 @@ impl State {
         state
     }
 
-    /// What is on it.
+    /// The state's stack.
     pub(crate) fn stack(&self) -> Stack<'_> {
-        // SAFETY: the state is open as long as `self` is there, and `State` is not `Sync`: nobody else uses it.
+        // SAFETY: the state is open while `self` lives, and `State` is not `Sync`, so no other
+        // thread uses it.
         unsafe { Stack::new(self.raw) }
     }
 
     pub(crate) fn runtime(&self) -> &Runtime {
-        // SAFETY: it is freed with `self`.
+        // SAFETY: the runtime lives until `self` is dropped.
         unsafe { &*self.runtime }
     }
 
-    /// Calls the function below so many arguments, with the limit of memory that was set, and leaves one result or the error
-    /// in their place. False if it has failed.
+    /// Calls the function below the top `arguments` values under the configured memory limit, and
+    /// replaces them all with one result or the error. Returns false on error.
     pub(crate) fn call(&self, arguments: c_int) -> bool {
         let stack = self.stack();
         let function = stack.len() - arguments;
         stack.get_element(ffi::LUA_REGISTRYINDEX, ANNOTATE);
         stack.insert(function);
         stack.runtime.memory.enforce();
-        // SAFETY: function and arguments are on the stack, and errors end here.
+        // SAFETY: the function and its arguments are on the stack, and this call catches errors.
         let status = unsafe { ffi::lua_pcall(self.raw, arguments, 1, function) };
         stack.runtime.memory.suspend();
-        // The function that was called with the error leaves its place to it.
+        // Overwrite the message handler with the result or error.
         stack.replace(function);
         status == ffi::LUA_OK
     }
 
-    /// Takes a value from the top and keeps it; it is pushed again by the number that is returned.
+    /// Pops a value into the registry and returns its reference.
     pub(crate) fn keep(&self) -> c_int {
-        // SAFETY: there is a value, and nothing limits the memory outside of scripts.
+        // SAFETY: there is a value on the stack, and no memory limit applies outside of scripts.
         unsafe { ffi::luaL_ref(self.raw, ffi::LUA_REGISTRYINDEX) }
     }
 
-    /// Gives the function on top the globals of libraries.
+    /// Sets the environment of the function on top to that of libraries.
     pub(crate) fn make_library(&self) {
         self.stack().get_element(ffi::LUA_REGISTRYINDEX, LIBRARIES);
-        // SAFETY: there are a function and a table.
+        // SAFETY: a function and a table are on top of the stack.
         unsafe { ffi::lua_setfenv(self.raw, -2) };
     }
 }
 
 impl Drop for State {
     fn drop(&mut self) {
-        // SAFETY: nobody else has the state, nor what `new` has made for it; it is closed first.
+        // SAFETY: `self` is the only owner of the state and its runtime, and the state is closed
+        // first.
         unsafe {
             (*self.runtime).memory.allow(None);
             ffi::lua_close(self.raw);
@@ -121,14 +124,15 @@ impl Drop for State {
     }
 }
 
-/// An error that nobody has caught, of which there are none, would end the process.
+/// Handles an error outside of a protected call, which must never happen. Lua would otherwise exit
+/// the process.
 unsafe extern "C-unwind" fn panic(_: *mut ffi::lua_State) -> c_int {
     panic!("an error of Lua outside of any script")
 }
 
-/// Pushes the function that a text makes, or what is wrong with it; false then.
+/// Compiles `text` and pushes the function. On failure, pushes the error and returns false.
 pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8]) -> bool {
-    /// With this byte compiled code begins, which the interpreter would trust.
+    /// The first byte of bytecode, which the interpreter would run without verification.
     const COMPILED: u8 = 0x1b;
     if text.first() == Some(&COMPILED) {
         stack.push_text("attempt to load a compiled chunk");
@@ -140,9 +144,11 @@ pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8]) -> bool {
     }
     let end = name.iter().position(|&byte| byte == 0).unwrap_or(name.len());
     let name = CString::new(&name[..end]).unwrap_or_default();
-    // The compiler of Lua 5.1 uses the name after its collector may have freed it, unless it is needed elsewhere.
+    // Anchor the name on the stack. Otherwise the collector may free it while Lua 5.1's compiler
+    // still uses it.
     stack.push_text(name.as_bytes());
-    // SAFETY: the text is as long as it is, and the name ends with a zero; errors are returned.
+    // SAFETY: `len` is the length of the text, the name is NUL-terminated, and errors are returned,
+    // not raised.
     let status = unsafe {
         let (text, len) = (text.as_ptr().cast(), text.len());
         ffi::luaL_loadbuffer(stack.state(), text, len, name.as_ptr())

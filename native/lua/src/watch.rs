@@ -1,41 +1,43 @@
-//! What ends a script that runs too long.
+//! Stops scripts that run too long.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// What Lua says when the memory limit is reached.
+/// Lua's error message for reaching the memory limit.
 pub(crate) const NO_MEMORY: &[u8] = b"not enough memory";
 
-/// Instructions of Lua after which the clock is looked at.
+/// Lua instructions between two checks of the clock.
 pub const STEP: u32 = 1_000;
 
-/// Why a script was ended from outside. Nothing can be caught there.
+/// Why a script was stopped from outside. The script cannot catch this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// A short run has used up what it was allowed.
+    /// A short run has used up its allowance.
     Long,
-    /// Somebody has asked for it.
+    /// A kill was requested.
     Killed,
-    /// The host has said so.
+    /// The host asked to stop.
     Host,
 }
 
-/// How long a script may run.
+/// The resource limits of a script run.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowance {
-    /// Time, then it ends with [`Stop::Long`].
+    /// The time after which the run ends with [`Stop::Long`].
     pub time: Duration,
-    /// Memory of its values, in bytes.
+    /// Memory for the script's values, in bytes.
     pub memory: usize,
-    /// Bytes or elements that one function may work on without looking at the clock; of a long run, all.
+    /// Bytes or elements that one function may process without checking the clock. `None` means
+    /// unlimited, and marks a long run.
     pub work: Option<u64>,
 }
 
-/// Looks after the script that an interpreter runs; others may ask it to end.
+/// Tracks the limits of an interpreter's running script. Other threads can use it to kill the
+/// script.
 #[derive(Debug)]
 pub struct Watch {
     epoch: Instant,
-    /// When the script has to end, in nanoseconds after `epoch`.
+    /// The script's deadline, in nanoseconds after `epoch`.
     deadline: AtomicU64,
     work: AtomicU64,
     memory: AtomicUsize,
@@ -53,7 +55,7 @@ impl Watch {
         }
     }
 
-    /// A script begins.
+    /// Resets the limits for a new script.
     pub(crate) fn begin(&self, allowance: &Allowance) {
         let end = self.epoch.elapsed().saturating_add(allowance.time);
         self.deadline.store(u64::try_from(end.as_nanos()).unwrap_or(u64::MAX), Relaxed);
@@ -62,12 +64,12 @@ impl Watch {
         self.killed.store(false, Relaxed);
     }
 
-    /// Has the script that runs end soon.
+    /// Makes the running script stop at its next check.
     pub fn kill(&self) {
         self.killed.store(true, Relaxed);
     }
 
-    /// Whether the script has to end.
+    /// Why the script must stop, if it must.
     pub(crate) fn check(&self) -> Option<Stop> {
         if self.killed.load(Relaxed) {
             return Some(Stop::Killed);
@@ -76,29 +78,30 @@ impl Watch {
         (now > self.deadline.load(Relaxed)).then_some(Stop::Long)
     }
 
-    /// Whether a script that needs more is to be run again with more.
+    /// Whether this is a short run, which is retried with higher limits if it exceeds its own.
     pub(crate) fn is_short(&self) -> bool {
         self.work.load(Relaxed) != u64::MAX
     }
 
-    /// Whether a text that is being made for the script takes more memory than it has.
+    /// Whether an output of `len` bytes exceeds the script's memory allowance.
     pub(crate) fn is_too_long(&self, len: usize) -> bool {
         len > self.memory.load(Relaxed)
     }
 
-    /// The time since the interpreter was made.
+    /// The time since the interpreter was created.
     pub(crate) fn elapsed(&self) -> Duration {
         self.epoch.elapsed()
     }
 
-    /// Why the script has to end before so many calls within calls of ours: a normal scheduler has half the stack of a dirty one.
+    /// Stops a short run before native code recurses to `depth`, because a normal scheduler has
+    /// half the stack of a dirty one.
     pub(crate) fn check_depth(&self, depth: usize) -> Option<Stop> {
-        /// What any stack has room for.
+        /// A depth that fits on any stack.
         const SHALLOW: usize = 100;
         if depth > SHALLOW { self.check_work(f64::INFINITY) } else { None }
     }
 
-    /// The same before so much work that cannot be interrupted.
+    /// Stops a short run if `amount` of uninterruptible work exceeds its allowance.
     pub(crate) fn check_work(&self, amount: f64) -> Option<Stop> {
         let allowed = self.work.load(Relaxed);
         (allowed != u64::MAX && amount > allowed as f64).then_some(Stop::Long)

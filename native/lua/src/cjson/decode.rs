@@ -1,4 +1,4 @@
-//! Lua values of JSON.
+//! Decodes JSON into Lua values.
 
 use super::{MAX_DEPTH, Settings, expect_one, settings};
 use crate::growth::Growth;
@@ -23,7 +23,7 @@ pub(super) fn decode(stack: Stack<'_>) -> Outcome {
     }
 }
 
-/// Reads a text and pushes what it says.
+/// Parses JSON text and pushes the resulting Lua value.
 struct Decoder<'s> {
     stack: Stack<'s>,
     text: &'s [u8],
@@ -34,20 +34,20 @@ struct Decoder<'s> {
 
 struct Token {
     kind: Kind,
-    /// Where it begins.
+    /// Byte offset of the token's start.
     at: usize,
 }
 
 enum Kind {
     /// One of `{}[]:,`.
     Sign(u8),
-    /// The text is on top of the stack.
+    /// A string, whose value is on top of the stack.
     Text,
     Number(f64),
     Boolean(bool),
     Null,
     End,
-    /// What is wrong.
+    /// A lexical error, with its message.
     Error(&'static str),
 }
 
@@ -155,7 +155,7 @@ impl Decoder<'_> {
         self.at += self.text[self.at..].iter().take_while(|byte| space(byte)).count();
         let at = self.at;
         let kind = self.kind();
-        // An error is where the reading has stopped.
+        // An error is reported at the offset where the lexer stopped.
         let at = if matches!(kind, Kind::Error(_)) { self.at } else { at };
         Token { kind, at }
     }
@@ -250,7 +250,7 @@ impl Decoder<'_> {
     }
 }
 
-/// The letter that `\uXXXX` stands for, or two of them that are a pair, and how many bytes they take.
+/// Decodes a `\uXXXX` escape or a surrogate pair. Returns the character and the bytes consumed.
 fn unicode(text: &[u8]) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
@@ -269,8 +269,8 @@ fn unicode(text: &[u8]) -> Option<(char, usize)> {
     Some((char::from_u32(letter)?, 12))
 }
 
-/// Whether a number is spelled as C reads it, but JSON does not: with a plus, a zero in front, in hexadecimal, or as a
-/// word.
+/// Whether a number uses syntax that C accepts but JSON does not: a plus sign, a leading zero,
+/// hexadecimal, `inf` or `nan`.
 fn is_no_json(text: &[u8]) -> bool {
     if text.first() == Some(&b'+') {
         return true;

@@ -1,4 +1,4 @@
-//! JSON of Lua values.
+//! Encodes Lua values as JSON.
 
 use std::ffi::c_int;
 
@@ -32,7 +32,7 @@ impl Encoder<'_> {
         self.stack.fail(format!("Cannot serialise {}: {why}", kind.name()))
     }
 
-    /// Writes the value on top of the stack, which stays.
+    /// Writes the value on top of the stack without popping it.
     fn value(&mut self, depth: i64) -> Result<(), Thrown> {
         self.growth.check(self.text.len())?;
         match self.stack.kind(-1) {
@@ -94,8 +94,9 @@ impl Encoder<'_> {
         }
     }
 
-    /// The length of a table that is an array: all its keys are whole numbers from 1. Otherwise it is not positive. Keys
-    /// that are no `int` of C make the length the smallest of those, as in Redis: such a table is an object.
+    /// The table's length if it is an array, that is, if all keys are integers from 1. Otherwise
+    /// the result is not positive. As in Redis, a key that overflows a C `int` sets the length to
+    /// `INT_MIN`, so that the table is encoded as an object.
     fn array_length(&self) -> Result<c_int, Thrown> {
         let (mut longest, mut elements) = (0, 0i64);
         self.stack.push_nil();
@@ -146,7 +147,7 @@ impl Encoder<'_> {
             if self.text.len() > start {
                 self.text.push(b',');
             }
-            // The key has to stay what it is.
+            // Work on a copy, because `next` needs the key unchanged.
             self.stack.push_copy(-2);
             match self.stack.kind(-1) {
                 Kind::Text => self.string()?,
@@ -171,7 +172,7 @@ impl Encoder<'_> {
     }
 }
 
-/// What stands for each byte between quotes, if it does not stand for itself.
+/// Whether each byte must be escaped in a JSON string.
 const ESCAPED: [bool; 256] = {
     let (mut escaped, mut byte) = ([false; 256], 0);
     while byte < 128 {
@@ -181,7 +182,7 @@ const ESCAPED: [bool; 256] = {
     escaped
 };
 
-/// Appends text as it stands between quotes.
+/// Appends `text`, escaped for use in a JSON string.
 fn escape(out: &mut Vec<u8>, mut text: &[u8]) {
     while let Some(plain) = text.iter().position(|&byte| ESCAPED[usize::from(byte)]) {
         out.extend_from_slice(&text[..plain]);

@@ -1,4 +1,4 @@
-//! The library `cjson`: JSON for scripts, behaving as the lua-cjson that Redis contains.
+//! The `cjson` library: JSON for scripts, compatible with the lua-cjson in Redis.
 
 mod decode;
 mod encode;
@@ -10,17 +10,19 @@ use mlua_sys as ffi;
 use crate::raised::Thrown;
 use crate::stack::{Kind, Outcome, Stack, native};
 
-/// Deepest nesting, whatever a script sets: the C stack has to hold it.
+/// Maximum nesting depth, whatever a script sets. It must fit on the C stack.
 const MAX_DEPTH: i64 = 1_000;
 
-/// What scripts can set. It lasts until the script ends, since others use the same interpreter after it.
+/// Options that scripts can set. They are reset for each script, because scripts share the
+/// interpreter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Settings {
-    /// Arrays with many gaps become objects; otherwise they are an error.
+    /// Whether sparse arrays are encoded as objects. Otherwise they are an error.
     sparse_convert: bool,
-    /// An array has many gaps if its length is more than so many times its elements; 0: none has.
+    /// An array is sparse if its length exceeds this multiple of its element count. 0 disables the
+    /// check.
     sparse_ratio: i64,
-    /// An array that is no longer than this has never many gaps.
+    /// Arrays up to this length never count as sparse.
     sparse_safe: i64,
     encode_depth: i64,
     decode_depth: i64,
@@ -28,11 +30,11 @@ pub(crate) struct Settings {
     precision: i64,
     encode_invalid: Invalid,
     decode_invalid: bool,
-    /// Only kept, for who asks.
+    /// Has no effect, but scripts can read it back.
     keep_buffer: bool,
 }
 
-/// What is done with numbers that JSON does not have.
+/// How NaN and infinities, which JSON lacks, are encoded.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Invalid {
     Refused,
@@ -56,21 +58,23 @@ impl Default for Settings {
     }
 }
 
-/// Where the functions of a copy of the library find its settings.
+/// The upvalue that holds the settings of one instance of the library.
 const SETTINGS: c_int = ffi::lua_upvalueindex(1);
 
-/// The settings of the copy whose function runs.
+/// The settings of the library instance that the running function belongs to.
 fn settings(stack: Stack<'_>) -> &mut Settings {
-    // SAFETY: `push_library` has put them there, each function has the value, and none of them calls another one.
+    // SAFETY: `push_library` stored the settings there, every function of the library has this
+    // upvalue, and none of them calls another.
     unsafe { &mut *stack.to_memory(SETTINGS).cast::<Settings>() }
 }
 
-/// Pushes the library, and returns where its settings are: as long as one of its functions is there.
+/// Pushes the library and returns a pointer to its settings, which is valid while any of its
+/// functions is alive.
 pub(crate) fn push_library(stack: Stack<'_>) -> *mut Settings {
     stack.push_table(0, 16);
     let library = stack.len();
     let memory = stack.push_memory(size_of::<Settings>()).cast::<Settings>();
-    // SAFETY: there is room, and memory of Lua's is aligned for numbers.
+    // SAFETY: the userdata is large enough, and Lua aligns it for numbers.
     unsafe { memory.write(Settings::default()) };
     let functions = [
         ("encode", native(encode::encode)),
@@ -105,7 +109,7 @@ fn new(stack: Stack<'_>) -> Outcome {
 }
 
 /// # Errors
-/// There is not one argument.
+/// The number of arguments is not 1.
 fn expect_one(stack: Stack<'_>) -> Result<(), Thrown> {
     if stack.len() == 1 { Ok(()) } else { Err(stack.bad(1, "expected 1 argument")) }
 }
@@ -118,7 +122,7 @@ fn at_most(stack: Stack<'_>, most: c_int) -> Result<(), Thrown> {
     if stack.len() <= most { Ok(()) } else { Err(stack.bad(most + 1, "found too many arguments")) }
 }
 
-/// Changes a setting if an argument says so, and pushes what it is.
+/// Updates an integer setting if the argument is given, and pushes the setting's value.
 fn integer(
     stack: Stack<'_>,
     at: c_int,
@@ -184,7 +188,7 @@ fn invalid_numbers(stack: Stack<'_>) -> Outcome {
     Ok(1)
 }
 
-/// The position of a word among those that are allowed.
+/// The index in `options` of the string argument at `at`.
 fn option(stack: Stack<'_>, at: c_int, options: &[&str]) -> Result<usize, Thrown> {
     let word = stack.text(at)?;
     let found = options.iter().position(|option| option.as_bytes() == word);

@@ -6,32 +6,32 @@ use smallvec::SmallVec;
 
 use crate::watch::{Stop, Watch};
 
-/// Most captures of a pattern.
+/// Maximum number of captures in a pattern.
 const MAX_CAPTURES: usize = 32;
-/// Most items of a pattern that have to be held open at a time.
+/// Maximum recursion depth of the matcher.
 const MAX_DEPTH: usize = 200;
-/// Steps after which the clock is looked at.
+/// Matcher steps between two checks of the clock.
 const STEPS: u32 = 4_096;
 
-/// Why there is no answer.
+/// Why matching failed without a result.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Error {
-    /// What is wrong with the pattern.
+    /// The pattern is invalid.
     Pattern(&'static str),
-    /// It takes too long.
+    /// The script must stop.
     Stop(Stop),
 }
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// What a pair of brackets has matched.
+/// A capture: the match of a pair of parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capture {
-    /// It begins here and has not ended.
+    /// Starts at this offset and is not closed yet.
     Open(usize),
-    /// The text from here to there.
+    /// The start and end offsets of the captured text.
     Text(usize, usize),
-    /// A position, of `()`.
+    /// A position capture, `()`.
     Position(usize),
 }
 
@@ -55,7 +55,7 @@ impl<'m> Matcher<'m> {
         &self.captures
     }
 
-    /// The first match that begins at `from` or later; only there if `anchored`.
+    /// The first match that starts at or after `from`, or exactly at `from` if `anchored`.
     pub(super) fn find(&mut self, from: usize, anchored: bool) -> Result<Option<Range<usize>>> {
         let first = self.first_byte().filter(|_| !anchored);
         let mut start = from;
@@ -78,7 +78,7 @@ impl<'m> Matcher<'m> {
         Ok(None)
     }
 
-    /// The byte with which every match begins, if that is easily seen.
+    /// The literal byte that every match starts with, if the pattern obviously has one.
     fn first_byte(&self) -> Option<u8> {
         let (&first, rest) = self.pattern.split_first()?;
         let is_itself = !b"^$*+?.([%-)".contains(&first);
@@ -95,7 +95,8 @@ impl<'m> Matcher<'m> {
         Ok(())
     }
 
-    /// Where the match of the pattern from `p` on ends that begins at `s`.
+    /// Matches the pattern from offset `p` against the text from offset `s`. Returns the end of the
+    /// match.
     fn matches(&mut self, s: usize, p: usize) -> Result<Option<usize>> {
         if self.depth == MAX_DEPTH {
             return Err(Error::Pattern("pattern too complex"));
@@ -176,7 +177,7 @@ impl<'m> Matcher<'m> {
         Ok(end)
     }
 
-    /// `%bxy`: text that begins with x, ends with y and has as many of both.
+    /// `%bxy`: text that starts with x and ends with the balancing y.
     fn balanced(&mut self, s: usize, p: usize) -> Result<Option<usize>> {
         let [open, close, ..] = self.pattern[p..] else {
             return Err(Error::Pattern("unbalanced pattern"));
@@ -199,7 +200,8 @@ impl<'m> Matcher<'m> {
         Ok(None)
     }
 
-    /// `%f[set]`: the place where a byte is in the set and the one before it is not. What comes behind the set.
+    /// `%f[set]`: matches where a byte is in the set and the previous one is not. Returns the
+    /// pattern offset after the set.
     fn frontier(&mut self, s: usize, p: usize) -> Result<Option<usize>> {
         if self.pattern.get(p) != Some(&b'[') {
             return Err(Error::Pattern("missing '[' after '%f' in pattern"));
@@ -211,7 +213,7 @@ impl<'m> Matcher<'m> {
         Ok((!is_in_set(before, set) && is_in_set(here, set)).then_some(end))
     }
 
-    /// `%1`: what a capture has matched, once more.
+    /// `%1`: a back-reference to a capture.
     fn repeats(&self, s: usize, digit: u8) -> Result<Option<usize>> {
         let capture = usize::from(digit).checked_sub(usize::from(b'1'));
         let Some(Capture::Text(start, end)) = capture.and_then(|at| self.captures.get(at)) else {
@@ -221,7 +223,7 @@ impl<'m> Matcher<'m> {
         Ok(self.text[s..].starts_with(again).then_some(s + again.len()))
     }
 
-    /// Where the class of single bytes ends that begins at `p`.
+    /// The end offset of the character class that starts at `p`.
     fn end_of_class(&self, p: usize) -> Result<usize> {
         const UNFINISHED: Error = Error::Pattern("malformed pattern (missing ']')");
         match self.pattern[p..] {
@@ -229,7 +231,7 @@ impl<'m> Matcher<'m> {
             [b'%', ..] => Ok(p + 2),
             [b'[', ..] => {
                 let mut at = p + 1 + usize::from(self.pattern.get(p + 1) == Some(&b'^'));
-                // A bracket that comes first is one of the set.
+                // A `]` in first position is a member of the set.
                 loop {
                     at += match self.pattern.get(at) {
                         None => return Err(UNFINISHED),
@@ -246,7 +248,7 @@ impl<'m> Matcher<'m> {
         }
     }
 
-    /// Whether there is a byte at `s`, of the class that the pattern has in this range.
+    /// Whether the byte at `s` exists and matches the class in this range of the pattern.
     fn is_one(&self, s: usize, class: Range<usize>) -> bool {
         let Some(&byte) = self.text.get(s) else { return false };
         match self.pattern[class.clone()] {
@@ -258,7 +260,7 @@ impl<'m> Matcher<'m> {
         }
     }
 
-    /// As many as there are, then fewer, until the rest matches too.
+    /// Greedy repetition: takes as many bytes as possible, then backtracks until the rest matches.
     fn most(&mut self, s: usize, class: Range<usize>, least: usize) -> Result<Option<usize>> {
         let mut count = 0;
         while self.is_one(s + count, class.clone()) {
@@ -277,7 +279,7 @@ impl<'m> Matcher<'m> {
         Ok(None)
     }
 
-    /// None, then more, until the rest matches too.
+    /// Lazy repetition: takes as few bytes as possible for the rest to match.
     fn least(&mut self, mut s: usize, class: Range<usize>) -> Result<Option<usize>> {
         loop {
             if let Some(end) = self.matches(s, class.end + 1)? {
@@ -291,7 +293,7 @@ impl<'m> Matcher<'m> {
     }
 }
 
-/// Whether a byte is of the class that `%` and this letter name; of the other bytes if it is a capital.
+/// Whether a byte is in the class named by `%` and this letter. A capital letter negates the class.
 fn is_in_class(byte: u8, class: u8) -> bool {
     let is = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

@@ -1,5 +1,5 @@
-//! `string.find`, `match`, `gmatch` and `gsub`: in Rust, since Lua's own can neither be interrupted nor do they bound
-//! their use of the C stack.
+//! `string.find`, `match`, `gmatch` and `gsub` in Rust, because Lua's own cannot be interrupted and
+//! do not bound their use of the C stack.
 
 mod matcher;
 mod output;
@@ -38,13 +38,14 @@ impl Error {
     }
 }
 
-/// The argument that is the pattern. Lua takes a zero for its end.
+/// The pattern argument, up to the first zero byte, as in Lua.
 fn pattern(stack: Stack<'_>) -> Result<&[u8], Thrown> {
     let pattern = stack.text(2)?;
     Ok(memchr::memchr(0, pattern).map_or(pattern, |end| &pattern[..end]))
 }
 
-/// The place, from 0, that the third argument names: from 1, or from the end if it is negative.
+/// Converts the third argument, which counts from 1 or if negative from the end, into a 0-based
+/// offset.
 fn start(stack: Stack<'_>, len: usize) -> Result<usize, Thrown> {
     let place = stack.integer_or(3, 1)?;
     let from_start = if place < 0 { place.saturating_add(len as i64) } else { place - 1 };
@@ -94,7 +95,7 @@ fn nothing(stack: Stack<'_>) -> c_int {
     1
 }
 
-/// Pushes the places of the first and the last byte as scripts count them.
+/// Pushes the 1-based positions of the first and the last byte.
 fn push_range(stack: Stack<'_>, start: usize, end: usize) -> c_int {
     stack.push_number((start + 1) as f64);
     stack.push_number(end as f64);
@@ -110,7 +111,7 @@ fn push_capture(stack: Stack<'_>, text: &[u8], capture: Capture) -> Result<(), T
     Ok(())
 }
 
-/// Pushes what a match has captured; all of it if the pattern has no captures.
+/// Pushes the captures, or the whole match if the pattern has none.
 fn push_captures(stack: Stack<'_>, text: &[u8], whole: Capture, matcher: &Matcher<'_>) -> Outcome {
     let captures = matcher.captures();
     if captures.is_empty() {
@@ -154,29 +155,30 @@ fn next_match(stack: Stack<'_>) -> Outcome {
     push_captures(stack, text, Capture::Text(range.start, range.end), &matcher)
 }
 
-/// Where `gsub` is.
+/// The state of a `gsub` call.
 #[derive(Clone, Copy)]
 struct Progress {
-    /// So many bytes are dealt with.
+    /// Input bytes consumed.
     at: usize,
     matches: i64,
-    /// Most matches.
+    /// Maximum number of replacements.
     most: i64,
     output: Output,
 }
 
-/// Matches of `gsub` after which the clock is looked at: a table, or a function of C, runs no instruction of Lua.
+/// `gsub` checks the clock after this many matches, because a table or a C function as replacement
+/// executes no Lua instructions.
 const MATCHES: i64 = 256;
 
-/// Where `gsub` finds what comes in place of the matches.
+/// The stack position of the replacement argument of `gsub`.
 const BY: c_int = 3;
 
 /// `gsub`.
 unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua calls this with the state that runs, and nothing here has a destructor.
+    // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         let Some((mut progress, by_function)) = enter(state, begin) else { return 2 };
-        // Each round ends with a match whose replacement a function or a table of the script decides.
+        // Each step ends at a match whose replacement comes from the script's function or table.
         let mut found = enter(state, |stack| step(stack, &mut progress));
         while let Some((start, end, arguments)) = found {
             if by_function {
@@ -199,8 +201,8 @@ unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// Looks at the arguments of `gsub`; does all if what comes in place of the matches is a text. If it is not, whether it is a
-/// function.
+/// Checks the arguments of `gsub`. With a string as replacement, does the whole substitution and
+/// returns `None`. Otherwise returns the initial state and whether the replacement is a function.
 fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
     let (text, by) = (stack.text(1)?, stack.kind(BY));
     let pattern = pattern(stack)?;
@@ -220,8 +222,9 @@ fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
     Ok(Some((Progress { at: 0, matches: 0, most, output }, by == Kind::Function)))
 }
 
-/// Finds the next match and pushes what decides its replacement: a function and what the match has captured, of which it
-/// says how many there are; or only the first of these.
+/// Finds the next match and pushes the operands for its replacement: the function and the captures,
+/// or for a table only the first capture. Returns the match's range and the number of captures
+/// pushed.
 fn step(
     stack: Stack<'_>,
     progress: &mut Progress,
@@ -252,7 +255,7 @@ fn step(
     Ok(Some((range.start, range.end, arguments)))
 }
 
-/// Takes what the script wants in place of a match from the top, and puts it there.
+/// Pops the replacement for a match and appends it to the output.
 fn put(
     stack: Stack<'_>,
     progress: &mut Progress,
@@ -276,7 +279,7 @@ fn put(
     Ok(())
 }
 
-/// `gsub` with a text in place of the matches.
+/// `gsub` with a string as replacement.
 fn by_template(stack: Stack<'_>, most: i64) -> Result<(), Thrown> {
     let (text, (pattern, anchored)) = (stack.text(1)?, anchor(pattern(stack)?));
     let mut matcher = Matcher::new(text, pattern, &stack.runtime.watch);
@@ -305,10 +308,10 @@ fn by_template(stack: Stack<'_>, most: i64) -> Result<(), Thrown> {
     Ok(())
 }
 
-/// What comes in place of matches.
+/// The replacement string of `gsub`.
 struct Template<'t> {
     stack: Stack<'t>,
-    /// What the matches are parts of.
+    /// The text being searched.
     text: &'t [u8],
     template: &'t [u8],
     growth: Growth<'t>,

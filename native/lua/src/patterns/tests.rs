@@ -1,4 +1,4 @@
-//! The matcher alone; how scripts see it is compared with redis-server.
+//! Tests of the matcher alone. The behavior in scripts is compared with redis-server elsewhere.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What scripts get from the libraries, and what their errors say: the right values are those of redis-server 7.0.
+//! Results and error messages of the script libraries. The expected values are those of
+//! redis-server 7.0.
 
 use crate::common::run;
 use ferric_lua::Interpreter;
@@ -10,7 +11,7 @@ fn check(cases: &[(&str, &str)]) {
     }
 }
 
-/// The value that a script returns, as an error that shows it whole.
+/// Checks that each Lua expression evaluates to the expected string.
 fn check_texts(cases: &[(&str, &str)]) {
     let interpreter = Interpreter::new("7.0.0");
     for (value, expected) in cases {

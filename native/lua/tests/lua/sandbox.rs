@@ -1,4 +1,4 @@
-//! What scripts cannot do: reach outside, change what others use, take more than they are allowed.
+//! Scripts cannot escape the sandbox, modify shared state, or exceed their limits.
 
 use std::time::Duration;
 
@@ -90,7 +90,7 @@ fn memory_is_bounded() {
     }
 }
 
-/// Lua takes the lower half of a number for a position, and texts.
+/// Lua truncates a position to 32 bits, and also accepts numeric strings.
 #[test]
 fn nothing_is_moved_that_is_not_there() {
     let interpreter = Interpreter::new("7.0.0");
@@ -120,7 +120,7 @@ fn a_function_may_have_many_results() {
     assert_eq!(run(&interpreter, script), ":21\r\n");
 }
 
-/// Some tables that contain each other stand for more values than there are atoms.
+/// A few nested tables can expand to an enormous number of values.
 #[test]
 fn what_is_made_of_a_scripts_values_is_bounded() {
     let interpreter = Interpreter::new("7.0.0");
@@ -148,7 +148,7 @@ fn what_is_made_of_a_scripts_values_is_bounded() {
     }
 }
 
-/// A short run that has no memory left is a long one, also if that happens in a coroutine.
+/// A short run that is out of memory is retried as a long run, even if that happens in a coroutine.
 #[test]
 fn a_coroutine_without_memory_has_its_script_run_again() {
     let interpreter = Interpreter::new("7.0.0");
@@ -217,7 +217,7 @@ fn numbers_are_names_in_json_objects() {
     assert_eq!(reply, "$1\r\nb\r\n");
 }
 
-/// While a library is loaded it can do nothing but register functions, and nothing of that is left afterwards.
+/// During loading, a library can only register functions. Afterwards registering is unavailable.
 #[test]
 fn a_library_that_is_loaded_only_registers() {
     let interpreter = Interpreter::new("7.0.0");
@@ -246,7 +246,7 @@ fn a_library_that_is_loaded_only_registers() {
     assert_eq!(String::from_utf8_lossy(&failure.text), text);
 }
 
-/// Wherever the time of a library ends, functions have their globals again behind it.
+/// Functions get their globals back, at whichever point loading times out.
 #[test]
 fn a_library_that_takes_too_long_leaves_no_trace() {
     let interpreter = Interpreter::new("7.0.0");

@@ -26,7 +26,7 @@ impl Host for Nobody {
 pub const LONG: Allowance =
     Allowance { time: Duration::from_secs(20), memory: 32 << 20, work: None };
 
-/// Runs a script: how it has ended, and what it has replied.
+/// Runs a script. Returns how it ended, and its reply.
 pub fn run_for(interpreter: &Interpreter, script: &str, allowance: Allowance) -> (End, String) {
     let chunk = interpreter.compile(script.as_bytes(), "@user_script").expect("it compiles");
     let run = Run { keys: &[], arguments: &[], seed: 7, allowance };
@@ -35,7 +35,7 @@ pub fn run_for(interpreter: &Interpreter, script: &str, allowance: Allowance) ->
     (end, String::from_utf8_lossy(reply.as_slice()).into_owned())
 }
 
-/// What comes of a script: its reply, or its error with the place behind it.
+/// Runs a script. Returns its reply, or its error followed by the location.
 pub fn run(interpreter: &Interpreter, script: &str) -> String {
     match run_for(interpreter, script, LONG) {
         (End::Done, reply) => reply,
