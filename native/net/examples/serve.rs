@@ -1,5 +1,5 @@
-//! The server by itself, without the virtual machine around it, for profilers and counters:
-//! `cargo run --release -p ferric-net --example serve -- DIRECTORY PORT [async] [posix]`.
+//! Runs the server without the Erlang VM, for profilers and performance counters: `cargo run
+//! --release -p ferric-net --example serve -- DIRECTORY PORT [async] [posix]`.
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let network = Network::start(server, Arc::new(Process), Serving::default())?;
     let listener = TcpListener::bind(("127.0.0.1", port))?;
     listener.set_nonblocking(true)?;
-    // Its connections have it from the listener, as in the release.
+    // Accepted connections inherit this option from the listener, as in the release.
     SockRef::from(&listener).set_tcp_nodelay(true)?;
     network.listen(OwnedFd::from(listener))?;
     loop {

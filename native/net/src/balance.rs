@@ -1,27 +1,30 @@
-//! Which thread serves which clients.
+//! Assigns clients to event loop threads.
 //!
-//! As few threads as can do the work: one that has many clients finds several of them ready at a time, syncs the log once for all,
-//! and waits for no lock. Threads are known by their numbers; `None` among their loads is one that has ended.
+//! The policy uses as few threads as can do the work: a thread with many clients finds several
+//! ready at a time, syncs the log once for all of them, and waits for no lock. Threads are
+//! identified by index. A load of `None` marks a thread that has ended.
 
 use crate::load::{BUSY, Load};
 
-/// A thread that uses so much of a processor, in percent, gets no new clients if another one that serves uses less.
+/// CPU use, in percent, from which a thread gets no new clients if another active thread uses less.
 const MUCH: u8 = 70;
-/// A thread that uses less may take clients of another one; and two that use less together become one.
+/// CPU use, in percent, below which a thread may take clients from another. Two threads whose
+/// combined use is below it are consolidated into one.
 pub(crate) const FREE: u8 = 50;
 
-/// Clients that are to go to the thread with this number.
+/// How many clients to move, and the index of the target thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Move {
     Half(usize),
     All(usize),
 }
 
-/// What thread `own` is to do with its clients.
+/// Decides whether thread `own` should move clients to another thread.
 pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
     let load = loads[own]?;
     let does_as_well = |other: &Load| {
-        // Threads that need the same lock most of the time only take turns, and its data go to and fro between their caches.
+        // Threads that mostly need the same lock only take turns, and the data bounces between
+        // their caches.
         let same_shard = load.hot_shard.is_some() && other.hot_shard == load.hot_shard;
         same_shard || load.percent + other.percent < FREE
     };
@@ -35,7 +38,8 @@ pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
     (least.percent < FREE).then_some(Move::Half(other))
 }
 
-/// The thread that gets the next client. One that rests is not woken for it: only [`moving`] knows whether that pays.
+/// The thread that gets the next client. An idle thread is not woken for it, because only
+/// [`moving`] can tell whether that pays off.
 pub(crate) fn receiving(loads: &[Option<Load>]) -> Option<usize> {
     let first = running(loads).next()?.0;
     let serving = || running(loads).filter(|(number, load)| *number == first || load.percent > 0);

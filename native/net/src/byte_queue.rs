@@ -1,4 +1,4 @@
-//! A queue of bytes that never moves what it holds and gives memory back as it is consumed.
+//! A byte queue that never moves its contents, and frees memory as they are consumed.
 
 use std::collections::VecDeque;
 

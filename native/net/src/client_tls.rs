@@ -16,14 +16,14 @@ use socket2::{SockRef, Socket};
 
 use trust::Trust;
 
-/// What messages call the settings, so that they tell the user what to change.
+/// The names of the settings, for error messages that tell the user what to change.
 #[derive(Clone, Copy)]
 pub struct Names {
     /// The setting for the trusted authorities.
     pub authorities: &'static str,
-    /// That for the client's certificate.
+    /// The setting for the client's certificate.
     pub certificate: &'static str,
-    /// That for its key.
+    /// The setting for the client's private key.
     pub key: &'static str,
 }
 
@@ -36,7 +36,7 @@ struct Half {
     socket: Socket,
     names: Names,
     state: Arc<Mutex<ClientConnection>>,
-    /// Encrypted bytes on their way.
+    /// Encrypted bytes that wait to be decrypted or sent.
     records: Vec<u8>,
 }
 
@@ -87,10 +87,10 @@ impl Write for Half {
     }
 }
 
-/// [`secure`] for a migration.
+/// [`secure`] for the connection to a migration's source.
 ///
 /// # Errors
-/// As there.
+/// The same as for `secure`.
 pub fn secure_source(socket: &TcpStream, tls: &Tls) -> Result<Halves, String> {
     let names = Names {
         authorities: "tls-ca-cert-file or --source-cacert",
@@ -100,10 +100,10 @@ pub fn secure_source(socket: &TcpStream, tls: &Tls) -> Result<Halves, String> {
     secure(&SockRef::from(socket), tls, names).map_err(|error| error.to_string())
 }
 
-/// Completes the handshake. One half is for reading, the other for writing.
+/// Completes the handshake. Returns one half for reading and one for writing.
 ///
 /// # Errors
-/// What is wrong with the settings, or why the handshake has failed.
+/// The settings are invalid, or the handshake failed.
 pub fn secure(
     mut socket: &Socket,
     tls: &Tls,
@@ -127,7 +127,8 @@ pub fn secure(
         None => builder.with_no_client_auth(),
         Some(text) => {
             let key = private_key(tls.key.as_ref().unwrap_or(text), names.key)?;
-            // The shorter way refuses certificates of X.509 version 1, which `openssl x509 -req` makes and servers take.
+            // rustls's convenience method refuses X.509 version 1 certificates, which
+            // `openssl x509 -req` creates and servers accept.
             let own = CertifiedKey::new(certificates(text, names.certificate)?, key);
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
@@ -143,7 +144,7 @@ pub fn secure(
     Ok((Box::new(half(socket.try_clone()?)), Box::new(half(socket.try_clone()?))))
 }
 
-/// A failure, and what to do about it. rustls exposes some causes only as text.
+/// Adds a remedy to the error's text. rustls exposes some causes only as text.
 fn explain(error: &impl std::fmt::Display, names: Names) -> String {
     let (text, Names { authorities, certificate, .. }) = (error.to_string(), names);
     let known = [

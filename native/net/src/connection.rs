@@ -1,4 +1,4 @@
-//! One client's stream, session and buffers, and how far its last call has come.
+//! One client's stream, session, buffers and execution state.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -12,39 +12,40 @@ use crate::byte_queue::ByteQueue;
 use crate::inbox::{Address, News, Place};
 use crate::stream::Stream;
 
-/// Where a client's commands are. Its output is sent in any state.
+/// The execution state of a client. Its output is sent in any state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It takes commands.
+    /// Ready for commands.
     Open,
-    /// The session has more to do, when others have had their turn.
+    /// The session has more to do, after other clients have had their turn.
     Going,
-    /// Its replies wait until the log is durable.
+    /// The replies wait until the log is durable.
     Held,
-    /// A worker runs its command.
+    /// A worker is running the command.
     Away,
-    /// Its command waits for something.
+    /// The command waits to be woken.
     Waiting,
-    /// Its command waits until this time.
+    /// The command sleeps until this time.
     Asleep(Instant),
-    /// It has asked for the end of the server, and gets no reply but that.
+    /// The client has requested a shutdown. Its only reply is the end of the connection.
     Leaving,
-    /// The same for a key, until this time: such a client may hang up, and is told of messages.
+    /// The command is blocked on a key, until this time if given. In this state a hang-up ends the
+    /// connection, and messages are delivered.
     Blocked(Option<Instant>),
-    /// It executes nothing more, and is closed when its output has been sent.
+    /// No more commands are executed. The connection is closed once its output has been sent.
     Closing,
 }
 
 pub(crate) struct Connection {
     pub place: Place,
-    /// For those who have messages for the client.
+    /// Lets other threads send events for this client.
     pub address: Arc<Address>,
     pub stream: Stream,
-    /// `None` while a worker has it.
+    /// `None` while a worker has the session.
     pub session: Option<Session>,
     pub client: Arc<Client>,
     pub state: State,
-    /// What is to be done when the held replies have been released.
+    /// The next step, after the held replies have been released.
     pub next: Next,
     /// Replies that wait until the log is durable.
     pub held: Vec<u8>,
@@ -54,23 +55,24 @@ pub(crate) struct Connection {
     pub backlog: ByteQueue,
     /// Bytes of input that have been executed since all replies were last sent.
     pub executed: usize,
-    /// Its input is no longer read: when it is disconnected, unless it reads some output.
+    /// Set while input is not being read: the time at which the client is disconnected unless it
+    /// reads some output.
     pub deadlock_at: Option<Instant>,
-    /// The next time at which the thread looks at it by itself.
+    /// When this connection's earliest pending timer fires.
     pub timer: Option<Instant>,
-    /// It is in the thread's queue of clients that have more to do.
+    /// Whether the connection is in the event loop's run queue.
     pub scheduled: bool,
-    /// The thread is told when the socket becomes writable.
+    /// Whether the socket is registered for writable events.
     pub awaits_writable: bool,
     /// Nothing has been read yet.
     pub is_new: bool,
-    /// There are messages for it.
+    /// Messages are waiting to be delivered.
     pub mail: bool,
-    /// What its command waits for has happened before the replies to those before were released.
+    /// The command's wake-up arrived before the replies to earlier commands were released.
     pub woken: bool,
-    /// It has to go when its command is done.
+    /// The connection must close when its command is done.
     pub ending: bool,
-    /// It has to go, and only a worker still has its session.
+    /// The connection is closed, and is kept only until a worker returns its session.
     pub gone: bool,
 }
 
@@ -116,7 +118,7 @@ impl Connection {
         self.session = Some(session);
     }
 
-    /// When its state ends by itself.
+    /// When the current state times out.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self.state {
             State::Asleep(end) => Some(end),
@@ -126,7 +128,7 @@ impl Connection {
         }
     }
 
-    /// Whether nothing is under way for the client.
+    /// Whether no work is in progress for the client.
     pub(crate) fn is_idle(&self) -> bool {
         let is_busy = self.mail || self.ending || self.stream.hung_up || self.has_output();
         self.state == State::Open && !is_busy && self.backlog.is_empty()
@@ -148,7 +150,7 @@ impl Connection {
                 || self.output.len() > server.output_allowance(&self.client, self.executed))
     }
 
-    /// Sends `replies` behind those that wait, and keeps what the socket does not take.
+    /// Sends `replies` after any queued output, and queues what the socket does not accept.
     ///
     /// # Errors
     /// The connection is broken.
@@ -159,15 +161,15 @@ impl Connection {
         } else if sent > 0 {
             self.executed = 0;
         }
-        // Only a write tells a closed peer from one that has shut down its sending side.
+        // Only a write distinguishes a closed peer from one that has shut down its sending side.
         if self.stream.hung_up && self.stream.socket().take_error()?.is_some() {
             self.client.abandon();
         }
         Ok(())
     }
 
-    /// Sends `replies` with the lent value in them as far as the socket takes them, if they are due
-    /// and nothing is ahead of them. Leaves a copy of the rest in `replies`.
+    /// Inserts the pinned value into `replies`. If they are due and no output is queued, sends as
+    /// much as the socket accepts without copying. Leaves a copy of the unsent rest in `replies`.
     pub(crate) fn fill_in(&mut self, replies: &mut Vec<u8>, lent: &Lent<'_>, is_due: bool) {
         let (head, tail) = replies.split_at(lent.at);
         let mut parts = [head, lent.value.bytes(), tail].map(IoSlice::new);
@@ -187,7 +189,7 @@ impl Connection {
         *replies = rest;
     }
 
-    /// Sends what waits in `output`, as far as the socket takes it.
+    /// Sends as much of `output` as the socket accepts.
     ///
     /// # Errors
     /// The connection is broken.

@@ -31,15 +31,16 @@ use crate::throttle::Throttle;
 use crate::timers::Timers;
 use crate::workers::Workers;
 
-/// The token of the inbox; those of sockets are their slots.
+/// The token of the inbox. A client socket's token is its slot.
 const INBOX: Token = Token(usize::MAX);
-/// That of the first socket on which clients arrive.
+/// The token of the first listener.
 const LISTENERS: usize = usize::MAX - 1;
-/// Most of these; tokens above are not slots.
+/// Maximum number of listeners. Their tokens are not slots.
 const MOST_LISTENERS: usize = 1 << 16;
-/// Sockets that are looked at before the log is synced for all of them, and news are read.
+/// Maximum socket events per round, after which the log is synced for all of them and the inbox is
+/// read.
 const AT_ONCE: usize = 1024;
-/// A buffer for replies larger than this is not kept.
+/// A reply buffer larger than this many bytes is not kept.
 const KEPT_REPLIES: usize = 256 << 10;
 
 pub(crate) struct EventLoop {
@@ -49,33 +50,33 @@ pub(crate) struct EventLoop {
     workers: Arc<Workers>,
     poll: Poll,
     inbox: Arc<Inbox>,
-    /// Sockets on which clients arrive; their tokens count down from [`LISTENERS`].
+    /// Listening sockets. Their tokens count down from [`LISTENERS`].
     listeners: Vec<Listener>,
     connections: Slab<Connection>,
     events: Option<Events>,
     buffers: ReadBuffers,
     replies: Vec<u8>,
-    /// Clients that have more to do, when others have had their turn.
+    /// The run queue: clients that have more to do after others have had their turn.
     going: VecDeque<Place>,
-    /// Clients whose replies wait until the log is durable up to here.
+    /// Clients whose replies wait until the log is durable up to the given position.
     held: Vec<(Lsn, Place)>,
-    /// How long their commands took, since the log was last asked for a sync.
+    /// Execution time of the held clients' commands since a sync was last requested.
     held_work: Duration,
-    /// The position that the log tells us of when it is durable; 0 if it has not been asked.
+    /// The log position for which a durability notification is registered, or 0 if none is.
     awaited: Lsn,
-    /// This thread has waited for the disk before it looked at its sockets again.
+    /// Whether this thread synced the log itself before the current round.
     has_committed: bool,
-    /// So many commits are left to the log's own thread.
+    /// The number of upcoming syncs that are left to the log's own thread.
     leaves_commits: u32,
     timers: Timers,
-    /// For clients whom another node serves.
+    /// Relays clients that another node serves.
     relay: Option<Relay>,
-    /// When to look again for clients that could not be accepted.
+    /// When to retry after a failed accept.
     accepts_again: Option<Instant>,
     failures: Throttle,
     load: LoadMeter,
     options: Options,
-    /// The server is being stopped: when the last clients have to go.
+    /// Set during shutdown: the deadline for closing the last clients.
     stop: Option<Instant>,
 }
 
@@ -118,18 +119,19 @@ impl EventLoop {
         })
     }
 
-    /// For those who have news for this thread.
+    /// The inbox through which other threads send events to this loop.
     pub(crate) fn inbox(&self) -> &Arc<Inbox> {
         &self.inbox
     }
 
-    /// The opening of the store that it serves.
+    /// The server instance for the current opening of the store.
     pub(crate) fn server(&self) -> &Arc<Server> {
         &self.server
     }
 
-    /// Serves clients until the caller has to sync the log and then call again, or, with `false`,
-    /// until the loop has been stopped and has no client left. `inboxes` are those of all loops.
+    /// Serves clients. Returns true when the caller must sync the log and then call again, and
+    /// false when the loop has been stopped and has no clients left. `inboxes` are those of all
+    /// loops.
     pub(crate) fn run_until_commit(&mut self, inboxes: &[Arc<Inbox>]) -> bool {
         loop {
             self.release_replies();
@@ -141,14 +143,14 @@ impl EventLoop {
             self.run_round(inboxes);
             self.server.flush_forwarded();
             if self.wants_commit() {
-                // What the host has noted on this thread must not wait for the disk.
+                // Notifications that the host has queued on this thread must not wait for the disk.
                 self.host.after_commands();
                 return true;
             }
         }
     }
 
-    /// Continues on another thread, because the disk has become slow.
+    /// Prepares the loop to continue on another thread, because the disk has become slow.
     pub(crate) fn take_over(&mut self) {
         self.leaves_commits = replies::LEFT_TO_OTHERS;
         self.load = LoadMeter::new(Instant::now());
@@ -159,7 +161,7 @@ impl EventLoop {
         let mut events = self.events.take().unwrap_or_else(|| Events::with_capacity(AT_ONCE));
         let timeout = self.timeout();
         if let Err(error) = self.poll.poll(&mut events, timeout) {
-            // Nothing else is said to fail here, once the poll exists.
+            // No other error is documented once the poll exists.
             assert!(error.kind() == io::ErrorKind::Interrupted, "polling failed: {error}");
         }
         self.inbox.wake_up();
@@ -190,14 +192,14 @@ impl EventLoop {
         }
     }
 
-    /// Gives a client a turn when the others have had theirs.
+    /// Adds a client to the run queue.
     fn schedule(&mut self, place: Place) {
         if self.get(place).is_some_and(|it| !std::mem::replace(&mut it.scheduled, true)) {
             self.going.push_back(place);
         }
     }
 
-    /// Gives clients to another thread, if that serves them better.
+    /// Moves clients to another thread if the load calls for it.
     fn balance(&mut self, inboxes: &[Arc<Inbox>]) {
         let now = Instant::now();
         let Some(load) = self.load.look(now).filter(|_| self.stop.is_none()) else { return };
@@ -210,7 +212,8 @@ impl EventLoop {
                 (other, self.connections.len())
             }
             Some(Move::Half(other)) => {
-                // Until it knows better: it gets new clients, but not those of yet another thread.
+                // Until the target reports its real load, this value lets it get new clients, but
+                // not those of yet another thread.
                 inboxes[other].set_load(Load { percent: FREE, ..Load::default() }, now);
                 (other, self.connections.len() / 2)
             }
@@ -224,7 +227,7 @@ impl EventLoop {
 
     fn remove(&mut self, place: Place) -> Connection {
         let connection = self.connections.remove(place.slot);
-        // Closing the socket does the same.
+        // Errors are harmless, because closing the socket deregisters it too.
         let _ = self.poll.registry().deregister(&mut SourceFd(&connection.stream.fd()));
         connection
     }
@@ -261,7 +264,7 @@ impl EventLoop {
             News::Dismissed(place) => self.close(place),
             News::Returned(place, returned) => {
                 let Returned { server, session, mut replies, progress } = *returned;
-                // It may have been reopened since the round began.
+                // The store may have been reopened since the round began.
                 self.follow_store();
                 let progress = progress.map(|progress| self.server.take_over(&server, progress));
                 let Some(connection) = self.get(place) else { return };
@@ -271,7 +274,8 @@ impl EventLoop {
                     Some(Some(progress)) if !is_gone => self.settle(place, progress, &mut replies),
                     Some(None) if !is_gone => self.fail(place),
                     progress => {
-                        // Nobody is left whose reply would have what it wrote synced.
+                        // The client's writes must still be synced, although no reply waits for
+                        // them.
                         self.held.extend(progress.flatten().map(|progress| (progress.wait, place)));
                         self.close(place);
                     }
@@ -283,7 +287,8 @@ impl EventLoop {
         }
     }
 
-    /// Ends a connection. If a worker has its session, the rest is done when that comes back.
+    /// Closes a connection. If a worker has its session, the cleanup finishes when the session is
+    /// returned.
     fn close(&mut self, place: Place) {
         let is_over = self.stop.is_some_and(|end| end <= Instant::now());
         let Some(connection) = self.get(place) else { return };
@@ -336,8 +341,8 @@ impl EventLoop {
         }
     }
 
-    /// Has the connection looked at when its state ends by itself. Most often it has a timer already that comes before, and sets
-    /// the next one then: so there are hardly more timers than connections.
+    /// Sets a timer for the connection's deadline. Usually an earlier timer exists already, and
+    /// sets the next one when it fires, so there are hardly more timers than connections.
     fn set_timer(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         if let Some(end) = connection.deadline()
@@ -360,7 +365,8 @@ impl EventLoop {
                 continue;
             }
             match (connection.state, &connection.session) {
-                // Whoever ends the wait first wakes it.
+                // The wake-up comes from whichever ends the wait first: this timeout or another
+                // client.
                 (State::Blocked(_), Some(session)) => {
                     session.end_wait();
                     connection.state = State::Blocked(None);
@@ -390,7 +396,7 @@ fn find(connections: &mut Slab<Connection>, place: Place) -> Option<&mut Connect
     connections.get_mut(place.slot).filter(|connection| connection.place == place)
 }
 
-/// Runs commands; `None` if that has failed in a way that leaves the session unusable.
+/// Runs commands. Returns `None` after a panic, which leaves the session unusable.
 fn unless_panicked<R>(run: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(run)).ok()
 }

@@ -1,4 +1,4 @@
-//! What other threads have to say to one that serves clients.
+//! Events that other threads send to an event loop.
 
 use std::io;
 use std::sync::Arc;
@@ -15,51 +15,54 @@ use crate::listener::Listener;
 use crate::load::{Load, STALE};
 use crate::stream::Stream;
 
-/// Where a connection is among those of its thread; its id tells whether it is still there.
+/// Identifies a connection within its event loop. The client id detects that a slot has been
+/// reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub slot: usize,
     pub id: u64,
 }
 
-/// News for a thread that serves clients.
+/// An event for an event loop.
 pub(crate) enum News {
-    /// A socket on which clients arrive.
+    /// A new listening socket.
     Listen(Listener),
     /// A new client whose TLS handshake is complete.
     Secured(Box<(Stream, Peer)>),
-    /// Another client, new or from another thread.
+    /// A client to serve, either new or moved from another thread.
     Connected(Box<Connection>),
     /// There are messages for a client.
     Mail(Place),
-    /// What a client's command has waited for may have happened.
+    /// The event that a client's command waits for may have happened.
     Woken(Place),
-    /// A client has to go, whatever it does.
+    /// A client must be disconnected, whatever its state.
     Dismissed(Place),
-    /// A long command has been run.
+    /// A worker has finished a long command.
     Returned(Place, Box<Returned>),
     /// More of the log is durable, it has failed, or the store has been reopened.
     Synced,
-    /// The server is being stopped: clients go as soon as their command is done, and at this time in any case.
+    /// The server is stopping. Clients are closed as soon as their command is done, and at this
+    /// time at the latest.
     Stop(Instant),
 }
 
-/// What a long command has left; nothing if it has failed in a way that leaves the session unusable.
+/// The result of a long command. `progress` is `None` after a panic, which leaves the session
+/// unusable.
 pub(crate) struct Returned {
-    /// The opening of the store in which it has run.
+    /// The server instance on which the command ran.
     pub server: Arc<Server>,
     pub session: Session,
     pub replies: Vec<u8>,
     pub progress: Option<Progress>,
 }
 
-/// The news of one thread, in order.
+/// The event queue of one event loop.
 pub(crate) struct Inbox {
     news: Mutex<Vec<News>>,
     /// The thread waits for sockets, or is about to, and has to be woken.
     asleep: AtomicBool,
     waker: Waker,
-    /// What the thread has done lately, and when that was said; `None` once it has ended.
+    /// The thread's latest load and when it was reported. `None` once the thread has ended.
     load: Mutex<Option<(Load, Instant)>>,
 }
 
@@ -73,28 +76,29 @@ impl Inbox {
         }))
     }
 
-    /// Adds news. May be called while locks are held: it waits for nobody.
+    /// Adds an event. It does not block, so it may be called while locks are held.
     pub(crate) fn push(&self, news: News) {
         self.news.lock().push(news);
-        // The thread says that it sleeps before it looks here a last time: one of both sees the other.
+        // The thread sets `asleep` before it checks the queue a last time, so at least one side
+        // sees the other.
         if self.asleep.load(Ordering::SeqCst) && self.asleep.swap(false, Ordering::SeqCst) {
-            // It fails only where a pipe is full, and then the thread is being woken already.
+            // This fails only if the pipe is full, and then a wake-up is already pending.
             let _ = self.waker.wake();
         }
     }
 
-    /// Takes all there are.
+    /// Takes all queued events.
     pub(crate) fn take(&self) -> Vec<News> {
         std::mem::take(&mut *self.news.lock())
     }
 
-    /// The thread is about to sleep; false if it must not, since there are news.
+    /// Marks the thread as about to sleep. Returns false if it must not, because events are queued.
     pub(crate) fn fall_asleep(&self) -> bool {
         self.asleep.store(true, Ordering::SeqCst);
         self.news.lock().is_empty()
     }
 
-    /// The thread does not sleep any more.
+    /// Marks the thread as awake.
     pub(crate) fn wake_up(&self) {
         self.asleep.store(false, Ordering::SeqCst);
     }
@@ -105,7 +109,7 @@ impl Inbox {
         }
     }
 
-    /// The thread serves nobody any more.
+    /// Marks the thread as ended, so that it gets no more clients.
     pub(crate) fn end(&self) {
         *self.load.lock() = None;
     }
@@ -117,7 +121,7 @@ pub(crate) fn loads(inboxes: &[Arc<Inbox>], now: Instant) -> Vec<Option<Load>> {
     inboxes.iter().map(|inbox| inbox.load.lock().map(current)).collect()
 }
 
-/// Which thread has a client, and where: what others need who have news for it.
+/// A client's current event loop and slot, which other threads need to send events for it.
 pub(crate) struct Address(Mutex<Option<(Arc<Inbox>, Place)>>);
 
 impl Address {
@@ -129,7 +133,7 @@ impl Address {
         *self.0.lock() = Some((Arc::clone(inbox), place));
     }
 
-    /// Adds news for the client.
+    /// Sends an event for the client.
     pub(crate) fn push(&self, news: impl FnOnce(Place) -> News) {
         if let Some((inbox, place)) = &*self.0.lock() {
             inbox.push(news(*place));

@@ -1,8 +1,9 @@
-//! The sockets of a server's clients.
+//! The network layer for client connections.
 //!
-//! Each thread here has some of the clients ([`event_loop`]): it waits for all of their sockets at once, runs the commands
-//! that came, has the log synced once for all of them, and sends the replies. Nothing that takes long is done there:
-//! long commands are run by [`workers`], and who waits for something is told through an [`inbox`].
+//! Each thread serves a share of the clients ([`event_loop`]): it polls their sockets, runs the
+//! commands that have arrived, syncs the log once for all of them, and sends the replies. Nothing
+//! slow runs there. Long commands run on [`workers`], and waiting clients are woken through an
+//! [`inbox`].
 
 mod balance;
 mod byte_queue;

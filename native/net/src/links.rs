@@ -24,17 +24,17 @@ use crate::workers::Workers;
 const SOCKET: Token = Token(0);
 const WAKER: Token = Token(1);
 const HEARTBEAT: Duration = Duration::from_millis(HEARTBEAT_MS);
-/// Commands wait for a leader, and links for a sign of life, for so many election timeouts.
+/// Commands wait for a leader, and links for a sign of life, for this many election timeouts.
 const ELECTIONS: u32 = 4;
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A node that stops keeps its links for at least this long, so that commands that are on their way
-/// are declined, and at most for the second.
+/// The minimum and maximum time for which a stopping node keeps its links. The minimum lets it
+/// decline commands that are in flight.
 const LINGER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 const READ_SIZE: usize = 64 << 10;
-/// Reads in a row, after which timers and replies get their turn.
+/// Maximum consecutive reads before timers and replies get their turn.
 const MAX_READS: usize = 16;
 
-/// A connection that does not block. What is written may wait in it until a flush succeeds.
+/// A non-blocking connection. Written bytes may stay buffered until a flush succeeds.
 pub trait PeerStream: Read + Write + AsRawFd + Send {}
 
 impl<T: Read + Write + AsRawFd + Send> PeerStream for T {}
@@ -44,10 +44,10 @@ pub trait Peers: Send + Sync {
     /// Their names and addresses.
     fn list(&self) -> Vec<(String, String)>;
 
-    /// Opens an authenticated connection to the [`Links::serve`] of one. May wait.
+    /// Opens an authenticated connection to a node's [`Links::serve`]. May block.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// The node cannot be reached.
     fn connect(&self, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>>;
 
     /// See [`crate::Host::after_commands`].
@@ -74,10 +74,10 @@ struct State {
 }
 
 impl Links {
-    /// Has a cluster node forward commands, as soon as its cluster is finalized.
+    /// Starts the links. The node forwards commands as soon as its cluster is finalized.
     ///
     /// # Errors
-    /// The system has no thread to give.
+    /// A thread cannot be started.
     pub fn start(
         server: &Arc<Server>,
         peers: Arc<dyn Peers>,
@@ -97,7 +97,7 @@ impl Links {
         Ok(Links(shared))
     }
 
-    /// To be called when this node's role has changed. It does not wait.
+    /// Call when this node's role has changed. Does not block.
     pub fn review(&self) {
         self.0.state.lock().wants_review = true;
         self.0.changed.notify_all();
@@ -138,7 +138,8 @@ impl Drop for Links {
     }
 }
 
-/// Raft's own connections report a peer that is down.
+/// Logs why a link ended. A peer that is down is only logged at debug level, because Raft's own
+/// connections report it.
 fn report(ended: io::Result<()>, direction: &str, name: &str) {
     match ended {
         Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::InvalidData) => {
@@ -176,7 +177,8 @@ impl Shared {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Keeps track of the leader, and a link to every peer: any of them may be the next one.
+    /// Tracks the leader, and keeps a link to every peer, since any of them may become the next
+    /// leader.
     fn supervise(self: &Arc<Shared>) {
         let mut dialers = HashMap::new();
         while let Some(server) = self.server.get().filter(|_| !self.is_stopping()) {
@@ -243,7 +245,8 @@ impl Shared {
         let mut stopping_since = None;
         loop {
             socket.alarm.is_due.store(false, Ordering::SeqCst);
-            // First, so that a pause of this process is not taken for the peer's silence.
+            // Receive first, so that a pause of this process is not mistaken for the peer's
+            // silence.
             socket.receive(endpoint)?;
             let mut timeout = Duration::from_millis(endpoint.poll(steady_ms()).map_err(explain)?);
             let is_sent = socket.send(endpoint)?;
@@ -260,7 +263,7 @@ impl Shared {
     }
 }
 
-/// How other threads get a link's thread to look at its endpoint.
+/// Lets other threads wake a link's thread to poll its endpoint.
 struct Alarm {
     is_due: AtomicBool,
     is_asleep: AtomicBool,
@@ -271,10 +274,11 @@ impl Alarm {
     fn wake(self: &Arc<Alarm>) -> Wake {
         let alarm = Arc::clone(self);
         Arc::new(move || {
-            // The thread says that it sleeps before it looks at this: one of both sees the other.
+            // The thread sets `is_asleep` before it checks this flag, so at least one side sees the
+            // other.
             alarm.is_due.store(true, Ordering::SeqCst);
             if alarm.is_asleep.swap(false, Ordering::SeqCst) {
-                // It fails only where a pipe is full, and then the thread is being woken already.
+                // This fails only if the pipe is full, and then a wake-up is already pending.
                 let _ = alarm.waker.wake();
             }
         })
@@ -332,7 +336,7 @@ impl Socket {
             endpoint.take_output(&mut self.output);
             self.written = 0;
         } else {
-            // More may have gathered behind this.
+            // More output may have accumulated behind the unsent bytes.
             self.alarm.is_due.store(true, Ordering::SeqCst);
         }
         while self.written < self.output.len() {

@@ -1,4 +1,4 @@
-//! Sockets on which clients arrive.
+//! Listening sockets.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -19,13 +19,13 @@ pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// A listening socket, which does not block.
 pub(crate) enum Listener {
     Tcp(TcpListener),
-    /// With its path, which is what both ends are called.
+    /// A Unix socket and its path, which serves as the address of both ends.
     Unix(UnixListener, String),
 }
 
 impl Listener {
     /// # Errors
-    /// It is no listening socket.
+    /// The descriptor is not a listening socket.
     pub(crate) fn new(socket: OwnedFd) -> io::Result<Listener> {
         let socket = Socket::from(socket);
         let address = socket.local_addr()?;
@@ -57,7 +57,7 @@ impl Listener {
     /// The next client, if there is one.
     ///
     /// # Errors
-    /// There is no room for it: the process has too many files, for instance.
+    /// Resources are exhausted, for instance file descriptors.
     pub(crate) fn accept(&self) -> io::Result<Option<(Socket, Peer)>> {
         loop {
             let accepted = match self {
@@ -75,7 +75,7 @@ impl Listener {
             match accepted {
                 Ok(client) => return Ok(Some(client)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
-                // It has gone again.
+                // The client has already disconnected.
                 Err(error) if is_about_client(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -112,7 +112,7 @@ fn unix_peer(path: &str) -> Peer {
     }
 }
 
-/// Without the interface that belongs to a link-local address.
+/// Formats an address, omitting the interface of a link-local one.
 fn shown(address: SocketAddr) -> String {
     match address.ip() {
         IpAddr::V4(ip) => format!("{ip}:{}", address.port()),
@@ -120,9 +120,9 @@ fn shown(address: SocketAddr) -> String {
     }
 }
 
-/// Whether a client at this address is on the same machine, which protected mode asks.
+/// Whether a client at this address is on the same machine, for protected mode.
 fn is_loopback(ip: IpAddr) -> bool {
-    // As a socket sees IPv4 that serves both.
+    // A dual-stack socket reports IPv4 clients with IPv4-mapped addresses.
     ip.to_canonical().is_loopback()
 }
 

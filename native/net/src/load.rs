@@ -7,24 +7,25 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::platform::{Os, Platform};
 
-/// How often a thread looks at what it has used.
+/// The interval at which a thread measures its CPU use.
 const WINDOW: Duration = Duration::from_millis(100);
-/// A thread that has not looked for so long sleeps.
+/// A thread that has not measured its load for this long is taken to be asleep.
 pub(crate) const STALE: Duration = WINDOW.saturating_mul(3);
-/// A thread that works for more of its time than this, in percent, has too many clients.
+/// CPU use, in percent, from which a thread has too many clients.
 pub(crate) const BUSY: u8 = 90;
-/// So much of one processor must be idle, in percent. Where clients run on the same machine and use more of it, threads would
-/// interrupt each other for milliseconds, also while they hold locks.
+/// Idle time, in percent of one processor, that another thread needs. If clients on the same
+/// machine leave less, threads would preempt each other for milliseconds, even while they hold
+/// locks.
 const IDLE: u64 = 30;
 
-/// What a thread has done in a window.
+/// A thread's load during one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
-    /// How much of a processor it has used.
+    /// CPU use, in percent of one processor.
     pub percent: u8,
-    /// It was busy, and another processor was not.
+    /// Whether the thread was busy while another processor was idle.
     pub has_idle_processor: bool,
-    /// The shard that it has had to itself, or waited for, for most of that time.
+    /// The shard whose exclusive lock the thread held or waited for during most of its CPU time.
     pub hot_shard: Option<u8>,
 }
 
@@ -47,7 +48,8 @@ impl LoadMeter {
         self.exclusive[usize::from(shard)] += time;
     }
 
-    /// To be called often. `Some` once a window is over, unless the thread has just woken up from a long sleep.
+    /// Call frequently. Returns the load once a window is over, unless the thread has just woken
+    /// from a long sleep.
     pub(crate) fn look(&mut self, now: Instant) -> Option<Load> {
         let window = now.saturating_duration_since(self.since);
         if window < WINDOW {

@@ -1,4 +1,4 @@
-//! All clients of a server that came over sockets, and the threads that serve them.
+//! The threads that serve a server's socket clients.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -17,25 +17,27 @@ use crate::tls::TlsOptions;
 use crate::tls::handshakes::{Handshakes, TlsPort};
 use crate::workers::Workers;
 
-/// What surrounds the server.
+/// Callbacks into the process that embeds the server.
 pub trait Host: Send + Sync {
     /// A client wants the server stopped.
     fn shut_down(&self);
 
-    /// A thread has failed, and with it its clients and the sockets that it listened on: the network is to be started anew.
+    /// A thread has failed, and its clients and listeners are lost. The host must restart the
+    /// network.
     fn failed(&self);
 
-    /// A thread has run commands, or called who waited: the host may have noted on it whom it has to tell of that.
+    /// The current thread has run commands or wake-up callbacks. The host should deliver any
+    /// notifications that it has queued on this thread meanwhile.
     fn after_commands(&self);
 }
 
 /// How clients are served.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Most threads, and as many for commands that take long. One serves all clients until it has more to do than it can
-    /// while processors are idle.
+    /// Maximum number of event loop threads, and of workers for long commands. One thread serves
+    /// all clients until it is saturated while processors are idle.
     pub threads: usize,
-    /// A client whose query buffer is full, and that reads no reply for so long, is disconnected:
+    /// A client whose query buffer is full, and that reads no reply for this long, is disconnected:
     /// it is probably still sending, and would wait forever.
     pub send_timeout: Duration,
 }
@@ -61,7 +63,7 @@ impl Network {
     /// Starts the threads.
     ///
     /// # Errors
-    /// The system has no thread or descriptor to give.
+    /// A thread or a file descriptor cannot be created.
     pub fn start(
         server: Arc<Server>,
         host: Arc<dyn Host>,
@@ -91,11 +93,11 @@ impl Network {
         Ok(network)
     }
 
-    /// Serves the clients that arrive on a listening socket, which must not block; options of their sockets are those that it
-    /// has.
+    /// Serves the clients of a listening socket, which must be non-blocking. Their sockets inherit
+    /// its options.
     ///
     /// # Errors
-    /// It is no listening socket.
+    /// The descriptor is not a listening socket.
     pub fn listen(&self, socket: OwnedFd) -> io::Result<()> {
         self.inboxes[0].push(News::Listen(Listener::new(socket)?));
         Ok(())
@@ -104,7 +106,8 @@ impl Network {
     /// As [`Network::listen`], for clients that use TLS.
     ///
     /// # Errors
-    /// It is no listening socket, the options allow no version of TLS, or no thread can be started.
+    /// The descriptor is not a listening socket, the options allow no TLS version, or a thread
+    /// cannot be started.
     pub fn listen_tls(&self, socket: OwnedFd, options: TlsOptions) -> io::Result<Arc<TlsPort>> {
         let mut started = self.handshakes.lock();
         // Half of the processors are left to the established clients.
@@ -116,7 +119,8 @@ impl Network {
         handshakes.listen(Listener::new(socket)?, options)
     }
 
-    /// Accepts no more clients, and ends all connections, each when its command is done, but none later than after `patience`. Returns when they have ended.
+    /// Stops accepting clients, and closes each connection when its command is done, or after
+    /// `patience` at the latest. Returns when all are closed.
     pub fn stop(&self, patience: Duration) {
         self.end_after(patience);
         for thread in self.threads.lock().drain(..) {
@@ -125,7 +129,7 @@ impl Network {
         }
     }
 
-    /// Has all connections end at once, without waiting for it.
+    /// Closes all connections immediately, without waiting for the threads.
     pub fn end(&self) {
         self.end_after(Duration::ZERO);
     }
@@ -137,7 +141,7 @@ impl Network {
     }
 }
 
-/// What the threads of the event loops have in common.
+/// State shared by the event loop threads.
 struct Shared {
     host: Arc<dyn Host>,
     inboxes: Arc<[Arc<Inbox>]>,
@@ -145,7 +149,8 @@ struct Shared {
 }
 
 impl Shared {
-    /// Runs an event loop, or stands by for one, until a loop ends on this thread or all have ended.
+    /// Runs an event loop, or stands by for one, until a loop ends on this thread or all have
+    /// ended.
     fn serve(&self, mut own: Option<Box<Running>>) {
         let take_over = || {
             let mut running = self.standby.wait()?;
@@ -159,7 +164,7 @@ impl Shared {
             let server = Arc::clone(running.event_loop.server());
             own = self.standby.park_during(running, move || server.engine().commit());
             if own.is_none() {
-                // The sync has called those who waited for it on this thread.
+                // The sync has run its waiters' callbacks on this thread.
                 self.host.after_commands();
             }
         }

@@ -1,4 +1,4 @@
-//! What differs between operating systems. mio hides the difference between epoll and kqueue.
+//! Operating system differences. mio hides the difference between epoll and kqueue.
 //!
 //! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
 //! `Portable`. Test builds compile both.
@@ -31,7 +31,7 @@ mod linux {
         }
 
         fn stop_listening(socket: BorrowedFd<'_>) {
-            // It fails only if it has been done before.
+            // This fails only if the socket is already shut down.
             let _ = socket2::SockRef::from(&socket).shutdown(std::net::Shutdown::Both);
         }
     }

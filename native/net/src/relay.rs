@@ -1,8 +1,8 @@
-//! Clients of a follower whose cluster is not finalized: what they send goes to the leader, and its
-//! replies come back. Later, commands are forwarded instead; see `links.rs`.
+//! Relays the clients of a follower to the leader while the cluster is not finalized. After that,
+//! commands are forwarded instead; see `links.rs`.
 //!
-//! One thread moves the bytes of all of them. It does not parse them: sessions, flow control and
-//! limits are the leader's. TLS ends here.
+//! One thread moves the bytes of all clients. It does not parse them: sessions, flow control and
+//! limits are the leader's. TLS is terminated here.
 
 mod pair;
 
@@ -26,15 +26,15 @@ const UNREACHABLE: &str = "-CLUSTERDOWN The leader cannot be reached\r\n";
 
 const WAKER: Token = Token(usize::MAX);
 const EVENTS: usize = 1024;
-/// How often the thread checks who leads.
+/// How often the thread checks which node is the leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// When no leader is known for so long, this node may be cut off, and its clients should try
+/// After this long without a known leader, this node may be partitioned, and its clients should try
 /// another one.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the addresses of the leader's name are kept.
+/// How long the leader's resolved addresses are cached.
 const LOOKUP_TTL: Duration = Duration::from_secs(30);
 
-/// Where the leader is, `host:port`, if that is known.
+/// Returns the leader's `host:port`, if it is known.
 pub(crate) type Leader = Box<dyn Fn() -> Option<String> + Send>;
 
 /// A client to be forwarded.
@@ -42,7 +42,7 @@ pub(crate) struct Forwarded {
     pub stream: Stream,
     /// `host:port` of the leader.
     pub leader: String,
-    /// The line that tells the leader who the client is.
+    /// The line that identifies the client to the leader.
     pub introduction: Option<Vec<u8>>,
 }
 
@@ -68,7 +68,8 @@ impl Mailbox {
 pub(crate) struct Relay(Mailbox);
 
 impl Relay {
-    /// Connections to a node that no longer leads are ended: it may be frozen and never say so.
+    /// Starts the thread. It closes connections to a node that is no longer the leader, because
+    /// that node may be frozen and never close them itself.
     pub(crate) fn start(leader: Leader) -> io::Result<Relay> {
         let poll = Poll::new()?;
         let (sender, messages) = channel();
@@ -207,7 +208,7 @@ impl RelayThread {
         } else if now - *self.leaderless_since.get_or_insert(now) >= LEADERLESS_TIMEOUT {
             self.pairs.clear();
         }
-        // So that they notice a timeout.
+        // Step the connecting pairs, so that they notice a timeout.
         let connecting = self.pairs.iter().filter(|(_, pair)| pair.is_connecting());
         self.ready.extend(connecting.map(|(slot, _)| slot));
     }
@@ -256,7 +257,7 @@ mod tests {
         (relay, client)
     }
 
-    /// A port that is bound, so that nobody else gets it, and refuses connections.
+    /// A port that refuses connections. It is bound so that no other process gets it.
     fn refusing_port() -> (socket2::Socket, SocketAddr) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let socket = socket.expect("a socket");

@@ -1,18 +1,18 @@
 //! A spare thread that takes over an event loop whose own thread is stuck in a sync.
 //!
 //! A loop's thread syncs the log itself, because waking another thread would cost more than the
-//! commands did. But nobody knows beforehand how long a sync will take. So the thread parks its
-//! loop here meanwhile. If the standby thread finds the loop parked for too long, it goes on
-//! serving the clients, and the other thread becomes the standby when its sync returns. Only one
-//! thread syncs at a time, so one standby is enough.
+//! commands did. But the duration of a sync is unpredictable, so the thread parks its loop here
+//! meanwhile. If the standby thread finds the loop parked for too long, it continues serving the
+//! clients, and the other thread becomes the standby when its sync returns. Only one thread syncs
+//! at a time, so one standby is enough.
 
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// A loop is taken over when it has been parked for one to two of these.
+/// A loop is taken over when it has been parked for one to two ticks.
 const TICK: Duration = Duration::from_millis(10);
-/// After so many ticks without a sync, the standby sleeps until the next one.
+/// After this many ticks without a sync, the standby sleeps until the next sync.
 const IDLE_TICKS: u32 = 10;
 
 pub(crate) struct Standby<T> {
@@ -21,7 +21,7 @@ pub(crate) struct Standby<T> {
 }
 
 struct State<T> {
-    /// With their tickets.
+    /// The parked loops, with their tickets.
     parked: Vec<(u64, T)>,
     next_ticket: u64,
     asleep: bool,

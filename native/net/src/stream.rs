@@ -11,7 +11,7 @@ use socket2::Socket;
 /// Bytes that are read with one system call.
 const READ_SIZE: usize = 64 << 10;
 
-/// Where a thread reads to. Connections share it, so an idle one has no buffer.
+/// A thread's read buffers. Connections share them, so an idle connection has no buffer.
 #[derive(Default)]
 pub(crate) struct ReadBuffers {
     raw: Vec<u8>,
@@ -20,7 +20,7 @@ pub(crate) struct ReadBuffers {
 
 pub(crate) struct Stream {
     socket: Socket,
-    /// Its handshake is complete.
+    /// The TLS session, whose handshake is complete.
     tls: Option<Box<ServerConnection>>,
     /// [`Stream::read`] may return something. Events are edge-triggered, so this is remembered.
     pub readable: bool,
@@ -57,7 +57,8 @@ impl Stream {
         let len = match unless_blocked(|| (&self.socket).read(&mut buffers.raw))? {
             Some(len) => {
                 self.ended = len == 0;
-                // A short read has emptied the socket, but the end has no event of its own.
+                // A short read has drained the socket, but after a hang-up no further event reports
+                // the end of the stream.
                 self.readable = len == READ_SIZE || self.hung_up;
                 len
             }
@@ -78,8 +79,8 @@ impl Stream {
         Ok(bytes)
     }
 
-    /// Writes as much as the socket takes, and returns how many of `bytes` that was. With TLS, up
-    /// to 64 KiB of those may still be here: see [`Stream::is_flushed`].
+    /// Writes as much of `bytes` as the socket accepts, and returns the count. With TLS, up to 64
+    /// KiB of those may still be buffered here: see [`Stream::is_flushed`].
     ///
     /// # Errors
     /// The connection is broken.
@@ -102,8 +103,8 @@ impl Stream {
         Ok(written)
     }
 
-    /// [`Stream::write`] of several parts, which are advanced by what was written. It stops at an
-    /// error, which the next write meets again.
+    /// A vectored [`Stream::write`] that advances `parts` by the bytes written. It stops silently
+    /// at an error, which the next write reports.
     pub(crate) fn write_parts(&mut self, parts: &mut &mut [IoSlice<'_>]) {
         while let Some(first) = parts.first() {
             let written = match self.tls {
@@ -129,16 +130,17 @@ impl Stream {
         let _ = self.socket.shutdown(how);
     }
 
-    /// Sends a new client away.
+    /// Sends `reply` to a new client and closes the connection.
     pub(crate) fn refuse(mut self, reply: &str) {
-        // A new socket has space for the reply, and the client may have gone.
+        // Errors are ignored: a new socket has space for the reply, and the client may have
+        // disconnected.
         let _ = self.write(reply.as_bytes());
     }
 
     fn notify_close(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
-            // A peer that does not read sees the connection end without it.
+            // A peer that does not read sees the connection end without the close notification.
             let _ = flush_tls(tls, &self.socket);
         }
     }
@@ -150,7 +152,8 @@ impl Drop for Stream {
     }
 }
 
-/// Decrypts all of `records`; rustls keeps an incomplete one. True if the peer has ended the stream.
+/// Decrypts all of `records`; rustls keeps an incomplete one. True if the peer has ended the
+/// stream.
 fn decrypt(
     tls: &mut ServerConnection,
     mut records: &[u8],

@@ -1,4 +1,4 @@
-//! When the connections of a thread have to be looked at again.
+//! The timers of an event loop's connections.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::inbox::Place;
 
-/// Times, the next one first. One that is no longer of interest comes all the same.
+/// A min-heap of deadlines. Timers cannot be cancelled, so obsolete ones still fire.
 #[derive(Default)]
 pub(crate) struct Timers(BinaryHeap<Reverse<(Instant, usize, u64)>>);
 
@@ -15,12 +15,12 @@ impl Timers {
         self.0.push(Reverse((at, place.slot, place.id)));
     }
 
-    /// How long until the next one; `None` if there is none.
+    /// The time until the next timer, if there is one.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.0.peek().map(|Reverse((at, ..))| at.saturating_duration_since(Instant::now()))
     }
 
-    /// Takes one that is due.
+    /// Removes and returns a timer that is due.
     pub(crate) fn take(&mut self, now: Instant) -> Option<(Instant, Place)> {
         let Reverse((at, ..)) = self.0.peek()?;
         if *at > now {

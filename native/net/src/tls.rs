@@ -1,8 +1,9 @@
-//! TLS settings. rustls speaks the protocol; the host keeps the private key and judges certificates.
+//! TLS settings. rustls implements the protocol; the host keeps the private key and verifies
+//! certificates.
 //!
 //! `ring` cannot sign with RSA-PSS keys, P-521 or Ed448, and `webpki` rejects the X.509 version 1
-//! certificates that `openssl x509 -req` produces. Both work with Redis. So these few operations
-//! of a handshake go to a [`Certifier`], whatever the key, and there is one path to test.
+//! certificates that `openssl x509 -req` produces. Both work with Redis. So these few operations of
+//! a handshake go to a [`Certifier`], whatever the key, and there is one path to test.
 
 mod groups;
 pub(crate) mod handshakes;
@@ -43,7 +44,7 @@ pub trait Certifier: Debug + Send + Sync {
     /// Checks that the key of `certificate` has signed `message`.
     ///
     /// # Errors
-    /// It has not.
+    /// The signature is invalid.
     fn verify_signature(
         &self,
         certificate: &[u8],
@@ -67,9 +68,9 @@ pub trait Certifier: Debug + Send + Sync {
 
 /// The server's keys in one key exchange.
 pub struct KeyPair {
-    /// As it is sent to the client.
+    /// The public key, as it is sent to the client.
     pub public: Vec<u8>,
-    /// As [`Certifier::shared_secret`] takes it.
+    /// The private key, as [`Certifier::shared_secret`] takes it.
     pub private: Vec<u8>,
 }
 
@@ -84,7 +85,7 @@ pub struct ClientAuth {
     pub schemes: Vec<u16>,
 }
 
-/// What a TLS port offers.
+/// The settings of a TLS port.
 #[derive(Clone, Debug)]
 pub struct TlsOptions {
     /// The server's certificate and those up to its authority, in DER.

@@ -1,4 +1,4 @@
-//! Threads for commands that take long, so that the other clients of a connection's thread need not wait.
+//! Worker threads for long commands, so that these do not delay the other clients of an event loop.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,15 +16,15 @@ const STALL_TIME: Duration = Duration::from_secs(1);
 /// Threads that take the place of stalled ones. Each may run a script, so this bounds memory too.
 const SPARE_THREADS: usize = 4;
 
-/// A fixed number of threads that do what they are given, in order. A client has one job at a time, so there are never
-/// more than clients.
+/// A fixed pool of threads that run jobs in order. A client has one job at a time, so the number of
+/// clients bounds the queue.
 pub(crate) struct Workers {
     shared: Arc<Shared>,
 }
 
 #[derive(Default)]
 struct Shared {
-    /// Most jobs that run at once, apart from stalled ones.
+    /// Maximum number of jobs that run at once, apart from stalled ones.
     max_running: usize,
     queue: Mutex<Queue>,
     added: Condvar,
@@ -40,7 +40,7 @@ struct Queue {
 
 impl Workers {
     /// # Errors
-    /// The system has no thread to give.
+    /// A thread cannot be started.
     pub(crate) fn start(count: usize) -> io::Result<Workers> {
         let shared = Arc::new(Shared { max_running: count, ..Shared::default() });
         let workers = Workers { shared };
@@ -58,8 +58,8 @@ impl Workers {
 }
 
 impl Drop for Workers {
-    /// Has the threads end when they have done what they have been given. Nobody waits for that: it may be a script without
-    /// an end.
+    /// Lets the threads exit after the queued jobs. It does not wait for them, because a script may
+    /// never end.
     fn drop(&mut self) {
         self.shared.queue.lock().ended = true;
         self.shared.added.notify_all();
@@ -92,7 +92,8 @@ impl Shared {
         }
     }
 
-    /// When enough of the running jobs will have stalled for another to start, if any has to.
+    /// When enough running jobs will count as stalled for another to start. `None` if a slot is
+    /// free.
     fn next_start(&self, queue: &Queue) -> Option<Instant> {
         let index = queue.running.len().checked_sub(self.max_running)?;
         queue.running.get(index).map(|began| *began + STALL_TIME)

@@ -1,4 +1,4 @@
-//! New clients.
+//! Accepts and admits new clients.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -76,7 +76,8 @@ impl EventLoop {
         let server = self.current.clone();
         let leader = move || match server.get()?.place() {
             Served::There(address) => Some(address),
-            // Clients of before have to come back.
+            // This node is the leader now. The empty address makes the relay drop its clients,
+            // which must reconnect.
             Served::Here => Some(String::new()),
             Served::Nowhere => None,
         };
@@ -86,7 +87,7 @@ impl EventLoop {
         }
     }
 
-    /// Looks whether those can be accepted now for whom there was no room.
+    /// Retries accepting clients after a failure, once the retry time has come.
     pub(super) fn accept_again(&mut self, inboxes: &[Arc<Inbox>]) {
         if self.accepts_again.is_some_and(|at| at <= Instant::now()) {
             self.accepts_again = None;
@@ -109,11 +110,11 @@ impl EventLoop {
             .register(&mut SourceFd(&file), Token(slot), Interest::READABLE)
             .is_err()
         {
-            // No memory for it: the client sees its connection end.
+            // Registration failed for lack of memory. Dropping the connection closes it.
             return;
         }
         connection.address.set(&self.inbox, place);
-        // Messages that came before anybody knew its address, and input.
+        // Check for input, and for messages that arrived before the address was set.
         (connection.mail, connection.stream.readable) = (true, true);
         (connection.state, connection.timer, connection.scheduled) = (State::Going, None, false);
         entry.insert(connection);

@@ -1,4 +1,4 @@
-//! Reading commands: to execute them, or ahead while the client waits.
+//! Reads client input, to execute it or to buffer it while the client waits.
 
 use std::time::Instant;
 
@@ -16,7 +16,8 @@ impl EventLoop {
         let Some(connection) = self.connections.get_mut(event.token().0) else { return };
         let place = connection.place;
         connection.stream.note(event);
-        // A client that takes commands still gets those executed that arrived before the reset.
+        // If the client is ready for commands, those that arrived before the reset are still
+        // executed.
         if event.is_error() && !matches!(connection.state, State::Open | State::Going) {
             return self.close(place);
         }
@@ -27,7 +28,7 @@ impl EventLoop {
         self.advance(place);
     }
 
-    /// Makes sure that a client that has hung up while it waits is not given a job.
+    /// Ensures that a client that has hung up while waiting does not consume a job from a queue.
     pub(super) fn note_hang_up(&mut self, place: Place) {
         let Some(connection) = self.get(place).filter(|it| it.stream.hung_up) else { return };
         let waits = matches!(connection.state, State::Away | State::Waiting | State::Asleep(_));
@@ -49,14 +50,14 @@ impl EventLoop {
             State::Open => self.read(place),
             State::Going => self.execute(place, b""),
             State::Closing => self.read_ahead(place),
-            // The end of the stream is only seen behind the input that precedes it.
+            // The end of the stream is only seen after the input that precedes it has been read.
             _ if connection.client.is_blocked() => self.read_ahead(place),
-            // The wait ends without the client's help. Meanwhile the socket slows it down.
+            // The wait ends without further input. Meanwhile the socket applies backpressure.
             _ => {}
         }
     }
 
-    /// Executes the next piece of input.
+    /// Executes the next chunk of input.
     fn read(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         if let Some(chunk) = connection.backlog.pop() {
@@ -120,7 +121,7 @@ impl EventLoop {
         self.note_hang_up(place);
     }
 
-    /// Gives the client another turn if it has something to do in it.
+    /// Schedules the client again if it has work to do.
     pub(super) fn schedule_if_ready(&mut self, place: Place) {
         let Some(connection) = self.get(place) else { return };
         let Connection { stream, backlog, client, .. } = connection;

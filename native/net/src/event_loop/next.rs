@@ -1,4 +1,4 @@
-//! What is to be done after a call: read on, wait for something, have a worker run a long command.
+//! The step after an executor call: keep reading, wait, or pass a long command to a worker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use crate::connection::State;
 use crate::inbox::{News, Place, Returned};
 
 impl EventLoop {
-    /// Has the thread told when what the command waits for has happened.
+    /// Registers a wake-up for the event that the command waits for.
     pub(super) fn ask_for(&mut self, place: Place, next: &Next, missing: Missing) {
         let inbox = Arc::clone(&self.inbox);
         let wake = move || inbox.push(News::Woken(place));
@@ -33,7 +33,7 @@ impl EventLoop {
         }
     }
 
-    /// What a command has waited for may have happened.
+    /// Resumes a client, because the event that its command waits for may have happened.
     pub(super) fn wake(&mut self, place: Place) {
         let Some(connection) = self.get(place) else { return };
         match connection.state {
@@ -41,12 +41,12 @@ impl EventLoop {
                 connection.state = State::Going;
                 self.schedule(place);
             }
-            // It is told while the replies to the commands before are held.
+            // The wake-up arrived while the replies to earlier commands are held.
             _ => connection.woken = true,
         }
     }
 
-    /// Does what is to be done after the replies.
+    /// Takes the connection's next step once its replies have been released.
     pub(super) fn proceed(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         let next = std::mem::replace(&mut connection.next, Next::Read);
@@ -58,7 +58,7 @@ impl EventLoop {
             Next::Read if connection.mail => State::Going,
             Next::Read => State::Open,
             Next::Again => State::Going,
-            // The command is found to be long again when the client has read some replies.
+            // The command is classified as long again after the client has read some replies.
             Next::Long if connection.is_stalled(&self.server) => State::Going,
             Next::Long => return self.hand_over(place),
             Next::Busy | Next::Cold | Next::Waiting if connection.woken => State::Going,
@@ -77,7 +77,7 @@ impl EventLoop {
         self.schedule_if_ready(place);
     }
 
-    /// Has a worker run the next command.
+    /// Passes the next command to a worker.
     pub(super) fn hand_over(&mut self, place: Place) {
         let Some(connection) = self.get(place) else { return };
         connection.state = State::Away;

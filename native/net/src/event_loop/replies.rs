@@ -12,22 +12,26 @@ use super::{EventLoop, find};
 use crate::connection::State;
 use crate::inbox::{News, Place};
 
-/// Commits that are left to the log's own thread after one during which a client waited that needed none.
+/// The number of syncs left to the log's own thread after a sync on this thread delayed a client
+/// that needed none.
 pub(super) const LEFT_TO_OTHERS: u32 = 100;
-/// So much work is worth waking the log's own thread for, which then writes it while this one goes on.
+/// Held work that justifies waking the log's own thread, which then writes it while the event loop
+/// continues.
 const LONG_WORK: Duration = Duration::from_micros(700);
-/// But only if so many clients are still to come: with one long pipeline, as job queues send it, there is nothing to go on with.
+/// Clients that must remain in the round for such an early sync. With a single long pipeline, as
+/// job queues send, there is no other work to overlap it with.
 const SEVERAL: usize = 4;
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 impl EventLoop {
-    /// Sends the replies, now or when the log is durable, and has the client told of what its command waits for.
+    /// Sends the replies, now or when the log is durable, and registers a wake-up if the command
+    /// waits.
     pub(super) fn settle(&mut self, place: Place, progress: Progress, replies: &mut Vec<u8>) {
         let Progress { wait, next, missing, took, .. } = progress;
         self.ask_for(place, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
         if durable && self.has_committed && !replies.is_empty() {
-            // Its reply could have been sent while this thread waited for the disk.
+            // This reply could have been sent while this thread waited for the disk.
             self.leaves_commits = LEFT_TO_OTHERS;
         }
         let Some(connection) = self.get(place) else { return };
@@ -45,7 +49,7 @@ impl EventLoop {
         self.schedule_if_ready(place);
     }
 
-    /// Sends replies that depend on nothing any more, and goes on with the client.
+    /// Sends replies that no longer wait for the log, then takes the client's next step.
     fn send(&mut self, place: Place, replies: &mut Vec<u8>) {
         let Some(connection) = self.get(place) else { return };
         if connection.send(replies).is_err() {
@@ -65,7 +69,7 @@ impl EventLoop {
         self.note_output(place);
     }
 
-    /// Accounts for the output that waits, and watches the socket for as long as there is some.
+    /// Accounts for queued output, and watches the socket for writability while there is any.
     fn note_output(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         let has_output = connection.has_output();
@@ -94,11 +98,13 @@ impl EventLoop {
         self.schedule_if_ready(place);
     }
 
-    /// To be called after each client, with the number of those `left` in this round. With deep pipelines the processor, the disk
-    /// and the clients would else take turns, each for milliseconds.
+    /// Starts a sync in mid-round if enough work is held. Call after each client, with the number
+    /// of clients `left` in this round. With deep pipelines the CPU, the disk and the clients would
+    /// otherwise take turns, each for milliseconds.
     pub(super) fn commit_meanwhile(&mut self, left: usize) {
         if self.held_work >= LONG_WORK && left >= SEVERAL {
-            // The sync at the end of the round too: the first clients are back by then.
+            // Delegate the sync at the end of the round too, because the first clients have sent
+            // more by then.
             self.leaves_commits = self.leaves_commits.max(1);
             self.release_replies();
         }
@@ -114,7 +120,7 @@ impl EventLoop {
         self.has_committed
     }
 
-    /// Sends the replies that have waited for the log as far as it is durable.
+    /// Sends the held replies whose log positions have become durable.
     pub(super) fn release_replies(&mut self) {
         self.held_work = Duration::ZERO;
         if self.held.is_empty() {
@@ -141,7 +147,8 @@ impl EventLoop {
         if engine.wait_durable(next, Box::new(move |_| inbox.push(News::Synced))).is_some() {
             self.awaited = 0;
             if engine.wait_failure().is_some() && !engine.is_durable(next) {
-                // Nobody knows which of the writes will be there after a restart: a reply of either kind might be a lie.
+                // It is unknown which of the writes will survive a restart, so neither a success
+                // nor an error reply is safe.
                 self.fail_held();
             } else {
                 self.inbox.push(News::Synced);
@@ -153,7 +160,8 @@ impl EventLoop {
         std::mem::take(&mut self.held).into_iter().for_each(|(_, place)| self.fail(place));
     }
 
-    /// The log will never confirm a client's replies. Reads go to the next leader.
+    /// Handles a client whose held replies the log will never confirm. Reads are retried on the
+    /// next leader. Otherwise the connection is closed.
     pub(super) fn fail(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         if !connection.session.as_mut().is_some_and(|session| self.server.retry_reads(session)) {
@@ -163,7 +171,7 @@ impl EventLoop {
         self.schedule(place);
     }
 
-    /// Goes on with the latest opening of the store, in which earlier log positions mean nothing.
+    /// Switches to the latest opening of the store, in which earlier log positions are meaningless.
     pub(super) fn follow_store(&mut self) {
         if self.server.is_replaced()
             && let Some(server) = self.current.get()

@@ -15,9 +15,9 @@ use crate::stream::{ReadBuffers, Stream};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Reads in one direction before other pairs have their turn.
 const READS_PER_TURN: usize = 16;
-/// How a leader answers an introduction that it does not understand or believe.
+/// A leader's answer to an introduction that it does not understand or trust.
 const NOT_INTRODUCED: &[u8] = b"-ERR unknown command";
-/// No answer to an introduction is longer.
+/// Maximum length of the answer to an introduction, in bytes.
 const MAX_ANSWER: usize = 4096;
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
@@ -42,13 +42,13 @@ pub(super) struct Pair {
     client_failed: bool,
 }
 
-/// The bytes that go one way. At most one read's worth waits here.
+/// One direction of the relay. It buffers at most one read's worth of bytes.
 #[derive(Default)]
 struct Direction {
     pending: Vec<u8>,
-    /// What has arrived of the leader's answer to the introduction, while it is incomplete.
+    /// The leader's answer to the introduction, while it is incomplete.
     answer: Option<Vec<u8>>,
-    /// The source has ended, and the sink has been told.
+    /// The source has ended, and the sink has been shut down.
     closed: bool,
 }
 
@@ -113,7 +113,8 @@ impl Pair {
             return Ok(Step::Waits);
         };
         let client = &mut self.client.stream;
-        // A leader that has closed the connection may have said why.
+        // Keep reading after a failed write: a leader that has closed the connection may have sent
+        // the reason.
         let more_requests = self.requests.pass(client, leader, buffers).unwrap_or_else(|_| {
             self.requests.closed = true;
             leader.shut_down(Shutdown::Write);
@@ -167,7 +168,7 @@ impl Pair {
 }
 
 impl Direction {
-    /// Moves bytes until one end has to be waited for. True if it has only stopped to be fair.
+    /// Moves bytes until either end would block. Returns true if it stopped only for fairness.
     fn pass(
         &mut self,
         source: &mut Stream,

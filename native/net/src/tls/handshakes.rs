@@ -49,7 +49,7 @@ impl TlsPort {
     /// Uses these options for the clients that arrive from now on.
     ///
     /// # Errors
-    /// They allow no version of TLS.
+    /// The options allow no TLS version.
     pub fn configure(&self, options: TlsOptions) -> io::Result<()> {
         let config = options.into_config()?;
         if let Some((_, current)) = &mut *self.open.lock() {
@@ -133,7 +133,7 @@ impl Drop for Handshakes {
         let ports = std::mem::take(&mut *self.shared.ports.lock());
         ports.iter().for_each(|port| port.close());
         for (_, waker) in &self.threads {
-            // It fails only if the thread is being woken already.
+            // This fails only if a wake-up is already pending.
             let _ = waker.wake();
         }
     }
@@ -194,10 +194,10 @@ impl HandshakeThread {
         }
     }
 
-    /// False if clients may be left, for whom there is no capacity or no file descriptor.
+    /// Returns false if clients may still be waiting, for lack of capacity or file descriptors.
     fn accept_all(&mut self) -> bool {
         let mut ports = self.shared.ports.lock().clone();
-        // In turns, so that a busy port does not starve the others.
+        // Round-robin, so that a busy port does not starve the others.
         while !ports.is_empty() && self.pending.len() < self.capacity {
             let mut has_failed = false;
             ports.retain(|port| {
@@ -263,7 +263,7 @@ impl HandshakeThread {
             }
             self.deadlines.pop_front();
         }
-        // Behind one silent client, those of completed handshakes pile up.
+        // The deadlines of completed handshakes pile up behind one silent client.
         if self.deadlines.len() > 4 * self.capacity {
             self.deadlines.retain(|entry| is_pending(&self.pending, *entry));
         }
@@ -302,7 +302,7 @@ impl Handshake {
                 return Ok(Step::Waits);
             }
             if let Err(error) = tls.process_new_packets() {
-                // The alert that says why. The client may have gone.
+                // Send the alert that gives the reason. The client may have disconnected.
                 let _ = flush_tls(tls, &self.socket);
                 return Err(io::Error::other(explain(&error)));
             }

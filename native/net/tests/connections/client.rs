@@ -73,7 +73,7 @@ impl Client {
         self.expect(replies);
     }
 
-    /// The next line, without its end.
+    /// The next line, without its line ending.
     pub fn line(&mut self) -> String {
         let mut line = String::new();
         assert!(self.wire.read_line(&mut line).unwrap() > 0, "the connection has ended");
@@ -101,7 +101,7 @@ impl Client {
         bulk
     }
 
-    /// Says that nothing more will be sent.
+    /// Shuts down the sending side.
     pub fn half_close(&mut self) {
         let wire = self.wire.get_mut();
         if let Some(tls) = &mut wire.tls {
@@ -116,7 +116,7 @@ impl Client {
         self.socket().set_linger(Some(Duration::ZERO)).unwrap();
     }
 
-    /// Reads until the connection ends, and returns what came.
+    /// Reads until the connection ends, and returns the data.
     pub fn rest(&mut self) -> String {
         let mut rest = Vec::new();
         if let Err(error) = self.wire.read_to_end(&mut rest) {

@@ -36,7 +36,7 @@ fn assert_job_stays(setup: &Setup) {
     assert_eq!(setup.call("LLEN jobs"), ":1");
 }
 
-/// Causes a reply that the sockets cannot hold, and that does not keep later commands waiting.
+/// Causes a reply that does not fit in the socket buffers, but does not stall later commands.
 fn leave_reply_unread(client: &mut Client) -> String {
     let bulk = format!("${}\n{}\n", 2 * MB, "x".repeat(2 * MB));
     client.send(&format!("*2\n$4\nECHO\n{bulk}"));
@@ -168,7 +168,7 @@ fn closed_with_a_blocking_command_behind_a_long_one(setup: &Setup) {
 fn a_client_that_has_quit_without_reading_can_be_killed(setup: &Setup) {
     let (mut client, id) = setup.identified();
     leave_reply_unread(&mut client);
-    // What follows QUIT is read and dropped, or this would wait forever.
+    // Input after QUIT is read and dropped. Otherwise this send would block forever.
     client.send(&format!("QUIT\n{}", "PING\n".repeat(500_000)));
     eventually("it has quit", || setup.field(id, "cmd").is_some_and(|it| it == "quit"));
     assert_eq!(setup.call(&format!("CLIENT KILL ID {id}")), ":1");

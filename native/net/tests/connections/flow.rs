@@ -35,8 +35,8 @@ fn flood(client: &mut Client, commands: &str) {
     assert!(is_closed, "the server has taken more than 100 MB");
 }
 
-/// 100,000 commands times `FERRIC_TEST_ROUNDS`, and in both directions more bytes than any buffer
-/// of the sockets takes.
+/// Sends 100,000 commands times `FERRIC_TEST_ROUNDS`, with more bytes in both directions than the
+/// socket buffers hold.
 fn a_long_pipeline_may_precede_the_first_read(setup: &Setup) {
     let (mut commands, mut replies) = (String::new(), String::new());
     for n in 0..rounds(100) {
@@ -53,7 +53,8 @@ fn a_large_request_may_follow_a_large_reply(setup: &Setup) {
     client.ask(&commands, &bulk.repeat(3));
 }
 
-/// More than the socket takes at once, so that some are sent whole, one in part, and others later.
+/// The replies exceed the socket buffer, so that some values are sent whole, one in part, and
+/// others later.
 fn values_that_are_sent_in_place_keep_their_order(setup: &Setup) {
     let mut client = setup.connect();
     let (a, b) = (client.store("a", 40_000), client.store("b", MB));
@@ -118,7 +119,7 @@ fn a_client_that_does_not_read_stays_connected(setup: &Setup) {
     setup.await_output(id);
     setup.await_output(subscriber_id);
 
-    // The transport's own timeout passes for a client that has it run.
+    // This case lasts until the transport's send timeout has expired for another client.
     a_client_that_only_sends_is_bound_by_the_query_buffer_limit(setup);
     assert!(setup.node().server.dismiss(steady_ms() + 3_600_000).is_empty());
     assert!(setup.number(id, "omem") < 3 * MB, "the other commands wait instead of their replies");
@@ -162,7 +163,7 @@ fn nothing_is_buffered_for_a_client_that_has_not_authenticated(setup: &Setup) {
     assert!(stranger.call("PING").starts_with("-NOAUTH"));
     let id = setup.node().server.clients().list()[1].id;
     setup.expect_disconnect(id, "has not authenticated", || flood(&mut stranger, "GET a\n"));
-    // One that begins with its password is served like any other.
+    // A client that authenticates first is served like any other.
     let replies = format!("+OK\n{}", "+PONG\n".repeat(100_000));
     setup.connect().ask(&format!("AUTH sesame\n{}", "PING\n".repeat(100_000)), &replies);
 }

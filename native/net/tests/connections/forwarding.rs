@@ -1,4 +1,4 @@
-//! What only concerns the clients of a follower. The other files run their cases through one too.
+//! Cases specific to a follower's clients. The other files also run their cases through a follower.
 
 use ferric_server::clients::Peer;
 use ferric_server::testing::local_peer;

@@ -31,7 +31,7 @@ fn a_client_without_tls_is_disconnected_and_the_log_says_why() {
     let address = client.socket().local_addr().unwrap().as_socket().unwrap();
     client.send("*1\n$4\nPING\n");
     assert!(client.rest().starts_with('\x15'), "an alert");
-    // The same thread has logged before it serves the next handshake.
+    // The handshake thread logs the failure before it serves the next handshake.
     assert_eq!(setup.call("PING"), "+PONG");
     let lines = CapturedLog::start().lines_with(&format!("TLS handshake with {address} failed"));
     assert!(lines[0].ends_with("is the client configured for TLS?"), "{lines:?}");

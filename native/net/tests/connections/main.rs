@@ -1,7 +1,7 @@
-//! What clients see of the server, over real sockets and a simulated disk.
+//! Client-visible behavior of the server, over real sockets and a simulated disk.
 //!
-//! Each case runs over every transport. Those that use only Redis's commands and hold for Redis
-//! run against `redis-server` too, which shows that they ask for the right thing.
+//! Each case runs over every transport. Cases that use only Redis's commands and hold for Redis
+//! also run against `redis-server`, which validates their expectations.
 #![allow(clippy::unwrap_used)]
 
 /// Makes a test of each function for each of the named kinds of [`setup::Setup`].

@@ -52,7 +52,7 @@ fn waiting_clients_are_served_by_others_and_by_time(setup: &Setup) {
 fn nothing_is_acknowledged_when_the_disk_fails(setup: &Setup) {
     let mut client = setup.connect();
     client.ask("SET a 1\n", "+OK\n");
-    // Not just the next call: that may be one of the background.
+    // Fail all further calls, because the next one may come from background work.
     setup.node().disk.fail_from(0, Fault::FailedSync);
     client.send("SET a 2\n");
     assert_eq!(client.rest(), "");
@@ -75,7 +75,7 @@ fn a_slow_disk_holds_up_only_those_who_depend_on_it(setup: &Setup) {
         assert_eq!(setup.field(id, "cmd").unwrap(), "set");
         drop(stopped);
         writer.expect("+OK\n");
-        // Until the event loop syncs the log itself again.
+        // Write until the event loop syncs the log itself again.
         (0..110).for_each(|_| writer.ask("SET other 1\n", "+OK\n"));
     }
 }
@@ -83,7 +83,7 @@ fn a_slow_disk_holds_up_only_those_who_depend_on_it(setup: &Setup) {
 fn deep_pipelines_are_on_disk_when_they_are_answered(setup: &Setup) {
     let disk = &setup.node().disk;
     let mut clients: Vec<_> = (0..10).map(|_| setup.identified()).collect();
-    // A disk that is behind the commands.
+    // Make the disk lag behind the commands.
     let stopped = setup.node().stop_disk();
     for (n, (client, _)) in clients.iter_mut().enumerate() {
         client.send(&format!("INCR c{n}\n").repeat(1000));
@@ -136,7 +136,7 @@ fn stopping_lets_commands_end_but_not_for_ever(setup: &Setup) {
     for (client, _) in [&mut idle, &mut blocked, &mut busy] {
         assert_eq!(client.rest(), "");
     }
-    // Or it would take a processor from the other tests.
+    // Kill the script, which would otherwise take a processor from the other tests.
     let server = &setup.node().server;
     let mut session = server.connect(ferric_server::testing::local_peer(1)).unwrap();
     eventually("the script is killed", || {

@@ -1,4 +1,4 @@
-//! Servers for the cases.
+//! Server fixtures for the test cases.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use socket2::{SockAddr, Socket, Type};
 use crate::client::Client;
 use crate::tls::{self, Trusting};
 
-/// As in the release. Larger ones would hide a server that does not read.
+/// The release's socket buffer size. Larger buffers would hide a server that does not read.
 pub const SOCKET_BUFFER: usize = 64 << 10;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl Host for Told {
     fn after_commands(&self) {}
 }
 
-/// One server with one event loop, so that a test sees what holds that loop up.
+/// A server with a single event loop, so that a test notices anything that blocks the loop.
 pub struct Node {
     pub network: Network,
     pub server: Arc<Server>,
@@ -72,7 +72,7 @@ impl Node {
         address
     }
 
-    /// No call of the disk returns until the result is dropped.
+    /// Blocks every disk call until the result is dropped.
     pub fn stop_disk(&self) -> mpsc::Sender<()> {
         let (stopper, stopped) = mpsc::channel();
         self.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
@@ -115,9 +115,9 @@ impl Gate for Role {
     }
 }
 
-/// A server, and the way to it.
+/// A server and the transport to reach it.
 pub struct Setup {
-    /// The one that executes the commands comes first. There is none with Redis.
+    /// The node that executes the commands comes first. Empty with Redis.
     pub nodes: Vec<Node>,
     pub address: SockAddr,
     is_tls: bool,
