@@ -1,28 +1,28 @@
-//! What can be wrong with an input.
+//! Errors from reading an input.
 
 use std::io;
 
-/// Why something could not be read.
+/// Why an input could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The input ends before the value does.
     #[error("it ends too early")]
     Truncated,
-    /// The bytes cannot be what Redis has written.
+    /// The bytes are not valid in Redis's format.
     #[error("{0}")]
     Malformed(&'static str),
-    /// Something that is valid but that only another program can read.
+    /// The input is valid, but only another program can read it.
     #[error("{0} cannot be read")]
     Unsupported(String),
-    /// The version of the format is none that is understood.
+    /// The format version is not supported.
     #[error("version {version} of the format{} is not understood", written(.writer))]
     Version {
         /// The version.
         version: u32,
-        /// Which program has written it, if that is known.
+        /// The program that wrote the input, or empty if unknown.
         writer: String,
     },
-    /// The checksum says that the bytes have changed.
+    /// The checksum does not match.
     #[error("the checksum does not match")]
     Checksum,
     /// The input could not be read.

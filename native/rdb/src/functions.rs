@@ -1,4 +1,5 @@
-//! Libraries of functions, one behind the other: each a type and its text. FUNCTION DUMP has them so, and files do.
+//! A sequence of function libraries, each a type byte and its source text, as in FUNCTION DUMP and
+//! in files.
 
 use crate::encode::Writer;
 use crate::input::Input;
@@ -7,20 +8,20 @@ use crate::{Error, payload};
 /// The type of a library's text.
 pub(crate) const FUNCTION: u8 = 245;
 
-/// The version of the format that has brought them: Redis 7.0, which reads nothing newer.
+/// The format version that introduced libraries: that of Redis 7.0, which reads nothing newer.
 const VERSION: u16 = 10;
 
-/// Libraries with these texts.
+/// Encodes libraries from their source texts.
 pub fn write<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut writer = Writer::default();
     texts.for_each(|text| writer.library(text));
     writer.finish()
 }
 
-/// The texts of libraries.
+/// Decodes the source texts of libraries.
 ///
 /// # Errors
-/// These are none.
+/// The input is not a sequence of libraries.
 pub fn read(mut libraries: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let mut texts = Vec::new();
     while let Some((&kind, rest)) = libraries.split_first() {

@@ -5,7 +5,7 @@
 pub struct Id {
     /// Milliseconds since 1970, or whatever the client gave.
     pub ms: u64,
-    /// Tells entries of the same millisecond apart.
+    /// Distinguishes entries of the same millisecond.
     pub seq: u64,
 }
 

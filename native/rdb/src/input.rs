@@ -1,23 +1,23 @@
-//! Numbers and strings, as they are read.
+//! Decoding of numbers and strings.
 
 use std::io::{BufRead, ErrorKind, Read};
 
 use crate::packed::Element;
 use crate::{Error, MAX_STRING, lzf};
 
-/// Memory that a string gets before any of its bytes have been read.
+/// Maximum allocation for a string before any of its bytes have been read.
 const FIRST_PART: usize = 64 << 10;
 
-/// What the length in front of something says.
+/// A decoded length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Length {
-    /// How long it is, or how many there are.
+    /// A length or a count.
     Plain(u64),
-    /// A string in another form, by the number of that form.
+    /// The encoding number of a specially encoded string.
     Special(u8),
 }
 
-/// Forms of strings.
+/// The special encodings of strings.
 pub(crate) const INT8: u8 = 0;
 pub(crate) const INT16: u8 = 1;
 pub(crate) const INT32: u8 = 2;
@@ -48,7 +48,7 @@ impl<R: Read> Input<R> {
         Ok(f64::from_bits(self.u64_le()?))
     }
 
-    /// A length in front of a string.
+    /// A string's length prefix.
     pub(crate) fn length(&mut self) -> Result<Length, Error> {
         let first = self.byte()?;
         let low = first & 0x3f;
@@ -62,7 +62,7 @@ impl<R: Read> Input<R> {
         })
     }
 
-    /// A number of things.
+    /// A plain number in the length encoding.
     pub(crate) fn count(&mut self) -> Result<u64, Error> {
         match self.length()? {
             Length::Plain(count) => Ok(count),
@@ -70,7 +70,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// A string, which replaces what `out` has.
+    /// Reads a string, replacing the contents of `out`.
     pub(crate) fn string_into(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
         out.clear();
         let number = match self.length()? {
@@ -105,7 +105,7 @@ impl<R: Read> Input<R> {
         lzf::decompress(&bytes, whole)
     }
 
-    /// Appends `len` bytes. Room is made as they arrive, since the length may be a lie.
+    /// Appends `len` bytes. The buffer grows as they arrive, because the length is not trusted.
     fn bytes(&mut self, len: u64, out: &mut Vec<u8>) -> Result<(), Error> {
         if len > MAX_STRING {
             return Err(Error::Malformed("a string is longer than 512 MiB"));
@@ -123,7 +123,8 @@ impl<R: Read> Input<R> {
 }
 
 impl<R: BufRead> Input<R> {
-    /// Hands the next two strings to `use_both`, without a copy if they are in memory as they are.
+    /// Passes the next two strings to `use_both`, without a copy if they are buffered and
+    /// uncompressed.
     #[inline]
     pub(crate) fn pair<T, E: From<Error>>(
         &mut self,
@@ -142,7 +143,7 @@ impl<R: BufRead> Input<R> {
     }
 }
 
-/// What comes next, as far as it is in memory.
+/// The bytes that the input has buffered.
 #[inline]
 pub(crate) fn at_hand(input: &mut impl BufRead) -> Result<&[u8], Error> {
     match input.fill_buf() {
@@ -151,7 +152,7 @@ pub(crate) fn at_hand(input: &mut impl BufRead) -> Result<&[u8], Error> {
     }
 }
 
-/// The string in front of some bytes, and what is behind it. `None` if it does not end there, if it is longer than
+/// Splits off the string at the start of `bytes`. Returns `None` if it is incomplete, longer than
 /// 16 KiB, or compressed.
 #[inline]
 pub(crate) fn split_string(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {

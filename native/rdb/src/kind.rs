@@ -2,7 +2,7 @@
 
 use crate::{Error, NEWEST_VERSION};
 
-/// What a value is, whatever its encoding.
+/// The logical type of a value, regardless of its encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     /// Bytes.
@@ -19,7 +19,7 @@ pub enum Shape {
     Stream,
 }
 
-/// The byte in front of a value, which says how it is encoded.
+/// The type byte of a value, which gives its encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names are Redis's: RDB_TYPE_…")]
@@ -56,14 +56,14 @@ pub enum ValueType {
     ValkeyHash = 0x80 | 22,
 }
 
-/// A value of a module as the release candidates of Redis 4.0 wrote it: only the module can tell
-/// where it ends.
+/// A module value as the release candidates of Redis 4.0 wrote it. Only the module can find its
+/// end.
 pub(crate) const MODULE_PRE_GA: u8 = 6;
 
-/// A value of a module, annotated so that anyone can skip it.
+/// A module value, annotated so that any reader can skip it.
 pub(crate) const MODULE_2: u8 = 7;
 
-/// The versions of Valkey's own format (9.0 and later); those between are Redis's.
+/// The versions of Valkey's own format (9.0 and later). Lower versions are Redis's.
 pub(crate) const VALKEY: std::ops::RangeInclusive<u16> = 80..=82;
 
 use ValueType as T;
@@ -100,18 +100,18 @@ const ALL: [ValueType; 28] = [
 ];
 
 impl ValueType {
-    /// The type with this byte in what Redis has written.
+    /// The type for this byte in Redis's format.
     ///
     /// # Errors
-    /// There is none, or it is that of a module's values.
+    /// The byte is unknown, or denotes a module value.
     pub fn of(byte: u8) -> Result<ValueType, Error> {
         ValueType::of_version(byte, NEWEST_VERSION)
     }
 
-    /// The type with this byte in a version of the format.
+    /// The type for this byte in the given format version.
     ///
     /// # Errors
-    /// There is none, or it is that of a module's values.
+    /// The byte is unknown, or denotes a module value.
     pub fn of_version(byte: u8, version: u16) -> Result<ValueType, Error> {
         let valkey = VALKEY.contains(&version);
         match ALL.iter().find(|value_type| value_type.byte() == byte) {
@@ -128,12 +128,12 @@ impl ValueType {
         }
     }
 
-    /// The byte that stands for it.
+    /// The type byte.
     pub fn byte(self) -> u8 {
         self as u8 & 0x7f
     }
 
-    /// What values of this type are.
+    /// The logical type of values with this encoding.
     pub fn shape(self) -> Shape {
         match self {
             T::String => Shape::String,

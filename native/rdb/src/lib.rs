@@ -1,14 +1,14 @@
-//! Redis's serialization format, up to its version 15 (Redis 8.10), with what Valkey, Redis Enterprise,
-//! KeyDB and Dragonfly have added: the files that SAVE and BGSAVE write, and the payloads of DUMP and
-//! RESTORE. Knows neither the engine nor commands.
+//! Redis's serialization format, up to its version 15 (Redis 8.10), with the extensions of Valkey,
+//! Redis Enterprise, KeyDB and Dragonfly: the files that SAVE and BGSAVE write, and the payloads of
+//! DUMP and RESTORE. This crate depends on neither the engine nor commands.
 //!
-//! Reading is a walk: [`decode::value`] hands the elements of a value to a [`Sink`] one after the
-//! other, whichever of the many encodings it is in, so a value need not fit memory. Nothing that is
-//! read is believed: a malformed input is an [`Error`], and what is allocated on its behalf stays
-//! in proportion to the bytes that were really there (see [`decode::value`]). Writing ([`encode`])
-//! yields what redis-server 7.0 writes for the same value, byte for byte where it can.
+//! Reading is streaming: [`decode::value`] passes a value's elements to a [`Sink`] one by one,
+//! whatever its encoding, so a value need not fit in memory. Input is not trusted: a malformed
+//! input is an [`Error`], and allocations stay proportional to the bytes actually present (see
+//! [`decode::value`]). Writing ([`encode`]) yields what redis-server 7.0 writes for the same value,
+//! byte for byte where possible.
 //!
-//! The format is documented by its implementation, `rdb.c` of Redis; names of types are Redis's.
+//! The format is documented by its implementation, Redis's `rdb.c`. The names of types are Redis's.
 
 pub mod decode;
 pub mod encode;
@@ -31,17 +31,17 @@ pub use id::Id;
 pub use kind::{Shape, ValueType};
 pub use sink::{Consumer, Discard, Group, Idempotence, Pending, Producer, Sink, StreamState};
 
-/// Newest version of Redis's format that is understood.
+/// The newest supported version of Redis's format.
 pub const NEWEST_VERSION: u16 = 15;
 
-/// Whether what claims this version is understood: Redis's, or Valkey's since 9.0.
+/// Whether this format version is supported: one of Redis's, or of Valkey's since 9.0.
 pub(crate) fn is_known(version: u16) -> bool {
     (1..=NEWEST_VERSION).contains(&version) || kind::VALKEY.contains(&version)
 }
 
-/// The longest string there is, in bytes: Redis's default `proto-max-bulk-len`.
+/// Maximum length of a string, in bytes: Redis's default `proto-max-bulk-len`.
 pub const MAX_STRING: u64 = 512 << 20;
 
-/// CRC-64 as Redis uses it (polynomial of Jones), continued over several pieces of input.
+/// Redis's CRC-64 (Jones polynomial), which can be computed incrementally.
 pub(crate) static CRC: crc::Crc<u64, crc::Table<16>> =
     crc::Crc::<u64, crc::Table<16>>::new(&crc::CRC_64_REDIS);

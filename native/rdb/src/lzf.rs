@@ -1,17 +1,17 @@
-//! LZF, the compression of Redis's strings: runs of literal bytes, and references to bytes before.
+//! LZF, the compression of Redis's strings: runs of literal bytes, and back-references.
 //!
-//! A control byte below 32 is followed by that many literal bytes and one more. Otherwise its upper
-//! three bits are the length of a reference less 2 (7: a byte with the rest of it follows), and its
-//! lower five with the next byte the distance less 1. The format, and the choice of references by
-//! [`Compressor`], are those of liblzf by Marc Lehmann, as Redis uses it, so that the same input
-//! gives the same output.
+//! A control byte below 32 is followed by that many literal bytes plus one. Otherwise its upper
+//! three bits are the length of a reference minus 2 (7: a byte with the remainder follows), and its
+//! lower five bits with the next byte are the distance minus 1. The format, and the choice of
+//! references by [`Compressor`], are those of liblzf by Marc Lehmann, as Redis uses it, so that the
+//! same input gives the same output.
 
 use crate::Error;
 
-/// Bits of the hash of three bytes by which earlier ones are found.
+/// Bits of the hash that finds earlier occurrences of three bytes.
 const HASH_BITS: u32 = 16;
 
-/// Most literal bytes in a run.
+/// Maximum number of literal bytes in a run.
 const MAX_LITERALS: usize = 32;
 
 /// Largest distance of a reference.
@@ -20,25 +20,25 @@ const MAX_DISTANCE: usize = 1 << 13;
 /// Longest reference, in bytes.
 const MAX_MATCH: usize = 264;
 
-/// Bytes that `len` compressed ones can become at most: three make a longest reference.
+/// The maximum decompressed size of `len` bytes. The longest reference takes three bytes.
 pub fn max_expansion(len: u64) -> u64 {
     (len / 3 + 1).saturating_mul(MAX_MATCH as u64)
 }
 
-/// Compresses. Keeps its table from one string to the next, because clearing it takes longer than
+/// An LZF compressor. It keeps its table between strings, because clearing it takes longer than
 /// compressing a short string.
 #[derive(Debug, Default)]
 pub struct Compressor {
-    /// The last position of each hash, counted from `base` of its string and one more; empty until
-    /// it is needed.
+    /// The last position of each hash, stored as its string's `base` plus the position plus 1.
+    /// Allocated on first use.
     seen: Vec<u32>,
-    /// What lies below belongs to strings before.
+    /// Table entries up to this value belong to earlier strings.
     base: u32,
 }
 
 impl Compressor {
-    /// Compresses `input` into at most `limit` bytes behind what `out` has; false, and `out` as it
-    /// was, if it does not fit.
+    /// Appends at most `limit` bytes of compressed `input` to `out`. If they do not suffice,
+    /// returns false and leaves `out` unchanged.
     pub fn compress(&mut self, input: &[u8], limit: usize, out: &mut Vec<u8>) -> bool {
         // Positions have to fit the table.
         let Ok(len) = u32::try_from(input.len()) else { return false };
@@ -57,15 +57,15 @@ impl Compressor {
     }
 }
 
-/// A compression under way.
+/// The state of one compression.
 struct Compression<'a> {
     input: &'a [u8],
     /// Next byte of the input.
     at: usize,
     out: &'a mut Vec<u8>,
-    /// Length that `out` may have.
+    /// Maximum length of `out`.
     end: usize,
-    /// Where the control byte of the literal run is, whose bytes are behind it.
+    /// The offset in `out` of the current literal run's control byte.
     run: usize,
     seen: &'a mut [u32],
     base: u32,
@@ -93,7 +93,7 @@ impl Compression<'_> {
         true
     }
 
-    /// Notes the position, and returns the last one with the same hash.
+    /// Records the position, and returns the previous one with the same hash.
     fn note(&mut self, at: usize) -> Option<usize> {
         let hash = self.input[at..at + 3].iter().fold(0, |hash, byte| hash << 8 | u32::from(*byte));
         let slot = (hash >> (24 - HASH_BITS)).wrapping_sub(hash.wrapping_mul(5));
@@ -103,8 +103,8 @@ impl Compression<'_> {
         Some(before as usize)
     }
 
-    /// Distance (less 1) and length of what repeats earlier bytes here. Never the input's first
-    /// byte, as in liblzf.
+    /// The distance minus 1, and the length, of a match at the current position. As in liblzf, a
+    /// match never starts at the input's first byte.
     fn find(&mut self) -> Option<(usize, usize)> {
         let before = self.note(self.at)?;
         let (here, there) = (&self.input[self.at..], &self.input[before..]);
@@ -112,9 +112,8 @@ impl Compression<'_> {
         if distance >= MAX_DISTANCE || before == 0 || here[..3] != there[..3] {
             return None;
         }
-        // liblzf leaves the input's last two bytes to the literals, except that it takes its first
-        // steps without looking at the end: one of them, or 17 where that many are sure to be
-        // there.
+        // liblzf leaves the input's last two bytes as literals, except that it takes its first
+        // steps without checking for the end: one step, or 17 if that many bytes are sure to exist.
         let most = match here.len() - 2 {
             short @ 0..=16 => short.max(3),
             long => long.clamp(19, MAX_MATCH),
@@ -138,7 +137,7 @@ impl Compression<'_> {
         self.out.push(distance as u8);
         self.begin_run();
         self.at += len;
-        // Of the positions that were jumped over, the last two are worth knowing.
+        // Of the skipped positions, only the last two are recorded.
         if self.at + 2 < self.input.len() {
             self.note(self.at - 2);
             self.note(self.at - 1);
@@ -168,7 +167,7 @@ impl Compression<'_> {
         self.out.push(0);
     }
 
-    /// Gives the run its control byte, or takes that back if there is no run.
+    /// Fills in the run's control byte, or removes it if the run is empty.
     fn end_run(&mut self) {
         match self.out.len() - self.run - 1 {
             0 => self.out.truncate(self.run),
@@ -177,11 +176,11 @@ impl Compression<'_> {
     }
 }
 
-/// What `input` was before it was compressed: `len` bytes.
+/// Decompresses `input` into exactly `len` bytes.
 ///
 /// # Errors
-/// It is not compressed bytes, or of another length. Nothing is allocated for a length that these
-/// bytes cannot have.
+/// The input is malformed, or has another decompressed length. Nothing is allocated for a length
+/// that the input cannot reach.
 pub fn decompress(mut input: &[u8], len: u64) -> Result<Vec<u8>, Error> {
     const MALFORMED: Error = Error::Malformed("a compressed string is malformed");
     if len > max_expansion(input.len() as u64) {
@@ -214,7 +213,7 @@ pub fn decompress(mut input: &[u8], len: u64) -> Result<Vec<u8>, Error> {
     if out.len() == len { Ok(out) } else { Err(MALFORMED) }
 }
 
-/// Appends `count` bytes of `out` from `from` on, which may include some that are appended by this.
+/// Appends `count` bytes of `out` starting at `from`. The source may overlap the appended bytes.
 fn repeat(out: &mut Vec<u8>, from: usize, count: usize) {
     let end = out.len() + count;
     while out.len() < end {
@@ -273,7 +272,7 @@ mod tests {
         }
     }
 
-    /// Bytes in which some repeat.
+    /// Generates repetitive bytes.
     fn repetitive() -> impl Strategy<Value = Vec<u8>> {
         let piece = (prop::collection::vec(0u8..4, 1..40), 1usize..400);
         prop::collection::vec(piece, 0..20).prop_map(|pieces| {

@@ -1,8 +1,7 @@
-//! What modules have written.
+//! Data written by Redis modules.
 //!
-//! A module's data are a sequence of numbers and strings, each with its kind in front, ended by a
-//! kind of its own. What they mean only the module knows; here they can be read one by one, or
-//! skipped.
+//! It is a sequence of numbers and strings, each prefixed with its kind, and terminated by an end
+//! marker. Only the module knows their meaning. Here they can be read one by one, or skipped.
 
 use std::io::Read;
 
@@ -19,10 +18,10 @@ pub(crate) const STRING: u64 = 5;
 
 pub(crate) const MALFORMED: Error = Error::Malformed("a module's data are malformed");
 
-/// The characters of names, 6 bits each.
+/// The alphabet of type names, 6 bits per character.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Characters of a name.
+/// The length of a type name.
 const NAME: usize = 9;
 
 /// The type of a module's value.
@@ -35,13 +34,13 @@ pub struct ModuleType {
 }
 
 impl ModuleType {
-    /// The type with this number: its name, and its version in the lowest ten bits.
+    /// Decodes a type id: the name, and the version in the lowest ten bits.
     pub(crate) fn of(id: u64) -> ModuleType {
         let letters = (0..NAME).map(|at| LETTERS[(id >> (58 - 6 * at)) as usize & 63]);
         ModuleType { name: letters.map(char::from).collect(), version: (id & 1023) as u16 }
     }
 
-    /// Its number; `None` if the name is none.
+    /// The type id, or `None` if the name or version is invalid.
     pub fn id(&self) -> Option<u64> {
         let letters = self.name.bytes().map(|byte| LETTERS.iter().position(|one| *one == byte));
         let id = letters.into_iter().try_fold(0, |id, letter| Some(id << 6 | letter? as u64))?;
@@ -55,7 +54,7 @@ impl std::fmt::Display for ModuleType {
     }
 }
 
-/// A value of a module, part by part.
+/// Reads a module's value part by part.
 #[derive(Debug)]
 pub struct Data<'d> {
     rest: &'d [u8],
@@ -65,7 +64,7 @@ impl<'d> Data<'d> {
     /// The type of the value in a payload, and its parts.
     ///
     /// # Errors
-    /// No module has written it.
+    /// The value was not written by a module.
     pub fn of(value: payload::Value<'d>) -> Result<(ModuleType, Data<'d>), Error> {
         let mut rest = value.bytes.strip_prefix(&[MODULE_2]).ok_or(MALFORMED)?;
         let id = Input(&mut rest).count()?;
@@ -77,75 +76,76 @@ impl<'d> Data<'d> {
         if input.count()? == kind { Ok(input) } else { Err(MALFORMED) }
     }
 
-    /// A number from 0 on.
+    /// Reads an unsigned integer.
     ///
     /// # Errors
-    /// Something else is next, here and below.
+    /// The next part is of another kind.
     pub fn unsigned(&mut self) -> Result<u64, Error> {
         self.expect(UNSIGNED)?.count()
     }
 
-    /// A number.
+    /// Reads a signed integer.
     ///
     /// # Errors
-    /// As above.
+    /// The next part is of another kind.
     pub fn signed(&mut self) -> Result<i64, Error> {
         let mut input = Input(&mut self.rest);
-        // Redis has a mark for signed numbers, but writes them with that of unsigned ones.
+        // Redis defines a marker for signed integers, but writes them with the unsigned one.
         match input.count()? {
             SIGNED | UNSIGNED => Ok(input.count()? as i64),
             _ => Err(MALFORMED),
         }
     }
 
-    /// A double.
+    /// Reads a double.
     ///
     /// # Errors
-    /// As above.
+    /// The next part is of another kind.
     pub fn double(&mut self) -> Result<f64, Error> {
         self.expect(DOUBLE)?.double()
     }
 
-    /// A string.
+    /// Reads a string.
     ///
     /// # Errors
-    /// As above.
+    /// The next part is of another kind.
     pub fn string(&mut self) -> Result<Vec<u8>, Error> {
         self.expect(STRING)?.string()
     }
 
-    /// The end.
+    /// Reads the end marker.
     ///
     /// # Errors
-    /// As above.
+    /// The value does not end here.
     pub fn end(mut self) -> Result<(), Error> {
         self.expect(END)?;
         if self.rest.is_empty() { Ok(()) } else { Err(MALFORMED) }
     }
 }
 
-/// The search module's records of its indexes, and of its spelling dictionaries. It writes them into
-/// every snapshot, and each begins with a count.
+/// The search module's records of its indexes, and of its spelling dictionaries. It writes them
+/// into every snapshot, and each begins with a count.
 const SEARCH_RECORDS: [&str; 2] = ["ft_index0", "scdtype00"];
 
-/// Skips data that belong to no key, and returns their type unless they are known to say nothing.
+/// Skips module data that belongs to no key. Returns its type, unless the data is known to be
+/// empty.
 pub(crate) fn skip_auxiliary(input: &mut Input<impl Read>) -> Result<Option<ModuleType>, Error> {
     let id = input.count()?;
     if input.count()? != UNSIGNED {
         return Err(MALFORMED);
     }
-    // Whether they belong before the keys or behind them.
+    // Skip the flag that places the data before or after the keys.
     input.count()?;
     let (module, is_empty) = (ModuleType::of(id), skip_parts(input)?);
     Ok(Some(module).filter(|module| !is_empty || !SEARCH_RECORDS.contains(&&*module.name)))
 }
 
-/// Skips numbers and strings to their end.
+/// Skips numbers and strings up to and including the end marker.
 pub(crate) fn skip_data(input: &mut Input<impl Read>) -> Result<(), Error> {
     skip_parts(input).map(drop)
 }
 
-/// Also returns whether they were nothing but zeros.
+/// Like `skip_data`, but also returns whether all parts were zero integers.
 fn skip_parts(input: &mut Input<impl Read>) -> Result<bool, Error> {
     let (mut string, mut is_empty) = (Vec::new(), true);
     loop {

@@ -5,36 +5,36 @@ use crate::is_known;
 use crate::kind::MODULE_2;
 use crate::{CRC, Error, NEWEST_VERSION, Sink, ValueType, decode};
 
-/// Bytes behind the value: version, 16 bits, and checksum, 64 bits, both lowest byte first.
+/// Bytes after the value: a 16-bit version and a 64-bit checksum, both little-endian.
 const FOOTER: usize = 10;
 
-/// What is in a payload.
+/// The contents of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Value<'p> {
-    /// The value, its type in front.
+    /// The value, prefixed with its type byte.
     pub bytes: &'p [u8],
     /// The version of the format: some types mean something else in Valkey's.
     pub version: u16,
 }
 
 impl Value<'_> {
-    /// How the value is stored.
+    /// The value's encoding.
     ///
     /// # Errors
-    /// The type is not known, or that of a module's values.
+    /// The type is unknown, or denotes a module value.
     pub fn value_type(&self) -> Result<ValueType, Error> {
         ValueType::of_version(*self.bytes.first().ok_or(Error::Truncated)?, self.version)
     }
 
-    /// Whether a module has written it.
+    /// Whether this is a module value.
     pub fn is_modules(&self) -> bool {
         self.bytes.first() == Some(&MODULE_2)
     }
 
-    /// Reads it to its last byte, and hands it to a sink.
+    /// Reads the whole value into a sink.
     ///
     /// # Errors
-    /// It is malformed, or something is behind it; or what the sink returns.
+    /// The value is malformed or has trailing bytes, or the sink fails.
     pub fn read<S: Sink>(&self, sink: &mut S) -> Result<(), S::Error> {
         let value_type = self.value_type()?;
         let mut rest = &self.bytes[1..];
@@ -47,22 +47,22 @@ impl Value<'_> {
     }
 }
 
-/// What is in a payload; `None` if its version is none that is known or the checksum does not match.
+/// The contents of a payload, or `None` if its version is unknown or its checksum does not match.
 pub fn open(payload: &[u8]) -> Option<Value<'_>> {
     let (bytes, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER)?)?;
     let (version, sum) = footer.split_first_chunk::<2>()?;
     let version = u16::from_le_bytes(*version);
     let intact = *sum == CRC.checksum(&payload[..payload.len() - sum.len()]).to_le_bytes();
-    // Nobody has ever written version 0, but Redis takes it.
+    // Version 0 was never written, but Redis accepts it.
     ((version == 0 || is_known(version)) && intact).then_some(Value { bytes, version })
 }
 
-/// The value in a payload, its type in front; `None` as for [`open`].
+/// The value in a payload, prefixed with its type byte. `None` as for [`open`].
 pub fn verify(payload: &[u8]) -> Option<&[u8]> {
     open(payload).map(|value| value.bytes)
 }
 
-/// Reads a value of Redis's with its type in front, to its last byte, and hands it to a sink.
+/// Reads a whole value in Redis's format, prefixed with its type byte, into a sink.
 ///
 /// # Errors
 /// As for [`Value::read`].
@@ -73,21 +73,21 @@ pub fn read<S: Sink>(value: &[u8], sink: &mut S) -> Result<(), S::Error> {
 /// The payload of the value that was written.
 pub fn seal(writer: Writer) -> Vec<u8> {
     let value = writer.finish();
-    // A module's value has a version of its own, so every server that has the module takes it.
+    // A module value carries its own version, so every server that has the module should accept it.
     match value.first() {
         Some(&MODULE_2) => seal_as(value, ValueType::String.version()),
         _ => seal_bytes(value),
     }
 }
 
-/// The payload of a value of Redis's with its type in front.
+/// The payload for a value in Redis's format, prefixed with its type byte.
 pub fn seal_bytes(value: Vec<u8>) -> Vec<u8> {
     let value_type = value.first().and_then(|byte| ValueType::of(*byte).ok());
     let version = value_type.map_or(NEWEST_VERSION, ValueType::version);
     seal_as(value, version)
 }
 
-/// The payload of a value with its type in front, as this version of the format has it.
+/// The payload for a value prefixed with its type byte, marked with this format version.
 pub fn seal_as(mut value: Vec<u8>, version: u16) -> Vec<u8> {
     value.extend_from_slice(&version.to_le_bytes());
     let sum = CRC.checksum(&value);

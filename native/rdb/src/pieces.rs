@@ -1,28 +1,28 @@
-//! Turns a large value into the commands that build it, piece by piece.
+//! Turns a large value into the commands that build it in chunks.
 
 use crate::file::Key;
 use crate::packed::Element;
 use crate::{Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState};
 
-/// Where the commands go.
+/// The destination of the commands.
 pub trait Output {
-    /// What may go wrong.
+    /// The output's error type.
     type Error: From<Error>;
 
-    /// Deletes the key before its first piece, or returns false if an existing one is to stay.
+    /// Deletes the key before its first chunk, or returns false if an existing key must be kept.
     ///
     /// # Errors
-    /// The output's own, here and below.
+    /// The output fails.
     fn make_way(&mut self, key: &[u8]) -> Result<bool, Self::Error>;
 
-    /// Takes a command, whose first word is `name`.
+    /// Sends a command. `words` starts with its `name`.
     ///
     /// # Errors
-    /// The output's own.
+    /// The output fails.
     fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Self::Error>;
 }
 
-/// The words of a command, one behind the other, and where each ends.
+/// A command's arguments, concatenated, and the end offset of each.
 #[derive(Default)]
 struct Words {
     text: Vec<u8>,
@@ -47,41 +47,40 @@ fn encode(words: &[&[u8]]) -> Words {
     encoded
 }
 
-/// Bytes of a piece, and its words. The server syncs each before it reads on, and others wait for the key
-/// while it takes one in.
+/// The limits of a chunk, in bytes and in arguments. The server syncs each chunk before it reads
+/// the next, and other clients wait for the key while it applies one.
 const PIECE_BYTES: usize = 256 << 10;
 const PIECE_ELEMENTS: usize = 16 << 10;
 
-/// Writes a value in pieces. Until the first is full, nothing is sent.
+/// Writes a value in chunks. Nothing is sent until the first chunk is full.
 pub struct Pieces<'p, O> {
     output: &'p mut O,
     key: &'p Key,
     state: State,
-    /// What a piece is written with.
+    /// The command that writes a chunk.
     command: &'static str,
-    /// Words of the piece that is being gathered, and how many they are.
+    /// The arguments of the current chunk. `count` is their number.
     words: Words,
     count: usize,
-    /// Whole commands to send behind the pieces, and how many they are: a stream's, and the expiry
-    /// of fields.
+    /// Complete commands to send after the chunk: those for streams and for field expiry.
     commands: Vec<(&'static str, Words)>,
     gathered: usize,
     empty: bool,
     stream: Stream,
 }
 
-/// How far a value is.
+/// The progress of writing a value.
 #[derive(PartialEq, Eq)]
 enum State {
     /// Nothing has been sent.
     Gathering,
-    /// Pieces have been sent.
+    /// Chunks have been sent.
     Writing,
-    /// The server has the key and is to keep it.
+    /// The key exists on the server and is kept.
     Existing,
 }
 
-/// What has been seen of a stream.
+/// The stream data seen so far.
 #[derive(Default)]
 struct Stream {
     state: StreamState,
@@ -107,15 +106,16 @@ impl<'p, O: Output> Pieces<'p, O> {
         }
     }
 
-    /// Whether the value has nothing in it.
+    /// Whether the value has no elements.
     pub fn is_empty(&self) -> bool {
         self.empty
     }
 
-    /// Writes what is left, and the expiry; whether the server had the key and has kept it.
+    /// Writes the remaining elements and the expiry. Returns whether the key already existed and
+    /// was kept.
     ///
     /// # Errors
-    /// The output's.
+    /// The output fails.
     pub fn finish(mut self) -> Result<bool, O::Error> {
         self.send_piece()?;
         if self.key.value_type.shape() == Shape::Stream {
@@ -130,7 +130,7 @@ impl<'p, O: Output> Pieces<'p, O> {
         Ok(self.state == State::Existing)
     }
 
-    /// Adds words to the piece, and sends it if it is large enough.
+    /// Adds arguments to the chunk, and sends it if it is full.
     fn add(&mut self, words: &[&[u8]]) -> Result<(), O::Error> {
         for word in words {
             self.gathered += word.len() + size_of::<u64>();
@@ -143,7 +143,7 @@ impl<'p, O: Output> Pieces<'p, O> {
         self.send_if_large()
     }
 
-    /// Adds a command of its own, to be sent behind the piece.
+    /// Adds a separate command, to be sent after the chunk.
     fn add_command(&mut self, name: &'static str, command: Words) {
         self.gathered += command.text.len();
         if self.state != State::Existing {
@@ -157,7 +157,7 @@ impl<'p, O: Output> Pieces<'p, O> {
         if full && self.state != State::Existing { self.send_piece() } else { Ok(()) }
     }
 
-    /// Sends what has been gathered.
+    /// Sends the buffered chunk and commands.
     fn send_piece(&mut self) -> Result<(), O::Error> {
         if self.state == State::Gathering {
             self.begin_writing()?;
@@ -179,15 +179,15 @@ impl<'p, O: Output> Pieces<'p, O> {
         Ok(())
     }
 
-    /// Makes way for the key, or finds that the server is to keep its own.
+    /// Deletes an existing key, or finds that it must be kept.
     fn begin_writing(&mut self) -> Result<(), O::Error> {
         let is_free = self.output.make_way(&self.key.name)?;
         self.state = if is_free { State::Writing } else { State::Existing };
         Ok(())
     }
 
-    /// What is known about a stream besides its entries. At the end, because the stream has to be
-    /// there.
+    /// Adds the command that sets a stream's metadata. It comes last, because the stream must
+    /// exist.
     fn add_state(&mut self) {
         let StreamState { last, max_deleted, added, .. } = self.stream.state;
         let (last, added, max_deleted) = (text(last), added.to_string(), text(max_deleted));
@@ -209,7 +209,7 @@ impl<O: Output> Sink for Pieces<'_, O> {
             Shape::Hash => "HSET",
             Shape::Stream => "XADD",
         };
-        // Of all values, only these may be empty.
+        // Only strings and streams may be empty.
         self.empty = !matches!(shape, Shape::String | Shape::Stream);
         Ok(())
     }
@@ -234,7 +234,7 @@ impl<O: Output> Sink for Pieces<'_, O> {
     }
 
     fn scored(&mut self, member: &[u8], score: f64) -> Result<(), O::Error> {
-        // As few digits as give the same number again.
+        // The shortest digits that parse back to the same number.
         self.add(&[format!("{score:e}").as_bytes(), member])
     }
 
@@ -276,7 +276,7 @@ impl<O: Output> Sink for Pieces<'_, O> {
     fn group(&mut self, group: &Group) -> Result<(), O::Error> {
         self.stream.group.clone_from(&group.name);
         let (last, key) = (text(group.last), self.key);
-        // The server's word for "not known" is -1.
+        // -1 stands for "not known".
         let read = group.read.map_or("-1".to_owned(), |read| read.to_string());
         let words = [&b"XGROUP"[..], b"CREATE", &key.name, &group.name, &last, b"MKSTREAM"];
         let words = [&words, &[b"ENTRIESREAD", read.as_bytes()][..]].concat();
@@ -336,12 +336,12 @@ impl<O: Output> Sink for Pieces<'_, O> {
     }
 }
 
-/// An ID as commands have it.
+/// Formats an ID as a command argument.
 fn text(id: Id) -> Vec<u8> {
     format!("{}-{}", id.ms, id.seq).into_bytes()
 }
 
-/// Takes a string.
+/// A sink that keeps a string value.
 #[derive(Default)]
 pub struct Text(pub Vec<u8>);
 
@@ -358,12 +358,12 @@ impl Sink for Text {
     }
 }
 
-/// Takes a value and only notices whether it has anything in it.
+/// A sink that only records whether a value has any elements.
 #[derive(Default)]
 pub struct Counted(bool);
 
 impl Counted {
-    /// Whether the value has nothing in it.
+    /// Whether the value has no elements.
     pub fn is_empty(&self) -> bool {
         !self.0
     }

@@ -1,28 +1,28 @@
-//! Where the elements of a value go.
+//! The receiver of a decoded value's elements.
 
 use crate::packed::Element;
 use crate::{Error, Id, Shape};
 
-/// Takes a value, element by element.
+/// Receives a value, element by element.
 ///
-/// First comes [`Sink::begin`], then the elements in the order in which they are stored. Which
-/// method takes them follows from the shape; what a sink has no method for is passed over. What a
-/// value may not contain twice is for the sink to notice.
+/// [`Sink::begin`] is called first, then one method for each element in stored order. The shape
+/// determines which method. Elements for which a sink has no method are ignored. The sink must
+/// detect duplicates itself. An error from any method ends the reading.
 pub trait Sink {
-    /// What may go wrong.
+    /// The sink's error type.
     type Error: From<Error>;
 
-    /// A value begins, of about `len` elements as the input says: not to be trusted, 0 if it does
-    /// not say.
+    /// Begins a value. `len` is the input's approximate, untrusted element count, or 0 if it gives
+    /// none.
     ///
     /// # Errors
-    /// The sink's own, here and below; reading ends then.
+    /// The sink fails.
     fn begin(&mut self, shape: Shape, len: u64) -> Result<(), Self::Error>;
 
-    /// The string.
+    /// The value of a string.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn string(&mut self, value: Vec<u8>) -> Result<(), Self::Error> {
         let _ = value;
         Ok(())
@@ -31,7 +31,7 @@ pub trait Sink {
     /// The next element of a list.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn element(&mut self, element: &[u8]) -> Result<(), Self::Error> {
         let _ = element;
         Ok(())
@@ -40,7 +40,7 @@ pub trait Sink {
     /// A member of a set.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn member(&mut self, member: &[u8]) -> Result<(), Self::Error> {
         let _ = member;
         Ok(())
@@ -49,25 +49,25 @@ pub trait Sink {
     /// A member of a sorted set. The score is not NaN.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn scored(&mut self, member: &[u8], score: f64) -> Result<(), Self::Error> {
         let _ = (member, score);
         Ok(())
     }
 
-    /// A field of a hash; `expiry_ms` since 1970, 0 for never.
+    /// A field of a hash. `expiry_ms` is a Unix time, or 0 for never.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn field(&mut self, field: &[u8], value: &[u8], expiry_ms: u64) -> Result<(), Self::Error> {
         let _ = (field, value, expiry_ms);
         Ok(())
     }
 
-    /// The next entries of a stream belong to one node.
+    /// Begins a stream node, to which the following entries belong.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn node(&mut self) -> Result<(), Self::Error> {
         Ok(())
     }
@@ -75,16 +75,16 @@ pub trait Sink {
     /// The next entry of a stream. The IDs increase.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn entry(&mut self, id: Id, fields: &[(Element<'_>, Element<'_>)]) -> Result<(), Self::Error> {
         let _ = (id, fields);
         Ok(())
     }
 
-    /// What there is to know about a stream besides its entries, after the last of them.
+    /// A stream's metadata, after its last entry.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn state(&mut self, state: &StreamState) -> Result<(), Self::Error> {
         let _ = state;
         Ok(())
@@ -93,7 +93,7 @@ pub trait Sink {
     /// A consumer group, after the state.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn group(&mut self, group: &Group) -> Result<(), Self::Error> {
         let _ = group;
         Ok(())
@@ -102,59 +102,59 @@ pub trait Sink {
     /// A consumer of the last group.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn consumer(&mut self, consumer: &Consumer) -> Result<(), Self::Error> {
         let _ = consumer;
         Ok(())
     }
 
-    /// An entry that the last consumer has got and not yet acknowledged. The IDs of a consumer
-    /// increase, and no two consumers of a group share one.
+    /// An entry that was delivered to the last consumer and is not yet acknowledged. The IDs of a
+    /// consumer increase, and no two consumers of a group share one.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn pending(&mut self, pending: &Pending) -> Result<(), Self::Error> {
         let _ = pending;
         Ok(())
     }
 
-    /// Whether it has a method for [`Sink::released`]. If not, such entries are passed as those of
+    /// Whether the sink implements [`Sink::released`]. If not, such entries are passed as those of
     /// a consumer called `nobody`, so that they can still be claimed.
     fn keeps_released(&self) -> bool {
         false
     }
 
-    /// An entry of the last group that no consumer has (XNACK), in the order of their release.
+    /// A pending entry of the last group that has no consumer (XNACK), in the order of release.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn released(&mut self, pending: &Pending) -> Result<(), Self::Error> {
         let _ = pending;
         Ok(())
     }
 
-    /// How the stream recognises retries, after its groups, unless that is all at its default.
+    /// The stream's idempotence state, after its groups. Not called if the state is the default.
     ///
     /// # Errors
-    /// The sink's own.
+    /// The sink fails.
     fn idempotence(&mut self, idempotence: &Idempotence) -> Result<(), Self::Error> {
         let _ = idempotence;
         Ok(())
     }
 }
 
-/// What a stream keeps to recognise entries that are sent again (Redis 8.6).
+/// The state with which a stream detects retried entries (Redis 8.6).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Idempotence {
     /// How long a record is kept, in seconds.
     pub duration_s: u64,
-    /// How many are kept for each producer.
+    /// The number of records kept for each producer.
     pub max_size: u64,
-    /// The records.
+    /// The producers with their records.
     pub producers: Vec<Producer>,
-    /// How many records were ever made.
+    /// The total number of records ever added.
     pub added: u64,
-    /// How many retries were ever recognised.
+    /// The total number of retries ever detected.
     pub duplicates: u64,
 }
 
@@ -175,20 +175,20 @@ impl Default for Idempotence {
 pub struct Producer {
     /// Its name.
     pub name: Vec<u8>,
-    /// Its names for entries with their IDs, the oldest first.
+    /// The producer's names for its entries, with their IDs, oldest first.
     pub records: Vec<(Vec<u8>, Id)>,
 }
 
-/// A stream besides its entries.
+/// A stream's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamState {
-    /// Entries there are.
+    /// The number of entries.
     pub len: u64,
-    /// The last ID that was given.
+    /// The last ID that was assigned.
     pub last: Id,
-    /// The first entry's.
+    /// The ID of the first entry.
     pub first: Id,
-    /// The largest that was deleted.
+    /// The largest deleted ID.
     pub max_deleted: Id,
     /// Entries ever added.
     pub added: u64,
@@ -210,24 +210,24 @@ pub struct Group {
 pub struct Consumer {
     /// Its name.
     pub name: Vec<u8>,
-    /// When it last tried anything, milliseconds since 1970.
+    /// The time of its last interaction, in Unix milliseconds.
     pub seen_ms: u64,
-    /// When it last got an entry; `None` if never.
+    /// When it last received an entry, or `None` if never.
     pub active_ms: Option<u64>,
 }
 
 /// A delivered entry that is not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// The entry's.
+    /// The entry's ID.
     pub id: Id,
-    /// When it was last delivered, milliseconds since 1970.
+    /// When it was last delivered, in Unix milliseconds.
     pub delivered_ms: u64,
-    /// How often.
+    /// The number of deliveries.
     pub deliveries: u64,
 }
 
-/// Takes values and forgets them: for whoever only wants to know that they can be read.
+/// A sink that discards values, for checking that they can be read.
 #[derive(Debug)]
 pub struct Discard;
 

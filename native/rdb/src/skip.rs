@@ -1,7 +1,8 @@
-//! Where a value ends, without asking what it means.
+//! Finds the end of a value without decoding it.
 //!
-//! The values of a file have no length in front. Their parts have, so the end can be found even if a
-//! part is malformed. What is skipped is kept: whoever wants the value reads it from there.
+//! Values in a file have no length prefix, but their parts do, so the end can be found even if a
+//! part is malformed. The skipped bytes are kept, so that the caller can decode the value from
+//! them.
 
 use std::io::BufRead;
 
@@ -11,21 +12,21 @@ use crate::{Error, MAX_STRING, ValueType, module};
 
 const MALFORMED: Error = Error::Malformed("a length is malformed");
 
-/// Types of which only the end is known, besides those of modules.
+/// Types that, like module values, can only be skipped.
 pub(crate) const ARRAY: u8 = 28;
 pub(crate) const CRON: u8 = 64;
 
-/// Reads from an input, and keeps what it reads.
+/// Reads from an input, and keeps a copy of the bytes.
 pub(crate) struct Kept<'i, R> {
     input: &'i mut R,
     pub bytes: Vec<u8>,
-    /// Most bytes that are kept.
+    /// Maximum number of bytes to keep.
     limit: usize,
 }
 
-/// Why skipping has ended before the value did.
+/// Why skipping stopped before the end of the value.
 pub(crate) enum Stop {
-    /// There are more bytes than may be kept. All that were read are there.
+    /// The value exceeds the limit. All bytes read so far have been kept.
     Limit,
     Error(Error),
 }
@@ -45,7 +46,7 @@ impl From<std::io::Error> for Stop {
 type Skipped<T = ()> = Result<T, Stop>;
 
 impl<'i, R: BufRead> Kept<'i, R> {
-    /// `bytes` comes first.
+    /// The kept bytes are appended to `bytes`.
     pub(crate) fn new(input: &'i mut R, bytes: Vec<u8>, limit: usize) -> Kept<'i, R> {
         Kept { input, bytes, limit }
     }
@@ -76,7 +77,7 @@ impl<'i, R: BufRead> Kept<'i, R> {
         Ok(*self.bytes.last_chunk().unwrap_or(&[0; N]))
     }
 
-    /// A length, and whether it stands for a string of another form.
+    /// A length, and whether it denotes a special string encoding.
     fn length(&mut self) -> Skipped<(u64, bool)> {
         let [first] = self.array()?;
         let low = u64::from(first & 0x3f);
@@ -121,7 +122,7 @@ impl<'i, R: BufRead> Kept<'i, R> {
     fn strings(&mut self, number: u64) -> Skipped {
         let mut left = number;
         while left > 0 {
-            // Those that are in memory are taken together.
+            // Strings that are already buffered are copied in one step.
             let buffer = at_hand(self.input)?;
             let mut rest = buffer;
             while left > 0
@@ -139,13 +140,13 @@ impl<'i, R: BufRead> Kept<'i, R> {
         Ok(())
     }
 
-    /// So many things as a number in front says.
+    /// Reads a count, then calls `skip` that many times.
     fn each(&mut self, mut skip: impl FnMut(&mut Self) -> Skipped) -> Skipped {
         let count = self.count()?;
         (0..count).try_for_each(|_| skip(self))
     }
 
-    /// A value of a type.
+    /// Skips a value of the given type.
     pub(crate) fn value(&mut self, value_type: ValueType) -> Skipped {
         use ValueType as T;
         match value_type {
@@ -169,7 +170,7 @@ impl<'i, R: BufRead> Kept<'i, R> {
             }),
             T::SortedSet => self.each(|kept| {
                 kept.string()?;
-                // The longest lengths stand for what has no digits.
+                // The lengths from 253 stand for NaN and the infinities, and have no digits.
                 match kept.array::<1>()?[0] {
                     253.. => Ok(()),
                     len => kept.take(len.into()),
@@ -246,7 +247,8 @@ impl<'i, R: BufRead> Kept<'i, R> {
         self.counts(2)
     }
 
-    /// A value of a module, or of a type of which only the end is known; false if it is neither.
+    /// Skips a module value, or a value of a type that can only be skipped. Returns false if it is
+    /// neither.
     pub(crate) fn foreign(&mut self, value_type: u8) -> Skipped<bool> {
         match value_type {
             MODULE_2 => {
@@ -262,7 +264,7 @@ impl<'i, R: BufRead> Kept<'i, R> {
                     }
                 }
             }
-            // Redis 8.8: elements with their places.
+            // Redis 8.8: elements with their indexes.
             ARRAY => {
                 let count = self.count()?;
                 if self.count()? == 1 {

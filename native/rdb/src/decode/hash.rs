@@ -6,10 +6,10 @@ use super::{Input, rest_of_group};
 use crate::packed::{Element, listpack, ziplist, zipmap};
 use crate::{Error, Shape, Sink};
 
-/// The latest time at which a field can expire, milliseconds since 1970.
+/// The latest expiry time of a field, in Unix milliseconds.
 const MAX_EXPIRY: u64 = (1 << 48) - 1;
 
-/// A field and its value, as often as there are fields.
+/// A count, then that many pairs of field and value.
 pub(super) fn plain<S: Sink>(
     input: &mut Input<impl BufRead>,
     sink: &mut S,
@@ -19,19 +19,19 @@ pub(super) fn plain<S: Sink>(
     (0..len).try_for_each(|_| input.pair(|field, value| sink.field(field, value, 0)))
 }
 
-/// Fields and values in turn, in a zipmap (before Redis 2.6).
+/// Alternating fields and values in a zipmap (before Redis 2.6).
 pub(super) fn zipmap<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
     pairs(zipmap::Elements::new(&input.string()?)?, sink)
 }
 
-/// Fields and values in turn, in a ziplist.
+/// Alternating fields and values in a ziplist.
 pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
     pairs(ziplist::Elements::new(&input.string()?)?, sink)
 }
 
-/// Fields and values in turn, in a listpack.
+/// Alternating fields and values in a listpack.
 pub(super) fn listpack<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,
@@ -52,8 +52,9 @@ fn pairs<'a, S: Sink>(
     Ok(())
 }
 
-/// Expiry, field and value, as often as there are fields (Redis 7.4). A `relative` expiry counts
-/// from one millisecond before the earliest, which is stored first; 0 is none in any case.
+/// A count, then the expiry, name and value of each field (Redis 7.4). If `relative`, the earliest
+/// expiry is stored first, and each expiry is its offset from that plus 1. In both forms 0 means no
+/// expiry.
 pub(super) fn metadata<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,
@@ -75,8 +76,8 @@ pub(super) fn metadata<S: Sink>(
     Ok(())
 }
 
-/// Field, value and expiry in turn, in a listpack (Redis 7.4). The earliest expiry is stored first
-/// if there is a `header`.
+/// Triples of field, value and expiry in a listpack (Redis 7.4). With a `header`, the earliest
+/// expiry is stored first.
 pub(super) fn listpack_ex<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,
@@ -98,7 +99,7 @@ pub(super) fn listpack_ex<S: Sink>(
     Ok(())
 }
 
-/// Field, value and expiry, 8 bytes or -1 for none, as often as there are fields (Valkey 9).
+/// A count, then the name, value and 8-byte expiry of each field, -1 for none (Valkey 9).
 pub(super) fn valkey<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     let len = input.count()?;
     sink.begin(Shape::Hash, len)?;
@@ -115,8 +116,8 @@ pub(super) fn valkey<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Res
     Ok(())
 }
 
-/// The names of fields, in one of two forms, then their values in a listpack, behind a number that
-/// meant something where it was written (Redis 8.10).
+/// The field names, in one of two forms, then a listpack of their values. Its first element is a
+/// number that is only meaningful on the server that wrote it (Redis 8.10).
 pub(super) fn template_listpack<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,
@@ -134,7 +135,7 @@ pub(super) fn template_listpack<S: Sink>(
     }
 }
 
-/// The names of fields, then as many values (Redis 8.10).
+/// The field names, then one value for each (Redis 8.10).
 pub(super) fn template_array<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,

@@ -12,13 +12,14 @@ use crate::input::Input;
 use crate::packed::Element;
 use crate::{Error, Sink, ValueType};
 
-/// Reads a value of a type and hands its elements to a sink. What is behind it stays unread.
+/// Reads a value of the given type and passes its elements to a sink. Input after the value stays
+/// unread.
 ///
-/// Memory: the longest string of the value, where it is compressed up to 88 times its length there
-/// (as far as LZF can go), and for a stream the IDs that one group has pending.
+/// Memory use is bounded by the value's longest string, which if compressed can be up to 88 times
+/// its stored length (LZF's maximum), and for a stream by the pending IDs of one group.
 ///
 /// # Errors
-/// The input is malformed, or what the sink returns. The sink has got a part of the value then.
+/// The input is malformed, or the sink fails. The sink may have received a part of the value.
 pub fn value<S: Sink>(
     value_type: ValueType,
     input: &mut impl BufRead,
@@ -63,7 +64,7 @@ pub fn value<S: Sink>(
     }
 }
 
-/// The next element of what consists of groups of them, where it has to have one.
+/// The next element of a pair or triple, which must exist.
 fn rest_of_group<'a>(
     elements: &mut impl Iterator<Item = Result<Element<'a>, Error>>,
 ) -> Result<Element<'a>, Error> {

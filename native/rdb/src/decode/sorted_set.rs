@@ -6,7 +6,7 @@ use super::{Input, rest_of_group};
 use crate::packed::{Element, listpack, ziplist};
 use crate::{Error, Shape, Sink};
 
-/// A member and its score, as often as there are members.
+/// A count, then that many pairs of member and score.
 pub(super) fn plain<S: Sink, R: Read>(
     input: &mut Input<R>,
     sink: &mut S,
@@ -23,8 +23,8 @@ pub(super) fn plain<S: Sink, R: Read>(
     Ok(())
 }
 
-/// A score as Redis wrote it until version 3.2: its length and its digits, or a length that stands
-/// for what has no digits.
+/// A score as Redis wrote it until version 3.2: a length and digits. The lengths 253 to 255 stand
+/// for NaN and the infinities.
 pub(super) fn text_score(input: &mut Input<impl Read>) -> Result<f64, Error> {
     let len = match input.byte()? {
         253 => return Ok(f64::NAN),
@@ -37,18 +37,18 @@ pub(super) fn text_score(input: &mut Input<impl Read>) -> Result<f64, Error> {
     parse(&text[..len])
 }
 
-/// A score in its eight bytes.
+/// A score as an 8-byte double.
 pub(super) fn binary_score(input: &mut Input<impl Read>) -> Result<f64, Error> {
     input.double()
 }
 
-/// Members and scores in turn, in a ziplist.
+/// Alternating members and scores in a ziplist.
 pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::SortedSet, 0)?;
     pairs(ziplist::Elements::new(&input.string()?)?, sink)
 }
 
-/// Members and scores in turn, in a listpack.
+/// Alternating members and scores in a listpack.
 pub(super) fn listpack<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,

@@ -1,9 +1,9 @@
-//! Streams: nodes of entries, then what is known about the stream, then its consumer groups.
+//! Streams: nodes of entries, then the stream's metadata, then its consumer groups.
 //!
-//! A node is a listpack with the ID of its first entry as its key. It begins with the number of its
-//! entries, of those that are deleted, and the fields that most of them share, followed by a 0. Of
-//! each entry: flags, how far its ID is from the node's (both halves), its fields and values (its
-//! values only, if it has the shared fields), and the number of these elements.
+//! A node is a listpack, keyed by the ID of its first entry. It begins with the number of entries,
+//! the number of deleted entries, and the fields that most entries share, followed by a 0. Each
+//! entry has: flags, the offsets of both halves of its ID from the node's, its fields and values
+//! (only the values if it has the shared fields), and the number of these elements.
 
 use std::io::Read;
 
@@ -16,11 +16,11 @@ const SAME_FIELDS: i64 = 2;
 
 const MALFORMED: Error = Error::Malformed("a stream is malformed");
 
-/// Who has, for this reader, the entries that are pending with nobody: Redis 8.8 releases entries so
-/// (XNACK), and streams of old versions may have lost a consumer. So they can be claimed.
+/// The placeholder consumer for pending entries without an owner, so that they can be claimed.
+/// Redis 8.8 releases entries with XNACK, and streams of old versions may have lost a consumer.
 pub const NOBODY: &[u8] = b"nobody";
 
-/// A stream as version 1 (Redis 5.0), 2 (7.0), 3 (7.2), 4 (8.6) or 5 (8.8) of this format has it.
+/// Reads a stream in version 1 (Redis 5.0), 2 (7.0), 3 (7.2), 4 (8.6) or 5 (8.8) of this format.
 pub(super) fn stream<S: Sink>(
     input: &mut Input<impl Read>,
     sink: &mut S,
@@ -47,8 +47,8 @@ pub(super) fn stream<S: Sink>(
     Ok(())
 }
 
-/// What is kept to recognise entries that a producer adds twice: how long and how many, then those of
-/// each producer, and two counts.
+/// Reads the state that detects entries that a producer adds twice: the retention time and size,
+/// each producer's records, and two counters.
 fn idempotence(input: &mut Input<impl Read>) -> Result<Idempotence, Error> {
     let (duration_s, max_size) = (input.count()?, input.count()?);
     if !(1..=86_400).contains(&duration_s) || !(1..=10_000).contains(&max_size) {
@@ -66,23 +66,23 @@ fn idempotence(input: &mut Input<impl Read>) -> Result<Idempotence, Error> {
     Ok(Idempotence { duration_s, max_size, producers, added, duplicates })
 }
 
-/// What has been seen of a stream's entries.
+/// A summary of the entries read so far.
 #[derive(Default)]
 struct Entries {
-    /// Of those that are not deleted.
+    /// The number of entries that are not deleted.
     count: u64,
     first: Option<Id>,
     last_live: Option<Id>,
-    /// Deleted or not.
+    /// The last ID, including deleted entries.
     last: Option<Id>,
 }
 
 impl Entries {
-    /// Passes on the entries of a node.
+    /// Passes a node's entries to the sink.
     fn node<S: Sink>(&mut self, key: Id, node: &[u8], sink: &mut S) -> Result<(), S::Error> {
         let mut elements = Elements(listpack::Elements::new(node)?);
-        // How many entries there are, and how many are deleted. Old versions have miscounted, so they are
-        // counted here.
+        // Skip the stored counts of live and deleted entries. Old versions miscounted, so the
+        // entries are counted here.
         elements.size()?;
         elements.size()?;
         let mut shared = Vec::new();
@@ -141,7 +141,7 @@ impl Entries {
     }
 }
 
-/// The elements of a node, each of which has to be there.
+/// A node's elements, where a missing element is an error.
 struct Elements<'a>(listpack::Elements<'a>);
 
 impl<'a> Elements<'a> {
@@ -158,13 +158,14 @@ impl<'a> Elements<'a> {
     }
 }
 
-/// What is known besides the entries. Version 1 leaves out what follows from them, or nearly.
+/// Reads the stream's metadata. Version 1 omits some fields, which are derived or estimated from
+/// the entries.
 fn state(
     input: &mut Input<impl Read>,
     entries: &Entries,
     version: u32,
 ) -> Result<StreamState, Error> {
-    // How many entries there are; not to be trusted either.
+    // Skip the stored entry count, which is not trusted either.
     input.count()?;
     let (len, last) = (entries.count, id(input)?);
     if entries.last_live.is_some_and(|entry| entry > last) {
@@ -209,7 +210,7 @@ fn group<S: Sink>(
         }
     }
     if version >= 5 {
-        // The entries that are pending with nobody, in the order of their release.
+        // The pending entries without a consumer, in the order of their release.
         for _ in 0..input.count()? {
             let id = raw_id(input)?;
             if sink.keeps_released() {
@@ -225,7 +226,7 @@ fn group<S: Sink>(
     Ok(())
 }
 
-/// How many entries a group has read that got as far as `last`, where that can be told.
+/// The number of entries read by a group whose last delivered ID is `last`, if that can be derived.
 fn estimated_read(stream: &StreamState, last: Id) -> Option<u64> {
     if stream.added == 0 || last < stream.first {
         Some(0)
@@ -244,7 +245,7 @@ fn consumer<S: Sink>(
 ) -> Result<Vec<u8>, S::Error> {
     let (name, seen_ms) = (input.string()?, input.u64_le()?);
     let active_ms = match version {
-        // Nobody knows; Redis assumes this, too.
+        // Not stored before version 3. Redis makes the same assumption.
         ..3 => Some(seen_ms),
         // -1 stands for "never".
         _ => Some(input.u64_le()?).filter(|time| *time != u64::MAX),
@@ -262,10 +263,10 @@ fn consumer<S: Sink>(
     Ok(consumer.name)
 }
 
-/// What a group has pending. It is stored before the consumers, each of which then says which are
-/// its.
+/// A group's pending entries. They are stored before the consumers, each of which then lists the
+/// IDs that it owns.
 struct PendingEntries {
-    /// In the order of their IDs; false once a consumer has it.
+    /// Sorted by ID. The flag is cleared once a consumer owns the entry.
     entries: Vec<(Pending, bool)>,
     free: usize,
 }

@@ -1,4 +1,4 @@
-//! Files, which are passed on in pieces while their values are being written.
+//! Writes RDB files, passing the output to a sink in chunks while values are being written.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -8,17 +8,17 @@ use crate::CRC;
 use crate::file::{AUX, DATABASE, END, EXPIRY_MS, RESIZE};
 use crate::kind::VALKEY;
 
-/// Bytes that are collected before they are passed on.
+/// Bytes that are buffered before they are written to the sink.
 const PIECE: usize = 128 << 10;
 
-/// Longer strings of a file are not compressed, which would take a copy of them.
+/// Longer strings in a file are not compressed, because that would require a copy.
 pub(super) const MAX_COMPRESSED: usize = 4 << 20;
 
-/// Where a file goes.
+/// The destination of a file.
 pub(super) struct Output {
     sink: Box<dyn Write + Send>,
     checksum: crc::Digest<'static, u64, crc::Table<16>>,
-    /// The first error. Nothing is passed on after it.
+    /// The first error. Nothing is written after it.
     error: Option<io::Error>,
     /// The name and expiry time of the next value.
     key: Vec<u8>,
@@ -52,7 +52,7 @@ impl Writer {
         Writer { out: head.into_bytes(), file, ..Writer::default() }
     }
 
-    /// A remark about the file.
+    /// Writes an auxiliary field: metadata about the file.
     pub fn auxiliary(&mut self, name: &str, value: &str) {
         self.out.push(AUX);
         self.put_string(name.as_bytes());
@@ -81,7 +81,7 @@ impl Writer {
         self.file.is_some()
     }
 
-    /// Whether the sink has refused a part of the file, so that writing more is in vain.
+    /// Whether a write to the sink has failed, so that writing more is pointless.
     pub fn has_failed(&self) -> bool {
         self.file.as_ref().is_some_and(|file| file.error.is_some())
     }
@@ -100,7 +100,7 @@ impl Writer {
         sink.flush()
     }
 
-    /// Writes a value's type. In a file, it stands between the expiry time and the key.
+    /// Writes a value's type. In a file, it comes between the expiry time and the key.
     pub(super) fn put_type(&mut self, byte: u8) {
         let Some(mut file) = self.file.take() else { return self.out.push(byte) };
         if file.expiry_ms != 0 {
@@ -112,7 +112,7 @@ impl Writer {
         self.file = Some(file);
     }
 
-    /// Appends bytes, and passes on what a file has collected.
+    /// Appends bytes. For a file, flushes the buffer to the sink when it is full.
     pub(super) fn put_raw(&mut self, bytes: &[u8]) {
         match &mut self.file {
             Some(file) if self.out.len() + bytes.len() >= PIECE => {

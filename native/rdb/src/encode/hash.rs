@@ -1,4 +1,5 @@
-//! Hashes. Those with fields that expire are in Redis 7.4's types: nothing older can say so.
+//! Hashes. Those with expiring fields use Redis 7.4's types, because no older type can represent
+//! them.
 
 use super::Writer;
 use crate::ValueType;
@@ -26,8 +27,8 @@ impl Writer {
         self.put_string(&pack.finish());
     }
 
-    /// A hash of `len` fields that Redis keeps as a hash table, of which some expire: at 0 for
-    /// never, or at milliseconds since 1970, of which `earliest` is the smallest.
+    /// A hash of `len` fields that Redis keeps as a hash table, some of which expire. Expiry times
+    /// are Unix milliseconds, or 0 for never. `earliest` is the smallest of them.
     pub fn expiring_hash<'a>(
         &mut self,
         len: usize,
@@ -61,8 +62,8 @@ impl Writer {
         }
     }
 
-    /// A small hash of which some fields expire, given in the order of their expiry, those that
-    /// never do at the end.
+    /// A small hash with expiring fields. They must be sorted by expiry, with those that never
+    /// expire last.
     pub fn small_expiring_hash<'a>(
         &mut self,
         earliest: u64,

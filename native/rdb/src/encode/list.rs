@@ -1,4 +1,4 @@
-//! Lists: a quicklist, that is nodes which are listpacks.
+//! Lists, as a quicklist of listpack nodes.
 
 use super::Writer;
 use crate::ValueType;
@@ -7,23 +7,23 @@ use crate::packed::listpack::Builder;
 /// A node that is a listpack; the other kind is for elements of more than a gigabyte.
 const PACKED: u64 = 2;
 
-/// What Redis reckons that an element takes besides its bytes.
+/// Redis's estimate of the overhead per element, in bytes.
 const OVERHEAD: usize = 8;
 
-/// Largest node where the number of elements is the limit; in bytes.
+/// Maximum size of a node, in bytes, when the limit is a number of elements.
 const SAFE_BYTES: usize = 8192;
 
 /// How large the nodes of a list become: Redis's `list-max-listpack-size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeSize {
-    /// As many elements, unless they are large.
+    /// At most this many elements, and fewer if they are large.
     Elements(usize),
-    /// As many bytes.
+    /// At most this many bytes.
     Bytes(usize),
 }
 
 impl NodeSize {
-    /// What the parameter's value means: -1 to -5 for 4 to 64 KiB, or a number of elements.
+    /// Interprets the parameter's value: -1 to -5 for 4 to 64 KiB, or a number of elements.
     pub fn of(parameter: i64) -> NodeSize {
         match usize::try_from(parameter) {
             Ok(elements) => NodeSize::Elements(elements.max(1)),
@@ -31,7 +31,7 @@ impl NodeSize {
         }
     }
 
-    /// Whether a node with `count` elements takes another one, with which it has `bytes`.
+    /// Whether a node with `count` elements accepts another one that brings its size to `bytes`.
     fn admits(self, count: usize, bytes: usize) -> bool {
         match self {
             NodeSize::Bytes(limit) => bytes <= limit,
@@ -41,7 +41,7 @@ impl NodeSize {
 }
 
 impl Writer {
-    /// A list, as it becomes when its elements are appended one by one.
+    /// Writes a list with the nodes that result from appending its elements one by one.
     pub fn list<'a>(&mut self, elements: impl IntoIterator<Item = &'a [u8]>, size: NodeSize) {
         let mut nodes = Writer::default();
         let (mut node, mut count, mut total) = (Builder::default(), 0, 0);
@@ -64,7 +64,7 @@ impl Writer {
     }
 
     /// Begins a list of `len` [elements](Writer::element), in the oldest form. Unlike a quicklist,
-    /// it can be written without knowing how large they are.
+    /// it can be written without knowing their sizes.
     pub fn begin_list(&mut self, len: usize) {
         self.begin(ValueType::List);
         self.put_count(len as u64);

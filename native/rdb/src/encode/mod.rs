@@ -1,8 +1,8 @@
-//! Writing values as redis-server 7.0 does.
+//! Writes values as redis-server 7.0 does.
 //!
-//! The bytes are the same as Redis's where the order of the elements is: for strings, lists that
-//! were only appended to, sets of integers, small hashes and sorted sets, streams that were only
-//! added to. Hash tables are written in the order in which they are given.
+//! The bytes are identical to Redis's wherever the order of the elements is: for strings,
+//! append-only lists, sets of integers, small hashes and sorted sets, and append-only streams. Hash
+//! tables are written in the order given.
 
 mod file;
 mod hash;
@@ -26,7 +26,7 @@ use crate::packed::canonical_integer;
 /// Shorter strings are not worth compressing; in bytes.
 const MIN_COMPRESSED: usize = 21;
 
-/// Bytes that compressing has to save.
+/// Minimum number of bytes that compression must save.
 const MIN_SAVED: usize = 4;
 
 /// Longest string that can be stored as an integer, in bytes.
@@ -61,12 +61,12 @@ impl Writer {
         self.out
     }
 
-    /// The next element of a value whose beginning says how many follow.
+    /// Writes the next element of a value whose header gave the element count.
     pub fn element(&mut self, element: &[u8]) {
         self.put_string(element);
     }
 
-    /// What was written: the value with its type in front.
+    /// The encoded value, prefixed with its type byte.
     pub fn finish(self) -> Vec<u8> {
         self.out
     }
@@ -75,7 +75,7 @@ impl Writer {
         self.put_type(value_type.byte());
     }
 
-    /// A number that is a length or a count.
+    /// Writes a number in RDB's length encoding.
     fn put_count(&mut self, count: u64) {
         match count {
             0..=0x3f => self.out.push(count as u8),
@@ -107,7 +107,7 @@ impl Writer {
         self.put_raw(value);
     }
 
-    /// False for a number of more than 32 bits.
+    /// Returns false if the number does not fit in 32 bits.
     fn put_integer(&mut self, number: i64) -> bool {
         const SPECIAL: u8 = 0xc0;
         let wide = number.to_le_bytes();
@@ -122,7 +122,7 @@ impl Writer {
         true
     }
 
-    /// False if it is not worth it.
+    /// Returns false if compression saves too little.
     fn put_compressed(&mut self, value: &[u8]) -> bool {
         let mut compressed = Vec::new();
         if !self.compressor.compress(value, value.len() - MIN_SAVED, &mut compressed) {

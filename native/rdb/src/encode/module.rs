@@ -42,7 +42,7 @@ impl ModuleWriter<'_> {
         self.0.put_string(value);
     }
 
-    /// A string of `len` bytes. `append` is given the offset and length of each piece.
+    /// A string of `len` bytes. `append` is given the offset and length of each chunk.
     pub fn string_in_pieces(&mut self, len: usize, append: impl Fn(usize, usize, &mut Vec<u8>)) {
         let mut piece = Vec::new();
         if self.0.file.is_none() || len <= MAX_COMPRESSED {

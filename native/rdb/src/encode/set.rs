@@ -17,7 +17,7 @@ impl Writer {
         self.put_count(len as u64);
     }
 
-    /// A small set of integers, which increase.
+    /// A small set of integers, given in ascending order.
     pub fn intset(&mut self, members: &[i64]) {
         self.begin(ValueType::SetIntset);
         self.put_string(&intset::write(members));

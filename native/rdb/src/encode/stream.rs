@@ -7,30 +7,30 @@ use crate::{Consumer, Group, Id, Idempotence, Pending, StreamState, ValueType};
 
 const SAME_FIELDS: i64 = 2;
 
-/// Two numbers in front of a node take no more, in bytes.
+/// Upper bound on the size of the two counts at the start of a node, in bytes.
 const COUNTS: usize = 32;
 
-/// Largest node, whatever the limits say; in bytes.
+/// Maximum size of a node, in bytes, whatever the configured limits.
 const MAX_NODE: usize = 1 << 30;
 
 /// How large the nodes of a stream become: Redis's `stream-node-max-bytes` and
 /// `stream-node-max-entries`; 0 = no limit.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeLimits {
-    /// Bytes of the listpack.
+    /// Maximum size of the listpack, in bytes.
     pub bytes: usize,
-    /// Entries in it.
+    /// Maximum number of entries.
     pub entries: usize,
 }
 
-/// A group with everything that belongs to it.
+/// A consumer group with its pending entries and consumers.
 #[derive(Debug)]
 pub struct GroupContents {
     /// The group itself.
     pub group: Group,
-    /// What all of its consumers have pending, in the order of IDs.
+    /// The pending entries of all consumers, sorted by ID.
     pub pending: Vec<Pending>,
-    /// The consumers, each with the IDs of what it has pending.
+    /// The consumers, each with the IDs of its pending entries.
     pub consumers: Vec<(Consumer, Vec<Id>)>,
     /// The pending entries that no consumer has, in the order of their release.
     pub released: Vec<Id>,
@@ -51,14 +51,14 @@ pub struct StreamWriter {
 struct Node {
     key: Id,
     fields: Vec<Vec<u8>>,
-    /// What stands in front of the entries, without their number.
+    /// The node's header, without the entry counts.
     head: Builder,
     entries: Builder,
     count: usize,
 }
 
 impl StreamWriter {
-    /// A stream, as it becomes when its entries are added one by one.
+    /// Creates a writer that forms the nodes that result from adding the entries one by one.
     pub fn new(limits: NodeLimits) -> StreamWriter {
         StreamWriter { nodes: Writer::default(), count: 0, node: None, limits, has_begun: false }
     }
@@ -89,7 +89,7 @@ impl StreamWriter {
         self.node.get_or_insert_with(|| Node::new(id, pairs)).push(id, pairs);
     }
 
-    /// The next entry begins another node, whatever the limits say.
+    /// Ends the current node, regardless of the limits.
     pub fn end_node(&mut self) {
         if let Some(node) = self.node.take() {
             self.put_node(node);
@@ -102,8 +102,8 @@ impl StreamWriter {
         self.nodes.put_string(&node.finish());
     }
 
-    /// What is known besides the entries, and the groups, as Redis 7.0 has them. Released entries
-    /// are given to a consumer called `nobody`.
+    /// Writes the metadata and the groups in the form of Redis 7.0. Released entries are given to a
+    /// consumer called `nobody`.
     pub fn finish(
         self,
         writer: &mut Writer,
@@ -227,7 +227,7 @@ impl Writer {
 }
 
 impl Node {
-    /// An empty node whose first entry will be this one.
+    /// An empty node for a first entry with this ID and these fields.
     fn new(key: Id, pairs: &[(&[u8], &[u8])]) -> Node {
         let mut head = Builder::default();
         head.push_integer(pairs.len() as i64);
@@ -237,11 +237,11 @@ impl Node {
         Node { key, fields, head, entries: Builder::default(), count: 0 }
     }
 
-    /// Whether it does not take another entry with `added` bytes of fields and values.
+    /// Whether the node has no space for another entry with `added` bytes of fields and values.
     fn is_full(&self, added: usize, limits: NodeLimits) -> bool {
         let bytes = if limits.bytes == 0 { MAX_NODE } else { limits.bytes.min(MAX_NODE) };
         let entries = if limits.entries == 0 { usize::MAX } else { limits.entries };
-        // Measured exactly, which takes longer, only where it is a matter of some bytes.
+        // The exact length is slower to compute, so it is used only close to the limit.
         let about = self.head.len() + self.entries.len() + added;
         self.count >= entries || (about + COUNTS >= bytes && self.len() + added >= bytes)
     }
@@ -253,7 +253,7 @@ impl Node {
         self.head.len() + self.entries.len() - empty + counts
     }
 
-    /// Its beginning: how many entries there are, and how many deleted ones.
+    /// The counts of live and deleted entries, which start the node.
     fn counts(&self) -> Builder {
         let mut counts = Builder::default();
         counts.push_integer(self.count as i64);

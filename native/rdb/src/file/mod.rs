@@ -1,8 +1,9 @@
-//! Files: `REDIS` and a version, then a sequence of keys with their values and of remarks about
-//! them, an end mark, and a checksum of everything before.
+//! Reads RDB files: `REDIS` and a version, a sequence of keys with their values and metadata, an
+//! end opcode, and a checksum of all preceding bytes.
 //!
-//! Valkey writes `VALKEY` since 9.0, and gives some marks another meaning. So do Redis Enterprise,
-//! KeyDB and Dragonfly, without saying so in front, but with marks that Redis does not use.
+//! Valkey writes `VALKEY` since 9.0, and gives some opcodes another meaning. Redis Enterprise,
+//! KeyDB and Dragonfly extend the format without changing the header, but with opcodes that Redis
+//! does not use.
 
 mod others;
 mod tap;
@@ -21,9 +22,9 @@ use tap::Tap;
 /// The type of strings, in all versions.
 const STRING: u8 = ValueType::String as u8;
 
-/// Marks of what is no value.
+/// The first of the opcodes, which introduce items other than values.
 const HASH_TEMPLATE: u8 = 242;
-/// Redis 8.6: what modules say of a key. Valkey: slots that are on their way.
+/// Redis 8.6: modules' metadata for a key. Valkey: slots that are being migrated.
 const KEY_META: u8 = 243;
 const SLOT_INFO: u8 = 244;
 const FUNCTION_PRE_GA: u8 = 246;
@@ -37,37 +38,37 @@ const EXPIRY_SECONDS: u8 = 253;
 pub(crate) const DATABASE: u8 = 254;
 pub(crate) const END: u8 = 255;
 
-/// How files begin.
+/// The first bytes of a Redis file.
 pub const MAGIC: &[u8; 5] = b"REDIS";
-/// How those of Valkey begin since 9.0.
+/// The first bytes of a Valkey file since 9.0.
 pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 
-/// Bytes in front of everything else.
+/// Length of the header (magic and version), in bytes.
 const HEAD: usize = 9;
 
 /// First version with a checksum at the end.
 const CHECKSUM_SINCE: u16 = 5;
 
-/// Remarks that are read to find out who has written a file of an unknown version.
+/// Maximum number of auxiliary fields read to identify the writer of a file of an unknown version.
 const MAX_REMARKS: usize = 16;
 
-/// What comes next in a file.
+/// An item of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A remark about the file: which server wrote it, when …
+    /// An auxiliary field, such as which server wrote the file and when.
     Auxiliary {
         /// Its name.
         name: Vec<u8>,
-        /// What it says.
+        /// Its value.
         value: Vec<u8>,
     },
     /// The keys that follow belong to this database.
     Database(u64),
-    /// About as many keys follow in this database, and as many of them expire.
+    /// The approximate number of keys in this database, and of those that expire.
     Size(u64, u64),
     /// A library of functions: its source text.
     Function(Vec<u8>),
-    /// Data of a module which belong to no key.
+    /// Module data that belongs to no key.
     ModuleData(ModuleType),
     /// A key. Its value is next: see [`Reader::whole_value`] and [`Reader::value`].
     Key(Key),
@@ -82,9 +83,9 @@ pub struct Key {
     pub name: Vec<u8>,
     /// How its value is stored.
     pub value_type: ValueType,
-    /// When it expires, milliseconds since 1970; `None` for never.
+    /// Its expiry time in Unix milliseconds, or `None` for never.
     pub expiry_ms: Option<i64>,
-    /// What else the file says of its value, and cannot be had.
+    /// Describes information about the value that is in the file but cannot be preserved.
     pub lost: Option<&'static str>,
 }
 
@@ -93,18 +94,19 @@ pub struct Key {
 pub struct Foreign {
     /// Its name.
     pub name: Vec<u8>,
-    /// When it expires, milliseconds since 1970; `None` for never.
+    /// Its expiry time in Unix milliseconds, or `None` for never.
     pub expiry_ms: Option<i64>,
-    /// What it is.
+    /// The kind of its value.
     pub kind: ForeignKind,
 }
 
-/// What a foreign value is.
+/// The kind of a foreign value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForeignKind {
-    /// A module's, as it is stored: with the type in front, or nothing if it has more than 512 MiB.
+    /// A module's value as stored, prefixed with the type byte. The bytes are empty if it exceeds
+    /// 512 MiB.
     Module(ModuleType, Vec<u8>),
-    /// Another one, that nothing more is known of.
+    /// Another type, of which only this description is known.
     Other(&'static str),
 }
 
@@ -114,24 +116,24 @@ pub struct Reader<R> {
     input: Tap<R>,
     version: u16,
     next_value: Option<Next>,
-    /// The names of fields that many hashes have (Redis 8.10).
+    /// Hash templates: lists of field names that many hashes share (Redis 8.10).
     templates: BTreeMap<u64, Vec<Vec<u8>>>,
 }
 
-/// The value of the key that came last.
+/// The value of the most recent key.
 #[derive(Debug)]
 enum Next {
-    /// It is next in the file.
+    /// The value is next in the file.
     Stored(ValueType),
-    /// It was in a form that has been changed into this.
+    /// The value has already been read, and converted into this encoding.
     Ready(ValueType, Vec<u8>),
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads the beginning of a file.
+    /// Reads the header of a file.
     ///
     /// # Errors
-    /// The file is none of Redis's, or of a version that is not known.
+    /// The input is not an RDB file, or its version is unknown.
     pub fn new(input: R) -> Result<Reader<R>, Error> {
         let mut input = Tap::new(input);
         let head: [u8; HEAD] = Input(&mut input).array()?;
@@ -146,7 +148,8 @@ impl<R: BufRead> Reader<R> {
         Err(Error::Version { version: version.into(), writer: reader.writer() })
     }
 
-    /// Who has written a file that cannot be read: remarks are where they always were.
+    /// Identifies the program that wrote an unsupported file. Auxiliary fields have the same
+    /// position in every version.
     fn writer(&mut self) -> String {
         let mut writer = String::new();
         for _ in 0..MAX_REMARKS {
@@ -170,17 +173,17 @@ impl<R: BufRead> Reader<R> {
         self.input.position()
     }
 
-    /// What is behind the file, after [`Reader::next_item`] has returned `None`: an append-only
-    /// file may begin with this one.
+    /// The input after the RDB data, once [`Reader::next_item`] has returned `None`. An append-only
+    /// file may start with an RDB preamble.
     pub fn into_inner(self) -> R {
         self.input.into_inner()
     }
 
-    /// What comes next; `None` at the end of the file, whose checksum is right. The value of the
-    /// key before must have been read.
+    /// The next item, or `None` at the end of the file once its checksum is verified. The previous
+    /// key's value must have been read.
     ///
     /// # Errors
-    /// The file is malformed, or has something that cannot even be skipped.
+    /// The file is malformed, or has an item that cannot even be skipped.
     pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
         debug_assert!(self.next_value.is_none(), "the value of the key before has not been read");
         let mut expiry_ms = None;
@@ -204,7 +207,7 @@ impl<R: BufRead> Reader<R> {
                     continue;
                 }
                 SLOT_INFO => {
-                    // The slot, its keys, and those of them that expire.
+                    // The slot, its number of keys, and its number of expiring keys.
                     for _ in 0..3 {
                         input.count()?;
                     }
@@ -237,11 +240,12 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// Hands the next key and its value to `use_both` if that is a string that never expires, and both are in
-    /// memory as they are: much sooner than [`Reader::next_item`]. False says nothing of what comes next.
+    /// A fast path for [`Reader::next_item`]. If the next item is a string key without expiry, and
+    /// both name and value are buffered and uncompressed, passes them to `use_both` and returns
+    /// true. False implies nothing about the next item.
     ///
     /// # Errors
-    /// The file cannot be read, or what `use_both` returns.
+    /// The file cannot be read, or `use_both` fails.
     #[inline]
     pub fn next_string<E: From<Error>>(
         &mut self,
@@ -326,15 +330,15 @@ impl<R: BufRead> Reader<R> {
         Ok(Item::Foreign(Foreign { name, expiry_ms, kind }))
     }
 
-    /// The value of the key that came last, as it is stored: its type in front. `None` if that has
-    /// more than `limit` bytes: read it with [`Reader::value`] then. Whether it is malformed shows
-    /// when it is read; the rest of the file can be read in any case.
+    /// The most recent key's value as stored, prefixed with its type byte. Returns `None` if it
+    /// exceeds `limit` bytes; then read it with [`Reader::value`]. The value is not validated here,
+    /// so the rest of the file can be read even if it is malformed.
     ///
     /// # Errors
-    /// Its end cannot be found.
+    /// The end of the value cannot be found.
     ///
     /// # Panics
-    /// The last item was no key.
+    /// The last item was not a key.
     pub fn whole_value(&mut self, limit: usize) -> Result<Option<Vec<u8>>, Error> {
         let value_type = match self.next_value.take().expect("the last item was a key") {
             Next::Ready(_, bytes) => return Ok(Some(bytes)),
@@ -354,13 +358,13 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// Reads the value of the key that came last.
+    /// Reads the most recent key's value.
     ///
     /// # Errors
-    /// The value is malformed, or what the sink returns; the rest of the file cannot be read then.
+    /// The value is malformed, or the sink fails. The rest of the file cannot be read then.
     ///
     /// # Panics
-    /// The last item was no key.
+    /// The last item was not a key.
     pub fn value<S: Sink>(&mut self, sink: &mut S) -> Result<(), S::Error> {
         match self.next_value.take().expect("the last item was a key") {
             Next::Ready(value_type, bytes) => decode::value(value_type, &mut &bytes[1..], sink),
@@ -381,7 +385,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// Which program has written a file, and its version, if this remark says so.
+/// The name and version of the program that wrote a file, if this auxiliary field gives them.
 pub fn program(name: &[u8], value: &[u8]) -> Option<String> {
     let program = match name {
         b"redis-ver" => "Redis",
@@ -393,13 +397,13 @@ pub fn program(name: &[u8], value: &[u8]) -> Option<String> {
     Some(format!("{program} {}", version.escape_debug()))
 }
 
-/// A library as the first candidates of Redis 7.0 wrote it: its name and language were not yet in the
-/// first line of its text.
+/// Reads a library as the first release candidates of Redis 7.0 wrote it, when its name and
+/// language were not yet in the first line of its text.
 fn early_function(input: &mut Input<impl Read>) -> Result<Vec<u8>, Error> {
     let (name, mut text) = (input.string()?, b"#!".to_vec());
     text.extend(input.string()?.to_ascii_lowercase());
     if input.count()? != 0 {
-        // What somebody has said of it.
+        // Skip the description.
         input.string()?;
     }
     text.extend(b" name=");

@@ -1,5 +1,5 @@
-//! Marks and types of values that only other programs than Redis and Valkey write: Redis Enterprise,
-//! and Dragonfly. Some types are Redis 8.10's, whose hashes share the names of their fields.
+//! Opcodes and value types of Redis Enterprise and Dragonfly, and the types of Redis 8.10 for
+//! hashes that share their field names.
 
 use std::io::{BufRead, Cursor, Read};
 
@@ -13,13 +13,13 @@ use crate::{Error, ValueType};
 /// Redis Enterprise: when a key was last used, and its slot.
 const ENTERPRISE: [u8; 2] = [107, 121];
 
-/// Dragonfly: a compressed part, and its end.
+/// Dragonfly: the start of a compressed part (zstd or LZ4), and its end.
 const ZSTD: u8 = 201;
 const LZ4: u8 = 202;
 const PART_END: u8 = 203;
-/// Dragonfly: places in its log, 8 bytes.
+/// Dragonfly: 8-byte offsets in its log.
 const OFFSETS: [u8; 2] = [200, 211];
-/// Dragonfly: what else there is to say of a key.
+/// Dragonfly: a mask of additional key attributes.
 const MASK: u8 = 220;
 const HAS_FLAGS: u32 = 1 << 1;
 
@@ -27,16 +27,16 @@ const HAS_FLAGS: u32 = 1 << 1;
 const JSON: u8 = 30;
 const EXPIRING_HASH: u8 = 31;
 const EXPIRING_SET: u8 = 32;
-/// Seconds since 1970 from which it counts.
+/// Dragonfly's epoch, in Unix seconds.
 const EPOCH: i64 = 1_675_209_600;
 
-/// Redis's types with the same bytes, and the version that has brought them.
+/// Redis's types with the same type bytes, and the version that introduced them.
 const TEMPLATE_LISTPACK: u8 = 30;
 const TEMPLATE_ARRAY: u8 = 32;
 const TEMPLATES_SINCE: u16 = 15;
 
 impl<R: BufRead> Reader<R> {
-    /// Whether this is a mark of another program; what belongs to it has been read then.
+    /// If `mark` is another program's opcode, consumes its operands and returns true.
     pub(super) fn skip_others(&mut self, mark: u8) -> Result<bool, Error> {
         let mut input = Input(&mut self.input);
         match mark {
@@ -60,7 +60,7 @@ impl<R: BufRead> Reader<R> {
         Ok(true)
     }
 
-    /// A key whose value is of one of these types, changed into one that is known.
+    /// Reads a key with one of this module's value types, and converts the value into a known type.
     pub(super) fn others_key(
         &mut self,
         value_type: u8,
@@ -118,7 +118,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// The number of a template, and a hash's values in its order.
+/// A template's id, and a hash's values in the template's order.
 type Values = (u64, Vec<Vec<u8>>);
 
 fn values_of_listpack(blob: &[u8]) -> Result<Values, Error> {
@@ -138,8 +138,7 @@ fn values(
     Ok((id, (0..count).map(|_| input.string()).collect::<Result<_, _>>()?))
 }
 
-/// When a field expires, in milliseconds since 1970, of the seconds that Dragonfly writes; -1 for
-/// never.
+/// Converts a field's expiry from Dragonfly's seconds to Unix milliseconds, or -1 for never.
 fn time(seconds: &[u8]) -> Result<i64, Error> {
     let seconds = str::from_utf8(seconds).ok().and_then(|text| text.parse::<i64>().ok());
     match seconds.ok_or(Error::Malformed("a field expires at an impossible time"))? {

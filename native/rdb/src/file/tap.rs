@@ -1,24 +1,24 @@
-//! Where the bytes of a file come from.
+//! The byte source of a file reader.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use crate::CRC;
 
-/// Bytes of a compressed part that are unpacked at a time.
+/// Bytes of a compressed part that are decompressed at a time.
 const UNPACKED: usize = 64 << 10;
 
-/// An input that counts and sums up what is read from it.
+/// An input that counts and checksums the bytes read from it.
 pub(super) struct Tap<R> {
     file: R,
-    /// Bytes of the file's buffer that have been read. They are summed up and handed back all at once:
-    /// for each string of its own that would take longer than reading it.
+    /// Bytes read from the file's buffer. They are checksummed and consumed in one batch, because
+    /// doing that for each string would take longer than reading it.
     taken: usize,
     digest: crc::Digest<'static, u64, crc::Table<16>>,
-    /// Where in the file its buffer begins.
+    /// The file offset of the start of the buffer.
     start: u64,
-    /// A compressed part of the file (Dragonfly) that has been unpacked.
+    /// The decompressed stream of the current compressed part (Dragonfly).
     part: Option<BufReader<Box<dyn Read + Send>>>,
-    /// What was read before and is to be read again, and how much of it has been.
+    /// Bytes that were pushed back to be read again, and how many of them have been.
     again: (Vec<u8>, usize),
 }
 
@@ -33,30 +33,30 @@ impl<R: BufRead> Tap<R> {
         self.start + self.taken as u64
     }
 
-    /// The checksum of what was read so far.
+    /// The checksum of the bytes read so far.
     pub(super) fn sum(&mut self) -> io::Result<u64> {
         self.hand_back()?;
         Ok(self.digest.clone().finalize())
     }
 
-    /// What is behind the bytes that were read.
+    /// The underlying input, positioned after the bytes that were read.
     pub(super) fn into_inner(mut self) -> R {
-        // It consists of bytes that are in the buffer: there is nothing to fail.
+        // This only touches buffered bytes, so it cannot fail.
         let _ = self.hand_back();
         self.file
     }
 
-    /// Reads these bytes next, then what belongs to the file again.
+    /// Reads from `part` until `leave` is called.
     pub(super) fn enter(&mut self, part: Box<dyn Read + Send>) {
         self.part = Some(BufReader::with_capacity(UNPACKED, part));
     }
 
-    /// Whether there was such a part, which ends here.
+    /// Returns to the file. False if no compressed part was being read.
     pub(super) fn leave(&mut self) -> bool {
         self.part.take().is_some()
     }
 
-    /// These bytes, which were read, come next, once more.
+    /// Pushes back bytes that were read, so that they are read next.
     pub(super) fn again(&mut self, bytes: Vec<u8>) {
         self.again = (bytes, 0);
     }

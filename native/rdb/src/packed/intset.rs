@@ -1,6 +1,6 @@
-//! Intset: different integers in increasing order, all of the same width.
+//! Intset: distinct integers in increasing order, all of the same width.
 //!
-//! Width in bytes (2, 4 or 8) and number of integers, 32 bits each, then the integers.
+//! The width in bytes (2, 4 or 8) and the number of integers, 32 bits each, then the integers.
 
 use super::{Bytes, Element};
 use crate::Error;
@@ -26,15 +26,15 @@ pub fn read(blob: &[u8]) -> Result<impl Iterator<Item = Element<'_>>, Error> {
     Ok(numbers.map(Element::Integer))
 }
 
-/// A signed number of 8 bytes or fewer, lowest first.
+/// A little-endian signed integer of up to 8 bytes.
 fn number(bytes: &[u8]) -> i64 {
     let mut wide = [0; 8];
     wide[8 - bytes.len()..].copy_from_slice(bytes);
     i64::from_le_bytes(wide) >> (64 - 8 * bytes.len())
 }
 
-/// The intset of integers that increase. It is as narrow as they allow, which Redis's is only until
-/// a wide one has been removed.
+/// Encodes ascending integers with the smallest possible width. Redis's intset can be wider, after
+/// a wide member has been removed.
 pub fn write(numbers: &[i64]) -> Vec<u8> {
     let fits = |bits: u32| {
         let limit = 1i64 << (bits - 1);

@@ -1,8 +1,9 @@
-//! Listpack: elements one behind the other, each with its own length behind it.
+//! Listpack: consecutive elements, each followed by its own length.
 //!
-//! Length in bytes, 32 bits, number of elements, 16 bits (65535: not known), then the elements; 255
-//! ends it. Of each element: its form and length, its bytes, then the length of both in groups of
-//! seven bits, highest first, in all but the first of which the top bit is set.
+//! The total length in bytes (32 bits), the number of elements (16 bits, 65535 if unknown), the
+//! elements, and the end byte 255. Each element has its encoding and length, its bytes, and then
+//! the length of both in groups of seven bits, most significant first, with the top bit set in all
+//! but the first group.
 
 use super::{Bytes, Element, canonical_integer};
 use crate::Error;
@@ -22,10 +23,10 @@ pub struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// Those of `blob`.
+    /// Iterates over the elements of `blob`.
     ///
     /// # Errors
-    /// It says another length than it has.
+    /// The length in the header differs from the actual one.
     pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
         let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
         let len = u32::from_le_bytes(bytes.array()?);
@@ -90,7 +91,7 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-/// What stands behind an element of `len` bytes, and how many bytes of it.
+/// The back-length that follows an element of `len` bytes, and its size.
 fn back_length(len: usize) -> ([u8; 5], usize) {
     let used = match len {
         0..=0x7f => 1,

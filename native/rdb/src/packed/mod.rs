@@ -22,7 +22,7 @@ pub enum Element<'a> {
 pub enum Text<'a> {
     /// As they are in the encoding.
     Bytes(&'a [u8]),
-    /// Printed, and how many of the array's bytes that took.
+    /// An integer's decimal digits, and their count.
     Digits([u8; 20], usize),
 }
 
@@ -41,7 +41,7 @@ impl<'a> Element<'a> {
         }
     }
 
-    /// The number that it is, or that its bytes spell.
+    /// The element as an integer, if it is one or its bytes spell one.
     pub(crate) fn integer(self) -> Option<i64> {
         match self {
             Element::Integer(number) => Some(number),
@@ -84,7 +84,7 @@ pub fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 #[derive(Clone, Copy, Debug)]
 struct Bytes<'a> {
     rest: &'a [u8],
-    /// What to say when it is malformed.
+    /// The error message for malformed input.
     malformed: &'static str,
 }
 
@@ -109,7 +109,7 @@ impl<'a> Bytes<'a> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// A signed number of `N` bytes, lowest first.
+    /// A little-endian signed integer of `N` bytes.
     fn signed<const N: usize>(&mut self) -> Result<i64, Error> {
         let mut wide = [0; 8];
         wide[8 - N..].copy_from_slice(&self.array::<N>()?);

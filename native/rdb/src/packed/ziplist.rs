@@ -1,9 +1,9 @@
-//! Ziplist: what listpacks replaced in Redis 7.0.
+//! Ziplist: the encoding that listpacks replaced in Redis 7.0.
 //!
-//! Length in bytes and offset of the last element, 32 bits each, number of elements, 16 bits
-//! (65535: not known), then the elements; 255 ends it. Of each element: the length of the one
-//! before it (a byte up to 253, or 254 and 32 bits), its own form and length, its bytes. Numbers
-//! are stored lowest byte first, except lengths of strings.
+//! The total length in bytes and the offset of the last element (32 bits each), the number of
+//! elements (16 bits, 65535 if unknown), the elements, and the end byte 255. Each element has the
+//! length of the previous one (a byte up to 253, or 254 and 32 bits), its own encoding and length,
+//! and its bytes. Numbers are little-endian, except the lengths of strings.
 
 use super::{Bytes, Element};
 use crate::Error;
@@ -19,19 +19,19 @@ pub struct Elements<'a> {
     bytes: Bytes<'a>,
     count: u16,
     seen: u64,
-    /// Where elements begin to count their offsets: the whole length.
+    /// The total length, from which offsets are computed.
     len: usize,
     tail: u32,
-    /// Offset and length of the last element that was read; at first, of none.
+    /// Offset and length of the last element read. Initially the end of the header, and 0.
     last: (usize, usize),
     done: bool,
 }
 
 impl<'a> Elements<'a> {
-    /// Those of `blob`.
+    /// Iterates over the elements of `blob`.
     ///
     /// # Errors
-    /// It says another length than it has.
+    /// The length in the header differs from the actual one.
     pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
         let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
         let len = u32::from_le_bytes(bytes.array()?);
@@ -108,7 +108,7 @@ impl<'a> Iterator for Elements<'a> {
 mod tests {
     use super::*;
 
-    /// A ziplist of elements that are given in their form.
+    /// Builds a ziplist from already encoded elements.
     fn ziplist(elements: &[&[u8]]) -> Vec<u8> {
         let (mut body, mut before, mut tail) = (Vec::new(), 0usize, 10usize);
         for element in elements {

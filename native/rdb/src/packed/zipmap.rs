@@ -1,8 +1,8 @@
 //! Zipmap: the hashes of Redis before 2.6.
 //!
-//! Number of fields (254 or more: not known), then for each field its length and bytes, the value's
-//! length, the number of unused bytes behind the value, value and unused bytes; 255 ends it. A
-//! length is one byte up to 253, or 254 and 32 bits.
+//! The number of fields (254 or more if unknown), the fields, and the end byte 255. Each field has
+//! its length and bytes, the value's length, the number of unused bytes after the value, the value,
+//! and the unused bytes. A length is one byte up to 253, or 254 and 32 bits.
 
 use super::{Bytes, Element};
 use crate::Error;
@@ -11,21 +11,21 @@ const MALFORMED: &str = "a zipmap is malformed";
 const LONG: u8 = 254;
 const END: u8 = 255;
 
-/// The fields and values of a zipmap, in turn.
+/// The alternating fields and values of a zipmap.
 #[derive(Debug)]
 pub struct Elements<'a> {
     bytes: Bytes<'a>,
     value_next: bool,
-    /// Fields yet to come, where the map says how many it has.
+    /// The number of remaining fields, if the header gives a count.
     left: Option<u8>,
     done: bool,
 }
 
 impl<'a> Elements<'a> {
-    /// Those of `blob`.
+    /// Iterates over the elements of `blob`.
     ///
     /// # Errors
-    /// It is empty.
+    /// The blob is empty.
     pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
         let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
         let left = Some(bytes.byte()?).filter(|count| *count < LONG);

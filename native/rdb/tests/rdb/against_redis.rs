@@ -15,7 +15,7 @@ use ferric_rdb::{Error, Id, payload};
 const LIST: NodeSize = NodeSize::Bytes(8192);
 const STREAM: NodeLimits = NodeLimits { bytes: 4096, entries: 100 };
 
-/// A value without what may differ: the order of what has none.
+/// Normalizes a value by sorting its unordered parts.
 fn sorted(mut value: Value) -> Value {
     match &mut value {
         Value::Set(members) => members.sort(),
@@ -26,7 +26,7 @@ fn sorted(mut value: Value) -> Value {
             members.sort_by(|a, b| a.1.total_cmp(&b.1).then_with(|| a.0.cmp(&b.0)));
         }
         Value::Stream(stream) => {
-            // Redis believes what the payload says, here it is the first entry there is.
+            // Redis trusts the payload's first ID, whereas the decoder uses the actual first entry.
             stream.state.first = Id::default();
             stream.groups.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
             for (_, consumers) in &mut stream.groups {
@@ -38,7 +38,7 @@ fn sorted(mut value: Value) -> Value {
     value
 }
 
-/// Two values have to be equal; shows where they are not.
+/// Asserts that two values are equal, and shows the first difference otherwise.
 fn assert_same(one: Value, other: Value, context: &str) {
     let (one, other) = (format!("{:?}", sorted(one)), format!("{:?}", sorted(other)));
     let at = one.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
@@ -77,7 +77,7 @@ fn write(value: &Value, encoding: &str) -> Vec<u8> {
     payload::seal(writer)
 }
 
-/// A score in few characters: Redis looks at the first 128 only.
+/// A short text for a score, because Redis reads only the first 128 characters.
 fn digits(score: f64) -> String {
     if score.is_infinite() || (1e-3..1e17).contains(&score.abs()) || score == 0.0 {
         score.to_string()
@@ -108,7 +108,7 @@ fn write_stream(stream: &Stream, writer: &mut Writer) {
 fn is_ordered(value: &Value, encoding: &str) -> bool {
     match (value, encoding) {
         (Value::Set(_), "hashtable") | (Value::Hash(_), "hashtable") => false,
-        // Redis writes fractions with 17 digits, here they have as few as possible.
+        // Redis writes fractions with 17 digits, but this test uses as few as possible.
         (Value::SortedSet(set), "listpack") => {
             set.iter().all(|(_, score)| (score * 4.0) % 1.0 == 0.0)
         }
@@ -212,9 +212,9 @@ fn streams_under_other_limits() {
     }
 }
 
-/// What we accept of payloads that were changed at random, a redis-server accepts that looks
-/// closely, and they mean the same to it. Only streams that have miscounted their entries, or have lost
-/// a consumer, it accepts no more when it looks so closely.
+/// A randomly mutated payload that the decoder accepts is also accepted by a redis-server with full
+/// sanitization, and has the same value there. The exception is streams with a wrong entry count or
+/// a lost consumer, which sanitization rejects.
 #[test]
 fn changed_payloads_mean_the_same_to_redis() {
     let redis = Redis::start(&["--sanitize-dump-payload", "yes"]);
@@ -249,7 +249,7 @@ fn changed_payloads_mean_the_same_to_redis() {
     assert!(accepted > 100 && refused > 100);
 }
 
-/// Whether a value has something twice, or is empty, which is for the sink to refuse.
+/// Whether a value has duplicates or is empty, which the sink must reject.
 fn has_duplicates(value: &Value) -> bool {
     let mut names: Vec<&[u8]> = match value {
         Value::Set(set) => set.iter().map(Vec::as_slice).collect(),
@@ -267,12 +267,12 @@ fn has_duplicates(value: &Value) -> bool {
     names.is_empty() || names.windows(2).any(|two| two[0] == two[1])
 }
 
-/// A file is the same however little of it is in memory at a time, and so are its strings whichever way they come.
+/// A file's strings are the same for any buffer size, and on both the fast and the general path.
 #[test]
 fn strings_of_a_file() {
     let redis = Redis::start(&[]);
     let keys = samples::fill(&redis, &mut Dice::new(2));
-    // Not all that it has written is among those.
+    // Remove a key that `fill` writes but does not return.
     redis.run("DEL key");
     redis.run("SET 12345 -70000");
     let strings = keys.iter().map(String::as_str).chain(["12345"]);
@@ -302,7 +302,7 @@ fn strings_of_a_file() {
             {
                 sooner += 1;
             }
-            // At the end this looks at the checksum.
+            // At the end of the file this verifies the checksum.
             let Some(item) = reader.next_item().expect("intact") else { break };
             let Item::Key(key) = item else { continue };
             let value = reader.whole_value(1 << 30).expect("intact").expect("short");

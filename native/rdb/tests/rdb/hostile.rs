@@ -1,5 +1,5 @@
-//! Payloads and files that were changed at random: reading them never panics, and never allocates
-//! more than their length explains.
+//! Randomly mutated payloads and files: reading them never panics, and allocations stay
+//! proportional to their length.
 
 use crate::common::Dice;
 use ferric_rdb::encode::{GroupContents, NodeLimits, NodeSize, StreamWriter, Writer};
@@ -7,12 +7,12 @@ use ferric_rdb::file::{Item, Reader};
 use ferric_rdb::{Consumer, Discard, Group, Id, Pending, StreamState, payload};
 use proptest::prelude::*;
 
-/// The most memory that `work` had allocated at a time, in bytes.
+/// The peak memory that `work` allocates, in bytes.
 fn peak(work: impl FnOnce()) -> usize {
     allocation_counter::measure(work).bytes_max as usize
 }
 
-/// Values of all types, with their type in front.
+/// Values of all types, prefixed with their type byte.
 fn seeds() -> Vec<Vec<u8>> {
     let mut dice = Dice::new(5);
     let texts: Vec<Vec<u8>> = (0..40).map(|_| dice.text(60)).collect();
@@ -63,7 +63,7 @@ fn seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A file of all of them.
+/// A file with all seed values.
 fn file() -> Vec<u8> {
     let mut file = b"REDIS0012\xfe\x02\xfb\x09\x00".to_vec();
     for (at, value) in seeds().iter().enumerate() {
@@ -91,10 +91,11 @@ fn read_file(bytes: &[u8]) -> usize {
     keys
 }
 
-/// Room for a string before any of its bytes have come, and for what is small.
+/// Fixed allowance, in bytes, for a string's initial allocation and for small allocations.
 const BASE: usize = 300_000;
 
-/// Bytes that a compressed byte may become, and what is kept of each of these.
+/// Bytes allowed per input byte: LZF's maximum expansion, times the memory kept per decompressed
+/// byte.
 const FACTOR: usize = 88 * 24;
 
 fn change(bytes: &mut Vec<u8>, changes: &[(usize, u8, u8)]) {

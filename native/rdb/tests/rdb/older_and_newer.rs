@@ -8,7 +8,7 @@ use ferric_rdb::file::{Item, Reader};
 use ferric_rdb::packed::{intset, listpack};
 use ferric_rdb::{Error, Id, payload};
 
-/// A short string, as it is.
+/// Encodes a string without compression.
 fn text(bytes: &[u8]) -> Vec<u8> {
     match u8::try_from(bytes.len()) {
         Ok(len @ 0..64) => [&[len], bytes].concat(),
@@ -16,7 +16,7 @@ fn text(bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A ziplist of short strings and of small numbers, the latter as bytes of a number.
+/// A ziplist of short strings and small numbers. The numbers are stored as 8-bit integers.
 fn ziplist(elements: &[&str]) -> Vec<u8> {
     let (mut body, mut before) = (Vec::new(), 0u8);
     for element in elements {
@@ -56,8 +56,8 @@ fn older() -> Vec<(&'static str, Vec<u8>)> {
         &b"\x01\x10"[..],
         &[0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1],
         &text(&node),
-        // Two entries, the last ID, a group with its last ID, one pending entry, and one consumer
-        // who has it.
+        // Two entries, the last ID, a group with its last ID, one pending entry, and the consumer
+        // that owns it.
         b"\x02\x0a\x01\x01\x05group\x05\x01\x01",
         &[0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1],
         &[1, 2, 3, 0, 0, 0, 0, 0, 7, 1],
@@ -108,7 +108,7 @@ fn hash(fields: &[(&str, &str, u64)]) -> Value {
     )
 }
 
-/// As the source of Redis 7.4 describes it: there is no such server to ask here.
+/// Follows the source of Redis 7.4, because no such server is available to the tests.
 #[test]
 fn fields_that_expire() {
     let expected = hash(&[("a", "1", 5000), ("b", "2", 5100), ("c", "3", 0)]);
@@ -193,7 +193,7 @@ fn what_a_file_may_have_besides_values() {
     let (mut items, mut values) = (Vec::new(), Vec::new());
     while let Some(item) = reader.next_item().expect("intact") {
         if let Item::Key(_) = item {
-            // A value that is longer than what may be kept is read piece by piece.
+            // A value that exceeds the limit can still be read afterwards.
             assert_eq!(reader.whole_value(1).expect("intact"), None);
             if values.is_empty() {
                 let raw = reader.whole_value(100).expect("intact").expect("short");

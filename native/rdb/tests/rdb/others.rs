@@ -1,5 +1,5 @@
-//! What Redis since 8.4, Valkey, Redis Enterprise, KeyDB and Dragonfly have added to the format, as
-//! their sources describe it: there are no such servers to ask here.
+//! Format extensions of Redis since 8.4, Valkey, Redis Enterprise, KeyDB and Dragonfly. The tests
+//! follow their sources, because no such servers are available.
 
 use crate::common::value::{Collect, Value};
 use ferric_rdb::file::{ForeignKind, Item, Reader};
@@ -19,7 +19,7 @@ fn pack(elements: &[&str]) -> Vec<u8> {
     text(&builder.finish())
 }
 
-/// A file of these parts, with a key behind them that shows that their end was found.
+/// A file of these parts, followed by a key that shows that their end was found.
 fn file(head: &[u8], parts: &[&[u8]]) -> Vec<u8> {
     [head, &parts.concat(), b"\0\x05after\x011\xff\0\0\0\0\0\0\0\0"].concat()
 }
@@ -61,7 +61,7 @@ fn valkey_gives_type_22_its_own_meaning() {
     assert_eq!(items.len(), 1);
     assert_eq!(items[0].1, hash(&[("a", "1", 0), ("b", "2", 5000)]));
 
-    // So it is in payloads.
+    // The same holds in payloads.
     let value = [&[22][..], &fields.concat()[3..]].concat();
     let sealed = payload::seal_as(value.clone(), 80);
     let mut sink = Collect(None);
@@ -127,8 +127,8 @@ fn keys_of_redis_8() {
     }
 }
 
-/// A stream of one entry with a group that has it pending with nobody, and what is kept to recognise
-/// entries that are added twice.
+/// A stream with one entry, which is pending in a group without a consumer, and with idempotence
+/// state.
 #[test]
 fn streams_of_redis_8() {
     let id = [0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -140,7 +140,7 @@ fn streams_of_redis_8() {
         b"\x01\x05\x01\x05\x01\0\0\x01\x01\x01g\x05\x01\x01\x01",
         &id,
         &[9, 0, 0, 0, 0, 0, 0, 0, 3],
-        // One consumer, who has nothing.
+        // One consumer without pending entries.
         b"\x01\x06nobody",
         &[7; 16],
         b"\0",
@@ -160,7 +160,7 @@ fn streams_of_redis_8() {
     }
 }
 
-/// Old versions have miscounted the entries of streams; Redis loads them all the same.
+/// Old versions miscounted the entries of streams, and Redis still loads them.
 #[test]
 fn the_entries_of_a_stream_are_counted() {
     let id = [0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -204,7 +204,7 @@ fn functions_of_the_first_candidates_of_redis_7() {
     assert!(matches!(items[1].0, Item::Foreign(_)));
 }
 
-/// The end of a value is found although a part of it makes no sense.
+/// The end of a value is found even if a part of it is malformed.
 #[test]
 fn a_malformed_value_does_not_end_a_file() {
     let wrong = [&b"\x10\x01h"[..], &text(b"no listpack"), b"\x0e\x01l\x02\x01x\x01y"].concat();

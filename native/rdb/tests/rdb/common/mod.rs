@@ -1,4 +1,4 @@
-//! Values in memory, a redis-server to compare with, and dice.
+//! In-memory values, a redis-server to compare with, and a random number generator.
 
 #![allow(dead_code, reason = "each test uses a part of it")]
 
@@ -6,7 +6,7 @@ pub mod redis;
 pub mod samples;
 pub mod value;
 
-/// Numbers that look random and are the same in every run (xorshift64*, Vigna 2016).
+/// A deterministic random number generator (xorshift64*, Vigna 2016).
 pub struct Dice(u64);
 
 impl Dice {

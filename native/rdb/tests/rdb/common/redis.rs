@@ -1,4 +1,4 @@
-//! A redis-server of our own.
+//! A private redis-server for a test.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -38,7 +38,7 @@ impl Redis {
         self.client.borrow_mut().call(words).expect("redis-server replies")
     }
 
-    /// The same for words in a line.
+    /// Like `call`, with space-separated arguments.
     pub fn run(&self, line: &str) -> Reply {
         self.call(&line.split(' ').collect::<Vec<_>>())
     }
@@ -47,7 +47,7 @@ impl Redis {
         bytes(self.call(&["DUMP", key]))
     }
 
-    /// Restores a payload in the place of a key; what the server says.
+    /// Restores a payload, replacing the key. Returns the server's error, if any.
     pub fn restore(&self, key: &str, payload: &[u8]) -> Result<(), String> {
         match self.call(&[b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"]) {
             Reply::Simple(_) => Ok(()),
@@ -59,7 +59,7 @@ impl Redis {
         String::from_utf8(bytes(self.run(&format!("OBJECT ENCODING {key}")))).expect("a name")
     }
 
-    /// What a key holds, as the commands of its type tell.
+    /// Reads a key's value with the commands of its type.
     pub fn value(&self, key: &str) -> Value {
         match text(&self.run(&format!("TYPE {key}"))).as_str() {
             "string" => Value::String(bytes(self.run(&format!("GET {key}")))),
@@ -119,7 +119,7 @@ fn consumers(group: &[(String, Reply)]) -> (Group, Vec<(Consumer, Vec<Pending>)>
         });
         let seen_ms = number(field(&consumer, "seen-time"));
         let name = bytes(field(&consumer, "name"));
-        // Redis 7.0 does not know when a consumer was active, and one assumes this.
+        // Redis 7.0 does not store when a consumer was active, so the seen time is assumed.
         (Consumer { name, seen_ms, active_ms: Some(seen_ms) }, pending.collect())
     });
     (Group { name, last: id(field(group, "last-delivered-id")), read }, consumers.collect())

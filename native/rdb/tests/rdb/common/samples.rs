@@ -3,11 +3,11 @@
 use super::Dice;
 use super::redis::Redis;
 
-/// Fills a server; the names of the keys.
+/// Fills a server, and returns the names of the keys.
 pub fn fill(redis: &Redis, dice: &mut Dice) -> Vec<String> {
     let mut keys = Vec::new();
     for round in 0..12 {
-        // Few and many, short and long.
+        // Vary the number and the length of the elements.
         let count = [1, 3, 40, 200, 700][round % 5];
         let longest = [10, 60, 500][round % 3];
         for (kind, add) in [
@@ -64,7 +64,7 @@ fn sorted_set(redis: &Redis, key: &str, dice: &mut Dice, count: usize, longest: 
             1 => "-inf".to_owned(),
             2 | 3 => (number >> dice.below(64)).to_string(),
             4 => f64::from_bits(number as u64 & !(1 << 62)).to_string(),
-            // These have few digits in the decimal system.
+            // These have short decimal representations.
             _ => (f64::from(number as i16) / 4.0).to_string(),
         };
         redis.call(&[b"ZADD", key.as_bytes(), score.as_bytes(), &dice.text(longest)]);

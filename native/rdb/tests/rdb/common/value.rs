@@ -25,7 +25,7 @@ pub struct Stream {
 /// Fields with their values.
 pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A consumer and what it has pending.
+/// A consumer and its pending entries.
 pub type Pel = (Consumer, Vec<Pending>);
 
 impl Value {
