@@ -2,7 +2,7 @@
 
 use std::ops::Index;
 
-/// Where an argument lies, relative to the start of its command.
+/// An argument's byte range, relative to the start of its command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Span {
     start: u32,
@@ -86,7 +86,7 @@ impl std::fmt::Debug for Args<'_> {
     }
 }
 
-/// Most slices [`ArgSlices`] keeps room for between commands.
+/// Maximum capacity that [`ArgSlices`] keeps between commands.
 const KEPT_SLICES: usize = 4096;
 
 /// A reusable array of slices, for callers that want arguments as `&[&[u8]]`. It allocates only
@@ -98,7 +98,7 @@ pub struct ArgSlices {
 }
 
 impl ArgSlices {
-    /// An array without any memory yet.
+    /// Creates an empty array without allocating.
     pub const fn new() -> Self {
         Self { slices: Vec::new() }
     }

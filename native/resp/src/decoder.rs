@@ -7,15 +7,15 @@ use crate::limits::Limits;
 use crate::multibulk::{self, Outcome, Progress};
 use crate::{pool, work};
 
-/// Bytes a buffer may keep allocated while it holds nothing.
+/// Maximum capacity that an empty buffer keeps, in bytes.
 const KEPT_CAPACITY: usize = 64 * 1024;
-/// Fewest bytes copied to complete a command; what turns out to be too much is handed back.
+/// Minimum number of bytes copied to complete a command. Any surplus is returned to the input.
 const COPY_STEP: usize = 64;
-/// Most bytes by which the buffer of a client that nobody knows yet may be larger than what it has sent. Such a client
-/// may send little, so that moving it more often costs little.
+/// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
+/// only little, so the more frequent reallocations are cheap.
 const STRANGER_SLACK: usize = 8 * 1024;
 
-/// What [`Feed::next`] found.
+/// The result of [`Feed::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// A whole command: [`Feed::args`] gives its arguments.
@@ -31,10 +31,10 @@ pub enum Step {
 
 /// Decodes one connection's stream of commands, in RESP arrays of bulk strings or inline.
 ///
-/// Each read from the socket is given to [`feed`](Self::feed). Commands are decoded in place; only
-/// what is left over at the end (an incomplete command, or commands the caller did not ask for) is
-/// copied into the decoder, and parsing goes on where it stopped. Work and memory are therefore
-/// linear in the bytes received, whatever lengths they announce and however they are cut.
+/// Each read from the socket is given to [`feed`](Self::feed). Commands are decoded in place. Only
+/// the leftover (an incomplete command, or commands the caller did not ask for) is copied into the
+/// decoder, and parsing resumes where it stopped. Work and memory are therefore linear in the bytes
+/// received, whatever lengths they announce and however they are split.
 ///
 /// ```
 /// use ferric_resp::{Decoder, Limits, Step};
@@ -52,7 +52,7 @@ pub enum Step {
 /// ```
 #[derive(Default)]
 pub struct Decoder {
-    /// Bytes left over from earlier input; those before `head` are done with.
+    /// Bytes left over from earlier input. Those before `head` are consumed.
     buffer: Vec<u8>,
     head: usize,
     /// Arguments of the command being parsed, or of the one last returned.
@@ -70,9 +70,9 @@ impl Decoder {
         Self::default()
     }
 
-    /// Goes on with the next bytes of the stream, which may be none. Dropping the result keeps what
-    /// it did not consume for the next call. A caller that stops early takes no more from its
-    /// socket until [`buffered`](Self::buffered) is small again, or memory grows with the stream.
+    /// Continues with the next bytes of the stream, which may be empty. Dropping the result keeps
+    /// unconsumed input for the next call. A caller that stops early must not read from its socket
+    /// until [`buffered`](Self::buffered) is small again, or memory grows with the stream.
     #[inline]
     pub fn feed<'d, 'b>(&'d mut self, bytes: &'b [u8], limits: &Limits) -> Feed<'d, 'b> {
         Feed {
@@ -85,12 +85,12 @@ impl Decoder {
         }
     }
 
-    /// Number of bytes kept that are not consumed.
+    /// The number of buffered bytes that are not consumed yet.
     pub fn buffered(&self) -> usize {
         self.buffer.len() - self.head
     }
 
-    /// The bytes kept that are not consumed, for who wants to look at them with another decoder.
+    /// The buffered bytes that are not consumed yet, for inspection with another decoder.
     pub fn pending(&self) -> &[u8] {
         &self.buffer[self.head..]
     }
@@ -102,7 +102,7 @@ impl Decoder {
             + self.spans.capacity() * std::mem::size_of::<Span>()
     }
 
-    /// Parses the start of `data`, going on where the last call stopped.
+    /// Parses the start of `data`, resuming where the last call stopped.
     #[inline]
     fn parse(
         data: &[u8],
@@ -118,7 +118,7 @@ impl Decoder {
         }
     }
 
-    /// Forgets the arguments of the last command, and a large command's memory with them.
+    /// Clears the last command's arguments, and frees their memory if it is large.
     #[inline]
     fn clear_args(&mut self) {
         self.spans.clear();
@@ -131,7 +131,7 @@ impl Decoder {
         }
     }
 
-    /// Keeps more of the input.
+    /// Appends input to the buffer.
     fn keep(&mut self, bytes: &[u8], limits: &Limits) {
         work::add(bytes.len());
         if limits.authenticated {
@@ -146,8 +146,8 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Forgets consumed bytes: all at once when nothing else is left, otherwise when they are the
-    /// larger part, so that moving the rest costs no more than it did to read what goes.
+    /// Drops consumed bytes when nothing else is left, or when they are more than half of the
+    /// buffer. Moving the rest thus costs no more than reading the dropped bytes did.
     fn compact(&mut self) {
         if self.head == self.buffer.len() {
             self.buffer.clear();
@@ -202,7 +202,7 @@ enum Place {
     Buffer,
 }
 
-/// A pass over one piece of input; see [`Decoder::feed`].
+/// A pass over one chunk of input. See [`Decoder::feed`].
 pub struct Feed<'d, 'b> {
     decoder: &'d mut Decoder,
     input: &'b [u8],
@@ -217,7 +217,7 @@ pub struct Feed<'d, 'b> {
 impl Feed<'_, '_> {
     /// Decodes the next command. Empty commands are skipped, as Redis does.
     #[inline]
-    #[allow(clippy::should_implement_trait)] // A step lends its arguments; an iterator cannot.
+    #[allow(clippy::should_implement_trait)] // Arguments borrow from `self`, unlike iterator items.
     pub fn next(&mut self) -> Step {
         if let Some(error) = self.decoder.failed {
             return Step::Error(error);
@@ -229,7 +229,7 @@ impl Feed<'_, '_> {
         if self.decoder.buffer.is_empty() { self.next_in_input() } else { self.next_in_buffer() }
     }
 
-    /// Decodes the next command where it lies in the input.
+    /// Decodes the next command in place in the input.
     #[inline]
     fn next_in_input(&mut self) -> Step {
         loop {
@@ -289,7 +289,7 @@ impl Feed<'_, '_> {
         self.borrowed += taken.len();
     }
 
-    /// Takes `len` bytes off the buffer's front. What was copied there beyond them goes back to the
+    /// Consumes `len` bytes of the buffer. Bytes that were copied beyond them are returned to the
     /// input, where the next commands are decoded in place.
     fn consume_buffered(&mut self, len: usize) {
         let decoder = &mut *self.decoder;
@@ -343,8 +343,8 @@ impl Feed<'_, '_> {
 }
 
 impl Feed<'_, '_> {
-    /// Drops the input not decoded yet instead of keeping it: for who only wanted to look at it
-    /// and has another decoder for the stream.
+    /// Drops the undecoded input instead of keeping it. For callers that only inspect a stream that
+    /// another decoder consumes.
     pub fn discard(mut self) {
         self.at = self.input.len();
     }

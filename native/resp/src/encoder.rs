@@ -23,25 +23,25 @@ pub enum Protocol {
     Resp3,
 }
 
-/// The place of an aggregate's header that is written when its length is known; made by
-/// [`Encoder::begin_deferred`] and used up by one of the `end_deferred_*` methods. Nested ones end
-/// innermost first.
+/// The position of an aggregate's header that is written once its length is known. Created by
+/// [`Encoder::begin_deferred`] and consumed by one of the `end_deferred_*` methods. Nested
+/// aggregates must end innermost first.
 #[must_use = "a deferred aggregate has no header until it is ended"]
 #[derive(Debug)]
 pub struct DeferredLength(usize);
 
-/// Appends replies to a buffer, in the protocol version of the connection. What RESP2 has no type
-/// for takes the form in which Redis gives it to RESP2 clients.
+/// Appends replies to a buffer, in the protocol version of the connection. Types that RESP2 lacks
+/// take the form that Redis uses for RESP2 clients.
 #[derive(Debug, Clone, Default)]
 pub struct Encoder {
     buf: Vec<u8>,
     proto: Protocol,
-    /// Most bytes in the buffer.
+    /// Maximum length of the buffer, in bytes.
     limit: usize,
-    /// Where the first text is missing for which there was no room.
+    /// The offset of the first string that was omitted because of `limit`.
     missing_at: Option<usize>,
     accepts_gap: bool,
-    /// Where the text of a bulk string is left out, see [`Encoder::bulk_with_gap`].
+    /// The offset of a bulk string's omitted contents. See [`Encoder::bulk_with_gap`].
     gap: Option<usize>,
     /// See [`Encoder::recording`].
     is_recording: bool,
@@ -67,7 +67,7 @@ impl Encoder {
     }
 
     /// An encoder for replies that are stored, and sent later in either version. It writes RESP3,
-    /// but keeps RESP2's null array, which could not be told from its null string afterwards.
+    /// but keeps RESP2's null array, which could not otherwise be distinguished from a null string.
     pub fn recording() -> Self {
         Self { is_recording: true, ..Self::new(Protocol::Resp3) }
     }
@@ -78,25 +78,25 @@ impl Encoder {
         self.is_recording
     }
 
-    /// Has texts that would make the buffer longer than `limit` left out: what is in it is no reply then,
-    /// see [`Encoder::is_overflown`].
+    /// Omits strings that would make the buffer longer than `limit`. The buffer is then not a valid
+    /// reply: see [`Encoder::is_overflown`].
     pub fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
     }
 
-    /// Whether something has been left out.
+    /// Whether a string was omitted because of the limit.
     #[inline]
     pub fn is_overflown(&self) -> bool {
         self.missing_at.is_some()
     }
 
-    /// Whether so many bytes more are too many.
+    /// Whether `bytes` more would exceed the limit. Records the first overflow.
     #[inline]
     fn has_no_room(&mut self, bytes: usize) -> bool {
         let full = self.buf.len().saturating_add(bytes) > self.limit;
         if full && self.missing_at.is_none() {
             self.missing_at = Some(self.buf.len());
-            // In its place, so that what comes after it begins behind it.
+            // A placeholder byte, so that truncating to a later offset keeps the overflow.
             self.buf.push(b' ');
         }
         full
@@ -125,7 +125,7 @@ impl Encoder {
         self.buf.is_empty()
     }
 
-    /// Takes back everything after the first `len` bytes.
+    /// Discards everything after the first `len` bytes.
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);
         self.missing_at = self.missing_at.filter(|&at| at < len);
@@ -137,7 +137,7 @@ impl Encoder {
         self.truncate(0);
     }
 
-    /// The same, and keeps no more memory than for so many bytes.
+    /// Empties the buffer and keeps at most `kept` bytes of capacity.
     #[inline]
     pub fn clear_to(&mut self, kept: usize) {
         self.clear();
@@ -150,12 +150,12 @@ impl Encoder {
         &self.buf
     }
 
-    /// Hands over the bytes written so far and goes on with an empty buffer.
+    /// Takes the bytes written so far and leaves an empty buffer.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.buf)
     }
 
-    /// Hands over the buffer.
+    /// Returns the buffer.
     pub fn into_inner(self) -> Vec<u8> {
         self.buf
     }
@@ -214,7 +214,7 @@ impl Encoder {
         pool::grow(&mut self.buf, len);
         self.buf.reserve(bytes.len() + 32);
         match bytes.len() {
-            // Most are short, and then this takes half of the time.
+            // Most strings are short, and this special case halves the time for them.
             len @ 10..100 => {
                 let digits = [len / 10, len % 10].map(|digit| b'0' + digit as u8);
                 self.buf.extend_from_slice(&[b'$', digits[0], digits[1], b'\r', b'\n']);
@@ -225,7 +225,7 @@ impl Encoder {
         self.buf.extend_from_slice(CRLF);
     }
 
-    /// Says that whoever sends the buffer can fill a gap in it.
+    /// Declares that the sender of the buffer can fill a gap in it.
     pub fn allow_gap(&mut self) {
         self.accepts_gap = true;
     }
@@ -246,7 +246,7 @@ impl Encoder {
         }
     }
 
-    /// Where in the buffer the text of a bulk string has been left out.
+    /// The offset at which a bulk string's contents were omitted.
     #[inline]
     pub fn gap(&self) -> Option<usize> {
         self.gap
@@ -301,7 +301,7 @@ impl Encoder {
         known
     }
 
-    /// A truth value. RESP2: the integer 1 or 0.
+    /// A boolean. RESP2: the integer 1 or 0.
     pub fn boolean(&mut self, value: bool) {
         if value { self.versioned(ONE, TRUE) } else { self.versioned(ZERO, FALSE) }
     }
@@ -322,8 +322,8 @@ impl Encoder {
         self.bulk_or_line(b'(', digits.as_bytes());
     }
 
-    /// Text to be shown as it is. `format` is three ASCII characters, `txt` or `mkd`; another length
-    /// is cut or filled with spaces. RESP2: a bulk string of the text alone.
+    /// Text to be shown as it is. `format` is three ASCII characters, `txt` or `mkd`; another
+    /// length is cut or filled with spaces. RESP2: a bulk string of the text alone.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         if self.proto == Protocol::Resp2 {
             return self.bulk(text);
@@ -346,22 +346,22 @@ impl Encoder {
         DeferredLength(self.buf.len())
     }
 
-    /// Makes what was written since `mark` an array of `len` replies.
+    /// Turns the output since `mark` into an array of `len` replies.
     pub fn end_deferred_array(&mut self, mark: DeferredLength, len: usize) {
         self.end_deferred(mark, Aggregate::Array, len);
     }
 
-    /// Makes what was written since `mark` a map of `len` pairs.
+    /// Turns the output since `mark` into a map of `len` pairs.
     pub fn end_deferred_map(&mut self, mark: DeferredLength, len: usize) {
         self.end_deferred(mark, Aggregate::Map, len);
     }
 
-    /// Makes what was written since `mark` a set of `len` replies.
+    /// Turns the output since `mark` into a set of `len` replies.
     pub fn end_deferred_set(&mut self, mark: DeferredLength, len: usize) {
         self.end_deferred(mark, Aggregate::Set, len);
     }
 
-    /// Writes the header behind the elements and rotates it in front of them.
+    /// Writes the header after the elements, and rotates it to their front.
     fn end_deferred(&mut self, mark: DeferredLength, kind: Aggregate, len: usize) {
         let end = self.buf.len();
         self.aggregate(kind, len);
@@ -391,7 +391,7 @@ impl Encoder {
         self.buf.extend_from_slice(CRLF);
     }
 
-    /// A type byte, text that must not end the line, and the line end.
+    /// A type byte, the text with CR and LF replaced by spaces, and the line end.
     fn line(&mut self, kind: u8, text: &[u8]) {
         self.buf.reserve(text.len() + 3);
         self.buf.push(kind);

@@ -4,17 +4,18 @@ use std::fmt;
 
 use crate::Encoder;
 
-/// A violation of the protocol. The connection cannot go on: the reader no longer knows where the
-/// next command starts. [`Display`](fmt::Display) gives the text that follows `-ERR ` in the reply.
+/// A violation of the protocol. The connection cannot continue, because the start of the next
+/// command is unknown. [`Display`](fmt::Display) gives the text that follows `-ERR ` in the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProtocolError {
-    /// The number after `*` is no integer, or is beyond [`Limits::max_args`](crate::Limits).
+    /// The number after `*` is not an integer, or exceeds [`Limits::max_args`](crate::Limits).
     InvalidMultibulkLength,
     /// More than 10 arguments before authentication.
     UnauthenticatedMultibulkLength,
     /// An argument starts with this byte instead of `$`.
     ExpectedBulk(u8),
-    /// The number after `$` is no integer, negative, or beyond [`Limits::max_bulk`](crate::Limits).
+    /// The number after `$` is not an integer, is negative, or exceeds
+    /// [`Limits::max_bulk`](crate::Limits).
     InvalidBulkLength,
     /// An argument of more than 16 KiB before authentication.
     UnauthenticatedBulkLength,

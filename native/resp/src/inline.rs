@@ -8,7 +8,7 @@ use crate::args::Span;
 use crate::error::ProtocolError;
 use crate::work;
 
-/// What is known of the inline command at the start of the data.
+/// The result of searching for the end of an inline command.
 pub(crate) enum InlineLine {
     /// The text is `data[..end]` and the next command starts at `next`.
     Whole { end: usize, next: usize },
@@ -18,9 +18,8 @@ pub(crate) enum InlineLine {
     TooLong,
 }
 
-/// Finds the end of the inline command at the start of `data`, looking only at bytes from
-/// `*scanned` on. A lone LF ends a line as CR LF does; as in Redis 7.0 a NUL byte hides everything
-/// behind it.
+/// Finds the end of the inline command at the start of `data`, scanning only from `*scanned`. A
+/// lone LF ends a line, as CR LF does. As in Redis 7.0, a NUL byte hides everything after it.
 pub(crate) fn find_inline(data: &[u8], scanned: &mut usize, limit: usize) -> InlineLine {
     let from = *scanned;
     let found = data[from..].iter().position(|&byte| byte == b'\n' || byte == 0);
@@ -38,17 +37,17 @@ pub(crate) fn find_inline(data: &[u8], scanned: &mut usize, limit: usize) -> Inl
     }
 }
 
-/// The words of a line, as of an inline command.
+/// Splits a line into words by the rules for inline commands.
 ///
 /// # Errors
-/// Its quotes are not balanced.
+/// The quotes are not balanced.
 pub fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     let (mut text, mut spans) = (Vec::new(), Vec::new());
     split_words(line, &mut text, &mut spans)?;
     Ok(spans.iter().map(|span| span.of(&text).to_vec()).collect())
 }
 
-/// Splits a line into its words: their bytes are appended to `text`, their places to `spans`.
+/// Splits a line into words. Appends their bytes to `text` and their ranges to `spans`.
 pub(crate) fn split_words(
     line: &[u8],
     text: &mut Vec<u8>,
@@ -72,7 +71,7 @@ pub(crate) fn split_words(
 fn take_word<'a>(mut rest: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
     while let [byte, tail @ ..] = rest {
         match byte {
-            // Vertical tab and form feed separate words only in front of one, as in Redis.
+            // As in Redis, vertical tab and form feed count as blanks only before a word.
             b' ' | b'\n' | b'\r' | b'\t' => return Ok(tail),
             b'"' => return take_quoted(tail, b'"', text),
             b'\'' => return take_quoted(tail, b'\'', text),
@@ -113,7 +112,7 @@ fn take_quoted<'a>(
     }
 }
 
-/// Appends what the escape sequence at the start of `rest`, without its backslash, stands for.
+/// Decodes the escape sequence at the start of `rest`, which excludes the backslash, into `text`.
 fn take_escape<'a>(rest: &'a [u8], text: &mut Vec<u8>) -> &'a [u8] {
     if let [b'x', high, low, tail @ ..] = rest
         && let (Some(high), Some(low)) = (hex_digit(*high), hex_digit(*low))

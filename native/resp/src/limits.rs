@@ -10,12 +10,12 @@ pub(crate) const UNAUTHENTICATED_ARGS: usize = 10;
 pub struct Limits {
     /// Longest bulk string, in bytes (`proto-max-bulk-len`).
     pub max_bulk: usize,
-    /// Most arguments one command may announce.
+    /// Maximum number of arguments that one command may announce.
     pub max_args: usize,
     /// Longest inline command and longest length line, in bytes without its line end.
     pub max_inline: usize,
-    /// Longest command as it stands on the wire, in bytes (`client-query-buffer-limit`). Values
-    /// beyond 4 GiB − 1 count as 4 GiB − 1.
+    /// Longest command on the wire, in bytes (`client-query-buffer-limit`). Values beyond 4 GiB − 1
+    /// count as 4 GiB − 1.
     pub max_query: usize,
     /// Whether the client has authenticated. While it has not, a command has at most 10 arguments
     /// of at most 16 KiB each, with error texts of their own.
@@ -23,8 +23,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limits of a client that may run commands: 512 MiB a bulk string, 2³¹ − 1 arguments,
-    /// 64 KiB an inline command, 1 GiB a command.
+    /// The limits for an authenticated client: 512 MiB per bulk string, 2³¹ − 1 arguments, 64 KiB
+    /// per inline command, 1 GiB per command.
     pub const fn authenticated() -> Self {
         Self {
             max_bulk: 512 * 1024 * 1024,
@@ -35,8 +35,7 @@ impl Limits {
         }
     }
 
-    /// The limits of a client that has still to authenticate: 10 arguments of 16 KiB, 1 MiB a
-    /// command.
+    /// The limits for an unauthenticated client: 10 arguments of 16 KiB, 1 MiB per command.
     pub const fn unauthenticated() -> Self {
         Self { max_query: 1024 * 1024, authenticated: false, ..Self::authenticated() }
     }

@@ -2,7 +2,7 @@
 
 use crate::work;
 
-/// What is known of the line that starts with a type byte.
+/// The result of searching for the end of a length line.
 pub(crate) enum Line {
     /// The line is `data[at..end]` and the next element starts at `next`.
     Whole { end: usize, next: usize },
@@ -12,8 +12,8 @@ pub(crate) enum Line {
     TooLong,
 }
 
-/// Reads a length of one or two digits, which nearly every length is, from the bytes after the type
-/// byte. Returns the length and the bytes used; `None` sends the caller the general way.
+/// The fast path for a length of one or two digits, which nearly all are, in the bytes after the
+/// type byte. Returns the length and the bytes used, or `None` if the general path is needed.
 #[inline(always)]
 pub(crate) fn short_length(bytes: &[u8]) -> Option<(usize, usize)> {
     let [first, second, third, _, ..] = *bytes else { return None };
@@ -31,11 +31,11 @@ pub(crate) fn short_length(bytes: &[u8]) -> Option<(usize, usize)> {
     Some((usize::from(first) * 10 + usize::from(second), 4))
 }
 
-/// Finds the end of the line at `at`, looking only at bytes from `*scanned` on, and moves `*scanned`
-/// so that none is looked at twice.
+/// Finds the end of the line at `at`, scanning only from `*scanned`, and advances `*scanned` so
+/// that no byte is scanned twice.
 ///
-/// As in Redis 7.0 the byte after CR is skipped unseen, and a NUL byte hides everything behind it:
-/// such a line never ends, and fails once more than `limit` bytes have gathered.
+/// As in Redis 7.0, the byte after CR is skipped unchecked, and a NUL byte hides everything after
+/// it: such a line never ends, and fails once it exceeds `limit` bytes.
 pub(crate) fn find_line(data: &[u8], at: usize, scanned: &mut usize, limit: usize) -> Line {
     let from = (*scanned).max(at);
     let found = data[from..].iter().position(|&byte| byte == b'\r' || byte == 0);

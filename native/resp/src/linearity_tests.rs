@@ -11,7 +11,7 @@ fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     out.into_inner()
 }
 
-/// Feeds `stream`, which holds one command, in pieces and returns its number of arguments and the
+/// Feeds `stream`, which holds one command, in chunks. Returns its number of arguments and the
 /// bytes of work done.
 fn decode_in_pieces(stream: &[u8], piece: usize) -> (usize, u64) {
     let mut decoder = Decoder::new();
@@ -94,7 +94,8 @@ fn stopping_after_each_command_is_linear() {
     assert!(work < 3 * stream.len() as u64, "{work} bytes of work for {}", stream.len());
 }
 
-/// Before AUTH a client may send ten words of 16 KiB. What it has sent of them is all that it costs, however it is cut.
+/// Before AUTH a client may send ten arguments of 16 KiB. It costs little more memory than it has
+/// sent, however the input is split.
 #[test]
 fn a_stranger_costs_what_it_has_sent() {
     let stream = command(&vec![vec![b'x'; 16 << 10]; 10]);

@@ -1,5 +1,5 @@
-//! Commands in the form clients send: an array of bulk strings, parsed so that it can stop at any
-//! byte and go on from there.
+//! Commands in the form that clients send: an array of bulk strings. Parsing can stop at any byte
+//! and resume from there.
 
 use crate::args::Span;
 use crate::error::ProtocolError;
@@ -7,7 +7,7 @@ use crate::limits::{Limits, UNAUTHENTICATED_ARGS, UNAUTHENTICATED_BULK};
 use crate::line::{Line, find_line, parse_integer, short_length};
 use crate::work;
 
-/// Fewest bytes an argument takes: `$0`, CR LF, CR LF.
+/// Minimum size of an argument, in bytes: `$0`, CR LF, CR LF.
 const SMALLEST_ARG: usize = 6;
 
 /// How far the command at the start of the data has been parsed. Offsets count from the command's
@@ -16,7 +16,7 @@ const SMALLEST_ARG: usize = 6;
 pub(crate) struct Progress {
     /// Everything before this offset is parsed.
     pos: usize,
-    /// No line end lies between `pos` and this offset.
+    /// There is no line end between `pos` and this offset.
     pub(crate) scanned: usize,
     /// Arguments still to come.
     missing: usize,
@@ -25,13 +25,13 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// How long the command is at least, by what it has announced.
+    /// A lower bound on the command's length, from what it has announced so far.
     pub(crate) fn announced(&self) -> usize {
         self.pos + self.bulk.map_or(0, |length| length + 2)
     }
 }
 
-/// What parsing the start of the data led to.
+/// The result of parsing the start of the data.
 pub(crate) enum Outcome {
     /// A command of this many bytes.
     Command(usize),
@@ -43,8 +43,8 @@ pub(crate) enum Outcome {
     Failed(ProtocolError),
 }
 
-/// Parses the multibulk command at the start of `data`, which grows from call to call until the
-/// outcome is another than [`Outcome::Need`]. Arguments found are appended to `spans`.
+/// Parses the multibulk command at the start of `data`, which grows from call to call while the
+/// outcome is [`Outcome::Need`]. Appends the arguments found to `spans`.
 #[inline]
 pub(crate) fn parse(
     data: &[u8],
@@ -65,7 +65,7 @@ pub(crate) fn parse(
     arguments(data, progress, spans, limits)
 }
 
-/// Parses the arguments from where `progress` stands.
+/// Parses the arguments, resuming at `progress`.
 #[inline]
 fn arguments(
     data: &[u8],
@@ -92,7 +92,7 @@ fn arguments(
             },
         };
         work::add(1);
-        // The two bytes after the argument are skipped unseen, as in Redis.
+        // The two bytes after the argument are skipped unchecked, as in Redis.
         let end = pos + length + 2;
         if end > data.len() {
             bulk = Some(length);
@@ -106,7 +106,7 @@ fn arguments(
     Outcome::Need(need.saturating_add((missing - 1).saturating_mul(SMALLEST_ARG)))
 }
 
-/// Reads `*<count>`: the number of arguments, 0 for none or fewer, and where they start.
+/// Reads `*<count>`. Returns the number of arguments, 0 if it is negative, and their offset.
 #[inline]
 fn array_header(
     data: &[u8],
@@ -131,7 +131,7 @@ fn long_array_header(
     let fail = |error| Err(Outcome::Failed(error));
     let (end, next) = match find_line(data, 0, &mut progress.scanned, limits.line_bytes()) {
         Line::Whole { end, next } => (end, next),
-        // It may announce nothing, so no arguments are counted on.
+        // The array may be empty, so no bytes for arguments are included.
         Line::Partial { missing } => return Err(Outcome::Need(missing)),
         Line::TooLong => return fail(ProtocolError::MultibulkLineTooLong),
     };
@@ -179,7 +179,7 @@ fn long_bulk_header(
     }
     let (end, next) = match find_line(data, pos, &mut progress.scanned, limits.line_bytes()) {
         Line::Whole { end, next } => (end, next),
-        // Behind the line come at least the two bytes that end the argument.
+        // At least the two bytes that end the argument follow the line.
         Line::Partial { missing } => return Err(Outcome::Need(missing + 2)),
         Line::TooLong => return fail(ProtocolError::BulkLineTooLong),
     };
@@ -193,7 +193,7 @@ fn long_bulk_header(
     if length > UNAUTHENTICATED_BULK && !limits.authenticated {
         return fail(ProtocolError::UnauthenticatedBulkLength);
     }
-    // Known here already, so that nothing of an impossible command is gathered.
+    // Fail early, so that no part of an oversized command is buffered.
     if length.saturating_add(next + 2) > limits.query_bytes() {
         return fail(ProtocolError::QueryTooLong);
     }

@@ -11,7 +11,7 @@ const MIN_BYTES: usize = 64 << 10;
 const MAX_BYTES: usize = 8 << 20;
 /// Capacity of all buffers in the pool.
 const POOL_BYTES: usize = 32 << 20;
-/// A buffer is taken only if it is at most so many times as large as needed.
+/// A buffer is reused only if it is at most this many times as large as needed.
 const MAX_WASTE: usize = 4;
 
 static POOL: Mutex<Pool> = Mutex::new(Pool::new());
@@ -41,7 +41,7 @@ pub fn recycle(buffer: Vec<u8>) {
     }
 }
 
-/// Frees the buffers that nobody has needed since the last call. To be called about once a second.
+/// Frees the buffers that have not been used since the last call. Call about once a second.
 pub fn release_unused() {
     let unused = pool().take_unused();
     drop(unused);
@@ -56,7 +56,7 @@ struct Pool {
     /// Empty buffers, the most recently used last.
     buffers: Vec<Vec<u8>>,
     bytes: usize,
-    /// So many at the front were there at the last [`Pool::take_unused`].
+    /// The number of buffers at the front that are unused since the last [`Pool::take_unused`].
     unused: usize,
 }
 

@@ -6,11 +6,11 @@ use crate::line::parse_integer;
 
 /// Deepest nesting of aggregates that [`Value::parse`] accepts.
 pub const MAX_DEPTH: usize = 128;
-/// Most elements that memory is reserved for before any of them has been seen.
+/// Maximum number of elements that memory is reserved for in advance.
 const RESERVED_ELEMENTS: usize = 64;
 
-/// A decoded reply. Texts are bytes, a server may quote arbitrary bytes even in an error: copies of them, or with
-/// [`Value::borrow`] parts of what was decoded.
+/// A decoded reply. Strings are bytes, because a server may quote arbitrary bytes even in an error.
+/// They are copies, or with [`Value::borrow`] slices of the input.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value<Text = Vec<u8>> {
     /// A simple string (status).
@@ -31,7 +31,7 @@ pub enum Value<Text = Vec<u8>> {
     Set(Vec<Value<Text>>),
     /// An out-of-band message.
     Push(Vec<Value<Text>>),
-    /// A truth value.
+    /// A boolean.
     Boolean(bool),
     /// A double.
     Double(f64),
@@ -53,7 +53,7 @@ pub enum ParseError {
     UnknownType(u8),
     /// A line or a bulk string does not end in CR LF.
     MissingLineEnd,
-    /// A length is no number, or is negative where that has no meaning.
+    /// A length is not a number, or is negative where that has no meaning.
     InvalidLength,
     /// The text of an integer, double, boolean, null, big number or verbatim string is malformed.
     InvalidScalar,
@@ -96,7 +96,7 @@ impl<'a> Value<&'a [u8]> {
     /// [`Value::parse`] without copies.
     ///
     /// # Errors
-    /// The bytes are no reply.
+    /// The bytes are not a valid reply.
     pub fn borrow(bytes: &'a [u8]) -> Parsed<&'a [u8]> {
         parse(bytes)
     }
@@ -217,7 +217,7 @@ impl<'a> Parser<'a> {
         Ok(pairs)
     }
 
-    /// Most values that the bytes present can hold: the smallest takes three.
+    /// An upper bound on the values in the remaining bytes. The smallest value takes three.
     fn room(&self) -> usize {
         (self.bytes.len() - self.pos) / 3
     }

@@ -1,5 +1,5 @@
-//! A count of the bytes examined or copied while decoding, kept only in this crate's own tests: it
-//! shows that a command arriving in many pieces costs linear work without measuring time.
+//! A count of the bytes examined or copied while decoding, kept only in this crate's own tests. It
+//! shows, without measuring time, that a command that arrives in many chunks costs linear work.
 
 #[cfg(test)]
 thread_local! {

@@ -1,5 +1,5 @@
-//! The decoder beside a real redis-server: the same streams give the same commands and the same
-//! protocol errors.
+//! Compares the decoder with a real redis-server: the same streams give the same commands and the
+//! same protocol errors.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 fn replies(server: &RedisServer, stream: &[u8]) -> Vec<Value> {
     let mut socket = UnixStream::connect(server.socket()).expect("redis-server listens");
     socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    // The server may close before it has read everything; its replies can be read all the same.
+    // The server may close before it has read everything. Its replies can still be read.
     let _ = socket.write_all(stream).and_then(|()| socket.shutdown(Shutdown::Write));
     let mut bytes = Vec::new();
     let _ = socket.read_to_end(&mut bytes);
@@ -104,7 +104,8 @@ fn multibulk_cases() -> Vec<Case> {
     cases
 }
 
-/// Lines at the limit of 64 KiB. A line end is sent only where Redis has it at hand in time.
+/// Lines at the limit of 64 KiB. A line end is sent only where Redis is sure to read it before
+/// applying the limit.
 fn long_line_cases() -> Vec<Case> {
     let x = |count: usize| "x".repeat(count);
     vec![
@@ -226,7 +227,7 @@ fn protocol_errors_are_those_of_redis() {
 
 #[test]
 fn unauthenticated_limits_are_those_of_redis() {
-    // A command's reply is then an error, so no case of these is an ECHO.
+    // Every command then gets an error reply, so none of these cases is an ECHO.
     let server = RedisServer::start(&["--requirepass", "secret"]);
     check(unauthenticated_cases(), &Limits::unauthenticated(), &server);
 }

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 const LIMITS: Limits = Limits::authenticated();
 
-/// What a caller may do after a step.
+/// A caller's action after a step.
 #[derive(Debug, Clone, Copy)]
 enum Act {
     GoOn,

@@ -4,7 +4,7 @@
 use ferric_resp::{Decoder, Limits, Step, Value};
 use proptest::prelude::*;
 
-/// Returns the most memory that `run` held at a time, in bytes.
+/// Returns the peak memory that `run` held, in bytes.
 fn peak(run: impl FnOnce()) -> u64 {
     allocation_counter::measure(run).bytes_max
 }
@@ -25,14 +25,14 @@ fn value_peak(stream: &[u8]) -> u64 {
     peak(|| drop(Value::parse(stream)))
 }
 
-/// What a decoder may hold for a stream of this length: twice its bytes for a growing buffer, and
-/// 8 bytes in at most twice as many slots for each argument of 6 bytes.
+/// The memory bound for decoding a stream of this length: twice its bytes for a growing buffer, and
+/// for each argument of 6 bytes at most two slots of 8 bytes.
 fn decoder_bound(len: usize) -> u64 {
     1024 + 6 * len as u64
 }
 
-/// What a reply may hold: for each value of 3 bytes at most two slots, twice while a vector
-/// grows, and the room reserved ahead of the open aggregates.
+/// The memory bound for a reply: at most two slots for each value of 3 bytes, doubled while a
+/// vector grows, plus the capacity reserved for the open aggregates.
 fn value_bound(len: usize) -> u64 {
     let slot = std::mem::size_of::<Value>();
     (4 * slot * len.max(8)) as u64

@@ -1,4 +1,4 @@
-//! What the encoder writes, and that a client reads the same out of it.
+//! The encoder's output, and its round trip through the reply parser.
 
 use ferric_resp::{Encoder, MAX_DEPTH, ParseError, Protocol, Value};
 use proptest::prelude::*;
@@ -91,7 +91,7 @@ fn encode_list(out: &mut Encoder, value: &Value, list: &[Value], deferred: bool)
     }
 }
 
-/// What a RESP2 client sees of a value.
+/// A value as a RESP2 client sees it.
 fn in_resp2(value: &Value) -> Value {
     let list = |list: &[Value]| Value::Array(list.iter().map(in_resp2).collect());
     match value {
@@ -255,7 +255,7 @@ fn what_has_no_room_is_left_out_and_said_to_be() {
     let mark = out.len();
     (0..1_000).for_each(|_| out.bulk(&[b'x'; 80]));
     assert!(out.is_overflown() && out.len() <= 100);
-    // An error after it does not make it whole.
+    // Truncating later output does not clear the overflow.
     let later = out.len();
     out.bulk(b"x");
     out.truncate(later);

@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Shared test helpers.
 
 #![allow(dead_code)] // Each test binary uses a part of it.
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 /// A command: its arguments.
 pub type Command = Vec<Vec<u8>>;
 
-/// What a stream decodes to: the commands, and the error that ends it, if any.
+/// A decoded stream: the commands, and the error that ends it, if any.
 pub type Decoded = (Vec<Command>, Option<ProtocolError>);
 
 /// The bytes a client sends for `command`.
