@@ -1,13 +1,13 @@
 //! Strings as arrays of bits: the first bit is the highest of the first byte, and beyond the end of
 //! the string every bit is 0.
 
-/// Bytes of the words in which long strings are gone through.
+/// Size in bytes of the words in which long strings are processed.
 const WORD: usize = size_of::<u64>();
 
 /// Widest field, in bits.
 pub const MAX_FIELD: u32 = 64;
 
-/// How [`combine`] makes one bit of two.
+/// The bitwise operation that [`combine`] applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     /// Both.
@@ -22,8 +22,8 @@ pub enum Operator {
 pub fn count_ones(bytes: &[u8]) -> u64 {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() >= 4 * WORD && is_x86_feature_detected!("avx2") {
-        // SAFETY: the processor has AVX2, which is all that the function asks for; processors with
-        // AVX2 have POPCNT.
+        // SAFETY: the processor has AVX2, which was just checked, and processors with AVX2 have
+        // POPCNT. The function requires nothing else.
         return unsafe { count_ones_avx2(bytes) };
     }
     count_words(bytes)
@@ -62,7 +62,7 @@ pub fn count_range(bytes: &[u8], first: u64, last: u64) -> u64 {
 /// Position of the first bit that is `bit` from `first` to `last`, both included and within the
 /// string.
 pub fn position(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
-    // A byte without a bit that is looked for.
+    // A byte that contains no matching bit.
     let none = if bit { 0 } else { 0xff };
     let in_byte = |at: usize, mask: u8| {
         let found = (bytes[at] ^ none) & mask;
@@ -102,7 +102,7 @@ pub fn combine(operator: Operator, result: &mut Vec<u8>, operand: &[u8]) {
     }
 }
 
-/// Turns every bit over.
+/// Inverts every bit.
 pub fn invert(bytes: &mut [u8]) {
     bytes.iter_mut().for_each(|byte| *byte = !*byte);
 }
@@ -113,7 +113,7 @@ pub fn bit(bytes: &[u8], offset: u64) -> bool {
     byte.is_some_and(|byte| byte & mask(offset % 8, offset % 8) != 0)
 }
 
-/// Sets the bit at an offset within the string; returns what it was.
+/// Sets the bit at an offset within the string and returns its old value.
 pub fn set_bit(bytes: &mut [u8], offset: u64, on: bool) -> bool {
     let (byte, mask) = (&mut bytes[(offset / 8) as usize], mask(offset % 8, offset % 8));
     let old = *byte & mask != 0;
@@ -121,10 +121,10 @@ pub fn set_bit(bytes: &mut [u8], offset: u64, on: bool) -> bool {
     old
 }
 
-/// A field of up to [`MAX_FIELD`] bits spans so many bytes at most.
+/// Maximum number of bytes that a field of up to [`MAX_FIELD`] bits spans.
 const SPAN: usize = 9;
 
-/// The bytes that a field may touch, as one number, and where they begin.
+/// The start index of the bytes that a field may touch, and those bytes as one number.
 fn window(bytes: &[u8], offset: u64) -> (usize, u128) {
     let start = usize::try_from(offset / 8).unwrap_or(usize::MAX).min(bytes.len());
     let mut window = [0; size_of::<u128>()];
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The definition: a bit at a time.
+    /// Reference implementation: one bit at a time.
     fn bits(bytes: &[u8]) -> Vec<bool> {
         bytes.iter().flat_map(|byte| (0..8).map(move |at| byte & (0x80 >> at) != 0)).collect()
     }

@@ -1,7 +1,7 @@
-//! Long arrays of small cells, most of them zero at first: the tables of filters and sketches.
+//! Large, initially zero arrays of small cells: the tables of filters and sketches.
 //!
-//! An array is made of chunks behind [`Arc`]s, so that a snapshot shares them; a chunk that was never
-//! written to takes no memory and no room in the image.
+//! An array consists of chunks behind [`Arc`]s, so that a snapshot shares them. A chunk that was
+//! never written takes no memory and no space in the image.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use super::wire::{Reader, put_number};
 /// Bytes of a chunk. A cell never straddles two.
 pub const CHUNK: usize = 4096;
 
-/// Chunks of a group, which is what a snapshot copies a pointer of.
+/// Chunks per group. A snapshot copies one pointer per group.
 const GROUP: usize = 256;
 
 /// A group's chunks; one that is missing is all zeros.
 type Group = Vec<Option<Arc<[u8]>>>;
 
-/// Chunks of zeros that readers are shown for those that are missing.
+/// The chunk that readers get in place of a missing one.
 static ZEROS: [u8; CHUNK] = [0; CHUNK];
 
 /// An array of bytes, seen as cells of some width.
@@ -27,7 +27,7 @@ static ZEROS: [u8; CHUNK] = [0; CHUNK];
 pub struct Cells {
     len: usize,
     groups: Vec<Option<Arc<Group>>>,
-    /// Bytes of the chunks that are there.
+    /// Total size of the allocated chunks, in bytes.
     written: usize,
 }
 
@@ -54,7 +54,7 @@ impl Cells {
         self.written + groups + self.groups.capacity() * size_of::<Option<Arc<Group>>>()
     }
 
-    /// About how long its image is, in bytes.
+    /// Approximate image length, in bytes.
     pub fn image_len(&self) -> usize {
         self.written + self.groups.len()
     }
@@ -87,7 +87,7 @@ impl Cells {
         self.chunk_mut(at / CHUNK)[at % CHUNK..][..W].copy_from_slice(&value);
     }
 
-    /// Overwrites bytes from `at` on; false if they would end behind the array.
+    /// Overwrites bytes starting at `at`. Returns false if they would extend past the end.
     pub fn overwrite(&mut self, mut at: usize, mut bytes: &[u8]) -> bool {
         if at.checked_add(bytes.len()).is_none_or(|end| end > self.len) {
             return false;
@@ -101,10 +101,10 @@ impl Cells {
         true
     }
 
-    /// Makes the changes that [`Draft::put`] wrote down.
+    /// Applies the changes that [`Draft::put`] encoded.
     ///
     /// # Errors
-    /// They are malformed, or name a cell that is not there.
+    /// The changes are malformed or refer to a cell that does not exist.
     pub fn apply<const W: usize>(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         let mut next = 0usize;
         for _ in 0..reader.size()? {
@@ -119,10 +119,10 @@ impl Cells {
         Ok(())
     }
 
-    /// Reads what [`Frozen`] wrote of an array of `len` bytes.
+    /// Reads an array of `len` bytes that [`Frozen`] wrote.
     ///
     /// # Errors
-    /// It is cut short or malformed.
+    /// The input is truncated or malformed.
     pub fn read(len: usize, reader: &mut Reader<'_>) -> Result<Cells, Malformed> {
         let mut cells = Cells::new(len);
         walk(len, reader, |number, bytes| cells.chunk_mut(number).copy_from_slice(bytes))?;
@@ -135,14 +135,14 @@ fn chunks(len: usize) -> usize {
     len.div_ceil(CHUNK)
 }
 
-/// Length of one of them.
+/// Length of chunk `number` in an array of `len` bytes.
 fn chunk_len(len: usize, number: usize) -> usize {
     CHUNK.min(len - number * CHUNK)
 }
 
-/// Goes through the chunks in an image: a single chunk is written as it is, of several those that
-/// are not zero, each after the number of chunks that were left out before it; a last number counts
-/// those left out behind it.
+/// Visits the chunks in an image. An array of one chunk is stored verbatim. Otherwise each non-zero
+/// chunk is preceded by the number of chunks omitted before it, and a final number counts the
+/// chunks omitted at the end.
 fn walk<'b>(
     len: usize,
     reader: &mut Reader<'b>,
@@ -189,10 +189,10 @@ impl<'c> View<'c> {
         View { len, source: Source::Zeros }
     }
 
-    /// Read access to the array of `len` bytes at the front of an image, without making a copy.
+    /// Read access to the array of `len` bytes at the front of an image, without copying.
     ///
     /// # Errors
-    /// It is cut short or malformed.
+    /// The input is truncated or malformed.
     pub fn read(len: usize, reader: &mut Reader<'c>) -> Result<View<'c>, Malformed> {
         let source = Source::Image(*reader);
         walk(len, reader, |_, _| {})?;
@@ -215,7 +215,7 @@ impl<'c> View<'c> {
             Source::Zeros => {}
             Source::Cells(cells) => found = cells.chunk(number),
             Source::Image(mut reader) => {
-                // It was walked through before: it is well formed.
+                // `View::read` has already validated the image.
                 let _ = walk(self.len, &mut reader, |at, bytes| {
                     if at == number {
                         found = Some(bytes);
@@ -245,8 +245,7 @@ impl<'c> View<'c> {
     }
 }
 
-/// Changes to an array that have not been made yet: what a command works on until it knows its
-/// effect.
+/// Uncommitted changes to an array. A command works on a draft until it knows its effect.
 pub struct Draft<'c, const W: usize> {
     base: View<'c>,
     changed: BTreeMap<usize, [u8; W]>,
@@ -258,13 +257,13 @@ impl<'c, const W: usize> Draft<'c, W> {
         Draft { base, changed: BTreeMap::new() }
     }
 
-    /// A cell as it will be.
+    /// A cell's value with the draft's changes applied.
     pub fn get(&self, cell: usize) -> [u8; W] {
         self.changed.get(&cell).copied().unwrap_or_else(|| self.base.get(cell))
     }
 
-    /// Sets a cell that exists. One that has the value already does not count as changed: zeros are
-    /// not to take room because somebody wrote them.
+    /// Sets an existing cell. Writing the current value is not a change, so that writing zeros
+    /// allocates nothing.
     pub fn set(&mut self, cell: usize, value: [u8; W]) {
         if self.get(cell) != value {
             self.changed.insert(cell, value);
@@ -288,7 +287,7 @@ impl<'c, const W: usize> Draft<'c, W> {
     }
 }
 
-/// An image of some numbers and arrays: what comes first, then the arrays in order.
+/// An image that consists of a header followed by arrays, in order.
 pub struct Frozen {
     head: Vec<u8>,
     arrays: std::vec::IntoIter<Cells>,
@@ -297,7 +296,7 @@ pub struct Frozen {
 }
 
 impl Frozen {
-    /// Shares the arrays with whom they come from.
+    /// The arrays keep sharing their chunks with the originals.
     pub fn new(head: Vec<u8>, arrays: Vec<Cells>) -> Frozen {
         Frozen { head, arrays: arrays.into_iter(), current: None }
     }
@@ -320,7 +319,8 @@ impl Image for Frozen {
     }
 }
 
-/// Writes chunks that are zero and the one behind them; whether the array ends there.
+/// Writes the length of a run of zero chunks and the chunk after it. Returns whether the array ends
+/// there.
 fn write_run(cells: &Cells, next: &mut usize, out: &mut Vec<u8>) -> bool {
     let count = chunks(cells.len);
     if count <= 1 {

@@ -1,9 +1,9 @@
 //! Collections: how commands read and change values that consist of elements.
 //!
-//! A small collection is its image, the value of an ordinary record, and every change writes it
-//! anew. A larger one is an [`Object`] in memory, and every change logs its delta. Commands need not
-//! know which: they read through [`Collection::View`], say what changes as a delta, and
-//! [`StoredValue::change`] makes of it what the engine has to write.
+//! A small collection is stored as its image, the value of an ordinary record, and every change
+//! rewrites it. A larger one is an [`Object`] in memory, and every change logs a delta. Commands
+//! need not know which: they read through [`Collection::View`] and describe changes as a delta,
+//! which [`StoredValue::change`] turns into the engine's write.
 
 use std::any::Any;
 
@@ -15,18 +15,19 @@ use super::Kind;
 /// Longest image that is stored as it is, in bytes; a collection with a longer one is an object.
 pub const MAX_PACKED: usize = 1024;
 
-/// Longest image of which an object is made at once when it is used, in bytes: of a longer one that is kept.
+/// Image length in bytes above which a write keeps the in-memory object. A shorter image is decoded
+/// on use.
 const MAX_DECODED: usize = 64 << 10;
 
-/// Bytes of a usual delta: those of one short element, which need no allocation.
+/// Size in bytes of a typical delta, that of one short element. It needs no allocation.
 pub const SHORT_DELTA: usize = 64;
 
 /// Why a stored value cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueError {
-    /// It is of another kind.
+    /// The value has a different type.
     WrongType,
-    /// Its bytes make no sense.
+    /// The value cannot be decoded.
     Malformed,
 }
 
@@ -38,40 +39,41 @@ impl From<Malformed> for ValueError {
 
 /// A type of collection.
 ///
-/// The value itself is whatever structure suits its size: up to [`MAX_PACKED`] most often its image.
+/// A value uses the structure that suits its size. Up to [`MAX_PACKED`] that is usually its image.
 pub trait Collection: Object + Sized {
-    /// Its number in the engine.
+    /// The type's number in the engine.
     const KIND: Kind;
 
     /// Read access to a collection, or to an image.
     type View<'a>: Copy;
 
-    /// Read access to this one.
+    /// Read access to this collection.
     fn view(&self) -> Self::View<'_>;
 
-    /// Read access to an image without making a collection of it. The image is one that
-    /// [`Collection::encode`] made: the log's checksums vouch for it.
+    /// Read access to an image without decoding it. The image must come from
+    /// [`Collection::encode`], which the log's checksums guarantee.
     fn view_image(image: &[u8]) -> Self::View<'_>;
 
-    /// Makes a collection of any bytes that may be its image.
+    /// Decodes a collection from untrusted bytes.
     ///
     /// # Errors
-    /// They are not: nothing is believed that is not checked, and nothing allocated beyond a small
-    /// multiple of the image's length.
+    /// The bytes are not a valid image. Everything is validated, and allocation is limited to a
+    /// small multiple of the image's length.
     fn decode(image: &[u8]) -> Result<Self, Malformed>;
 
-    /// Makes a collection of an image of which [`Collection::view_image`] may be taken.
+    /// Decodes a trusted image: one that is valid input for [`Collection::view_image`].
     ///
     /// # Errors
-    /// It is not one, as far as that is noticed.
+    /// The image is found to be malformed. Validation may be incomplete.
     fn of_image(image: &[u8]) -> Result<Self, Malformed> {
         Self::decode(image)
     }
 
-    /// The image of up to [`MAX_PACKED`] bytes after a change, if it can be had without making a collection of it.
+    /// Applies a delta directly to an image of up to [`MAX_PACKED`] bytes and returns the new
+    /// image. `None` if the collection has to be decoded for that.
     ///
     /// # Errors
-    /// The image or the change makes no sense, as far as that is noticed.
+    /// The image or the delta is found to be malformed. Validation may be incomplete.
     fn change_short(_image: &[u8], _delta: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
         Ok(None)
     }
@@ -85,7 +87,7 @@ pub trait Collection: Object + Sized {
     fn encoding(view: Self::View<'_>, flags: u8) -> &'static str;
 }
 
-/// The image of a collection, as it is written in the background.
+/// Encodes a collection with the incremental writer that background work uses.
 pub fn encode_by_parts(value: &impl Object) -> Vec<u8> {
     let (mut image, mut out) = (value.freeze(), Vec::with_capacity(value.image_len()));
     while image.write(&mut out, usize::MAX) {}
@@ -102,10 +104,10 @@ pub struct StoredValue<'l, T: Collection> {
 }
 
 impl<'l, T: Collection> StoredValue<'l, T> {
-    /// What an entry holds.
+    /// Interprets an entry as a `T`.
     ///
     /// # Errors
-    /// That is not a `T`, or cannot be understood.
+    /// The entry has a different type or is malformed.
     pub fn of(entry: Entry<'l>) -> Result<StoredValue<'l, T>, ValueError> {
         if entry.meta.kind != T::KIND as u8 {
             return Err(ValueError::WrongType);
@@ -119,8 +121,8 @@ impl<'l, T: Collection> StoredValue<'l, T> {
         Ok(StoredValue { meta: entry.meta, view: value.view(), image: None })
     }
 
-    /// The change that `delta` is. `meta` describes the value after it, of which `left` elements
-    /// remain: without any, the key goes.
+    /// Turns `delta` into a change of the key. `meta` is the new metadata and `left` the number of
+    /// remaining elements. If none remain, the key is deleted.
     ///
     /// # Errors
     /// The stored value is malformed.
@@ -142,30 +144,30 @@ impl<'l, T: Collection> StoredValue<'l, T> {
     }
 }
 
-/// What a command does to one key.
+/// A command's change to one key.
 pub enum ValueChange {
-    /// The key holds the collection with this image from now on.
+    /// Replaces the key's value with an image.
     Put {
         /// Type, flags and expiry.
         meta: Meta,
         /// The image.
         image: Vec<u8>,
-        /// What it is the image of, if that is large and in memory anyway.
+        /// The decoded collection, if it is large and already in memory.
         object: Option<Box<dyn Object>>,
     },
-    /// The key's collection, which is an object, changes.
+    /// Applies a delta to the key's collection, which is an object.
     Patch {
         /// Type, flags and expiry afterwards.
         meta: Meta,
-        /// What is different; nothing but `meta` if it is empty.
+        /// The delta. If it is empty, only `meta` changes.
         delta: SmallVec<[u8; SHORT_DELTA]>,
     },
-    /// The key goes, if it is there.
+    /// Deletes the key, if it exists.
     Delete,
 }
 
 impl ValueChange {
-    /// The key holds this collection from now on, whatever it held.
+    /// Replaces the key's value, of any type, with this collection.
     pub fn put<T: Collection>(value: &T, flags: u8, expiry_ms: u64) -> ValueChange {
         ValueChange::put_as(
             value,
@@ -173,19 +175,19 @@ impl ValueChange {
         )
     }
 
-    /// [`ValueChange::put`] with all that describes the collection.
+    /// [`ValueChange::put`] with the complete metadata.
     pub fn put_as<T: Collection>(value: &T, meta: Meta) -> ValueChange {
         let image = value.encode();
         let object = if image.len() > MAX_DECODED { value.snapshot() } else { None };
         ValueChange::Put { meta, image, object }
     }
 
-    /// The key holds the value with this image from now on.
+    /// Replaces the key's value with this image.
     pub fn put_image(meta: Meta, image: Vec<u8>) -> ValueChange {
         ValueChange::Put { meta, image, object: None }
     }
 
-    /// Has the engine know the object that the key's value has become, if there is one.
+    /// Passes the key's new object, if there is one, to the engine.
     #[inline]
     pub fn give_object(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) {
         if let ValueChange::Put { object: Some(object), .. } = self
@@ -195,7 +197,7 @@ impl ValueChange {
         }
     }
 
-    /// The key's value stays, with another type, flags or expiry.
+    /// Changes the key's type, flags or expiry and keeps its value.
     pub fn meta(entry: &Entry<'_>, meta: Meta) -> ValueChange {
         match entry.object.is_some() || entry.value.len() > MAX_REWRITTEN_FOR_META {
             true => ValueChange::Patch { meta, delta: SmallVec::new() },
@@ -203,7 +205,7 @@ impl ValueChange {
         }
     }
 
-    /// What describes the value afterwards; `None` without one.
+    /// The value's metadata after the change; `None` for a deletion.
     pub fn described(&self) -> Option<Meta> {
         match self {
             ValueChange::Put { meta, .. } | ValueChange::Patch { meta, .. } => Some(*meta),
@@ -211,7 +213,7 @@ impl ValueChange {
         }
     }
 
-    /// What the engine is to write.
+    /// The engine operation that makes this change.
     #[inline]
     pub fn op<'a>(&'a self, key: Key<'a>) -> Op<'a> {
         match self {

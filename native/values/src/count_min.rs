@@ -1,8 +1,8 @@
-//! Count-min sketches: how often items were seen, or more.
+//! Count-min sketches: upper bounds on how often items were seen.
 //!
-//! Source: Cormode and Muthukrishnan, "An improved data stream summary: the count-min sketch and its
-//! applications" (2005). An item has a counter in each row; those of other items may be the same, so
-//! the smallest is the best estimate. Hashes are those of Redis Stack.
+//! Source: Cormode and Muthukrishnan, "An improved data stream summary: the count-min sketch and
+//! its applications" (2005). An item has a counter in each row. Other items may share those
+//! counters, so the smallest is the best estimate. Hashes match Redis Stack.
 
 use ferric_engine::{Image, Malformed, Object};
 
@@ -11,7 +11,7 @@ use super::murmur::murmur2;
 use super::wire::{Reader, put_number, put_signed};
 use super::{Collection, Kind};
 
-/// Most counters of a sketch.
+/// Maximum number of counters in a sketch.
 pub const MAX_COUNTERS: u64 = 1 << 27;
 
 /// Bytes of a counter.
@@ -27,18 +27,18 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// A size; `None` if it is none, or too large.
+    /// `None` if a dimension is 0 or the sketch would be too large.
     pub fn new(width: u64, depth: u64) -> Option<Shape> {
         let shape = Shape { width, depth };
         (1..=MAX_COUNTERS).contains(&width.checked_mul(depth)?).then_some(shape)
     }
 
-    /// The size for which counts are too high by more than `error` times the sum of all with a
-    /// probability of `probability` at most. `None` as for [`Shape::new`].
+    /// The size at which a count exceeds the true count by more than `error` times the total with a
+    /// probability of at most `probability`. `None` as for [`Shape::new`].
     pub fn for_error(error: f64, probability: f64) -> Option<Shape> {
         let width = (2.0 / error).ceil();
         let depth = (f64::from((probability as f32).log10()) / f64::from(0.5f32.log10())).ceil();
-        // What does not fit becomes too large.
+        // The casts saturate, so an overflow is rejected as too large.
         Shape::new(width as u64, depth as u64)
     }
 
@@ -69,12 +69,12 @@ pub struct CountMin {
 }
 
 impl CountMin {
-    /// One that has seen nothing.
+    /// An empty sketch.
     pub fn new(shape: Shape) -> CountMin {
         CountMin { shape, total: 0, counters: Cells::new(shape.counters() * COUNTER) }
     }
 
-    /// One with these counters, row after row.
+    /// A sketch with these counters, in row-major order.
     pub fn with_counters(shape: Shape, total: i64, values: impl Iterator<Item = u32>) -> CountMin {
         let mut sketch = CountMin { total, ..CountMin::new(shape) };
         for (place, value) in values.take(shape.counters()).enumerate().filter(|(_, v)| *v != 0) {
@@ -129,7 +129,7 @@ impl<'s> View<'s> {
         Ok(View { shape, total, counters })
     }
 
-    /// How often an item was seen, or more.
+    /// An upper bound on how often an item was seen.
     pub fn count(self, item: &[u8]) -> u32 {
         let counters = self.shape.places(item).map(|place| self.counters.get(place));
         counters.map(u32::from_le_bytes).min().unwrap_or(0)
@@ -146,7 +146,7 @@ impl<'s> View<'s> {
     }
 }
 
-/// Increments being made.
+/// Collects increments into a delta.
 pub struct Increments<'s> {
     shape: Shape,
     total: i64,
@@ -159,8 +159,8 @@ impl<'s> Increments<'s> {
         Increments { shape: view.shape, total: view.total, draft: Draft::new(view.counters) }
     }
 
-    /// Counts an item `by` times; its count from now on, or `None` if that is no longer known
-    /// because all its counters have reached their end.
+    /// Adds `by` to an item's count and returns the new count, or `None` if all its counters are
+    /// saturated.
     pub fn add(&mut self, item: &[u8], by: u64) -> Option<u32> {
         let by = u32::try_from(by).unwrap_or(u32::MAX);
         let mut least = u32::MAX;
@@ -192,8 +192,7 @@ impl Collection for CountMin {
     }
 
     fn view_image(image: &[u8]) -> View<'_> {
-        // Of an image that is malformed, which the log's checksums rule out, a sketch that has seen
-        // nothing is left.
+        // A malformed image, which the log's checksums rule out, reads as an empty sketch.
         let empty = Shape { width: 1, depth: 1 };
         let nothing = View { shape: empty, total: 0, counters: cells::View::zeros(COUNTER) };
         View::read(image).unwrap_or(nothing)

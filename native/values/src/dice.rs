@@ -1,4 +1,4 @@
-//! Dice: random numbers that a command draws from its one seed.
+//! The random number generator that a command derives from its seed.
 
 /// A generator whose numbers depend on its seed only: SplitMix64 (Steele, Lea, Flood: "Fast
 /// splittable pseudorandom number generators", 2014).
@@ -6,7 +6,7 @@
 pub struct Dice(u64);
 
 impl Dice {
-    /// Dice for a command with this seed (`Context::seed`).
+    /// A generator for a command with this seed (`Context::seed`).
     pub fn new(seed: u64) -> Dice {
         Dice(seed)
     }

@@ -1,6 +1,6 @@
-//! The data structures of stored values and their encodings, and how numbers and patterns are written.
+//! The data structures and encodings of stored values, and the syntax of numbers and patterns.
 //!
-//! Nothing here knows of commands, clients or replies.
+//! This crate does not depend on commands, clients or replies.
 
 pub mod bitmap;
 pub mod bloom;

@@ -1,5 +1,5 @@
-//! MurmurHash, by Austin Appleby (public domain), as Redis and its modules use it: on any processor
-//! as on a little-endian one.
+//! MurmurHash, by Austin Appleby (public domain), as Redis and its modules use it. Results are the
+//! little-endian ones on every processor.
 
 /// MurmurHash64A: 64 bits.
 pub fn murmur64a(bytes: &[u8], seed: u64) -> u64 {

@@ -1,4 +1,4 @@
-//! What the pages of lists and streams have in common.
+//! The page format that lists and streams share.
 //!
 //! ```text
 //! page = item{count} end{count} count        where each item ends, and how many; 4 bytes each
@@ -14,18 +14,18 @@ use ferric_engine::{Malformed, PageError, PageId, PageSource};
 /// The flag of a list or stream that has had pages. It is an object even if its image is short.
 pub const PAGED: u8 = 8;
 
-/// Bytes of a page's count, and of where an item ends.
+/// Size in bytes of a page's count and of each end offset.
 pub(crate) const WORD: usize = size_of::<u32>();
 
-/// Slices that become one page at most.
+/// Maximum number of slices that are combined into one page.
 const MAX_MERGED: usize = 4096;
 
 /// Why part of a value cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageFault {
-    /// What is wrong with the page.
+    /// The page's error.
     pub error: PageError,
-    /// If it is damaged, which part of the value that concerns.
+    /// The affected part of the value, if the page is corrupt.
     pub part: String,
 }
 
@@ -61,7 +61,7 @@ impl PageWriter {
     /// Adds the item that `write` appends.
     pub(crate) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         write(&mut self.bytes);
-        // The engine takes no record that is longer.
+        // The engine rejects longer records.
         self.ends.push(u32::try_from(self.bytes.len()).unwrap_or(u32::MAX));
     }
 
@@ -106,8 +106,8 @@ impl<'p> Page<'p> {
     }
 }
 
-/// Of pieces with these lengths, the first run of at least three that fit a page of `len` bytes. If
-/// there is none, the pieces are on average longer than a quarter of a page.
+/// The first run of at least three parts, with the lengths `lens`, that fits a page of `len` bytes.
+/// If there is none, the parts average more than a quarter of a page.
 pub(crate) fn short_run(lens: impl Iterator<Item = usize>, len: usize) -> Option<Range<usize>> {
     let (mut run, mut sum) = (0..0, 0);
     for (at, piece) in lens.enumerate() {
@@ -122,8 +122,9 @@ pub(crate) fn short_run(lens: impl Iterator<Item = usize>, len: usize) -> Option
     (run.len() >= 3).then_some(run)
 }
 
-/// How many of the resident pieces with these lengths make the next page of about `len` bytes, and
-/// how long that is. A short rest is included, since it would make a poor page of its own.
+/// The number of resident parts, with the lengths `lens`, that form the next page of about `len`
+/// bytes, and their total length. A short remainder is included, since it would make a poor page of
+/// its own.
 pub(crate) fn next_page(lens: impl Iterator<Item = usize>, len: usize) -> (usize, usize) {
     let (mut all, mut enough) = ((0, 0), None);
     for piece in lens {

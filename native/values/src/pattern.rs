@@ -1,4 +1,4 @@
-//! Comparing words: option names, and glob patterns as KEYS, SCAN and CONFIG GET take them.
+//! Matching of option names, and of glob patterns as KEYS, SCAN and CONFIG GET accept them.
 
 /// Whether `word` is the option `name`, in any case. Redis compares C strings, so what follows a
 /// NUL byte in the word does not count.
@@ -15,18 +15,17 @@ pub fn is_option(word: &[u8], name: &str) -> bool {
 /// match nothing, as in Redis.
 const MAX_STARS: usize = 1000;
 
-/// Whether `text` as a whole matches the glob `pattern`: `*`, `?`, `[a-z]`, `[^a-z]`, and a
-/// backslash before a character that stands for itself. A class that is not closed ends with the
-/// pattern. The empty text is matched by the empty pattern only.
+/// Whether all of `text` matches the glob `pattern`: `*`, `?`, `[a-z]`, `[^a-z]`, and backslash
+/// escapes. An unclosed class ends with the pattern. Only the empty pattern matches the empty text.
 ///
-/// Never takes more steps than the product of both lengths: since every element but the star takes
-/// exactly one character, when the elements between two stars are found at their first place,
-/// looking for another place of theirs can never help what follows.
+/// The number of steps is at most the product of the two lengths. Every element but the star
+/// consumes exactly one character, so the earliest match of the elements between two stars is never
+/// worse than a later one, and only the last star needs backtracking.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     Matcher { fold_case: false }.matches(pattern, text)
 }
 
-/// [`matches()`] without regard to the case of ASCII letters, except behind a backslash in a class.
+/// [`matches()`] ignoring ASCII case, except for escaped characters in a class.
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
     Matcher { fold_case: true }.matches(pattern, text)
 }
@@ -65,7 +64,7 @@ impl Matcher {
                 },
             }
         }
-        // An empty text gets here without a look at the pattern.
+        // An empty text skips the loop above.
         let rest = if text.is_empty() { pattern } else { skip_stars(&pattern[p..]) };
         rest.is_empty()
     }

@@ -1,4 +1,4 @@
-//! What a command has made so far of the elements that it names: they may be named repeatedly.
+//! Tracks a command's edits so far, because a command may name an element more than once.
 
 use std::collections::HashMap;
 
@@ -6,10 +6,10 @@ use smallvec::SmallVec;
 
 use super::table::Keyed;
 
-/// Elements that are looked for one by one; more are hashed.
+/// Maximum number of elements that are searched linearly. More go into a hash map.
 const FEW: usize = 16;
 
-/// States of elements by name. With one name there is nothing to remember, and nothing is.
+/// Element states by name. Nothing is recorded for a command that names only one element.
 pub struct PendingEdits<'a, T> {
     few: SmallVec<[(&'a [u8], T); 1]>,
     many: HashMap<&'a [u8], T, Keyed>,
@@ -17,7 +17,7 @@ pub struct PendingEdits<'a, T> {
 }
 
 impl<'a, T: Copy> PendingEdits<'a, T> {
-    /// For a command that names so many elements.
+    /// For a command that names `names` elements.
     #[inline]
     pub fn new(names: usize) -> PendingEdits<'a, T> {
         let few = if (2..=FEW).contains(&names) {

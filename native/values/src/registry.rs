@@ -1,4 +1,4 @@
-//! What can be asked about a value of any kind.
+//! Operations on values of any type.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
     }
 }
 
-/// Which values the engine keeps as objects, and how it makes them: for every store that commands are
-/// executed on.
+/// Decides which values the engine keeps as objects, and decodes them. Every store that executes
+/// commands uses it.
 #[derive(Default)]
 pub struct ValueCodec {
     /// The length of the pages of lists and streams; 0 lets the engine choose.
@@ -107,10 +107,10 @@ impl Codec for ValueCodec {
     }
 }
 
-/// Makes an object of the image of a collection or a long string.
+/// Decodes the image of a collection or a long string into an object.
 ///
 /// # Errors
-/// The bytes are no image of this kind, or there is no such kind.
+/// The image is malformed, or the type is unknown.
 pub fn decode(meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
     match Kind::of(meta.kind) {
         Some(Kind::String) => {
@@ -140,10 +140,10 @@ fn collection<T: Collection>(entry: &Entry<'_>) -> &'static str {
     StoredValue::<T>::of(*entry).map_or("unknown", |held| T::encoding(held.view, entry.meta.flags))
 }
 
-/// Number of elements of a value that SORT takes.
+/// Number of elements of a value that SORT accepts.
 ///
 /// # Errors
-/// It is any other.
+/// The value has another type.
 pub fn len(entry: &Entry<'_>) -> Result<usize, ValueError> {
     match Kind::of(entry.meta.kind) {
         Some(Kind::List) => Ok(StoredValue::<List>::of(*entry)?.view.len()),
@@ -153,11 +153,11 @@ pub fn len(entry: &Entry<'_>) -> Result<usize, ValueError> {
     }
 }
 
-/// Hands up to `count` elements of a value that SORT takes, from the one at `from` on, to `visit`:
-/// those of a list in its order, those of a sorted set by score, those of a set in any order.
+/// Passes up to `count` elements, starting at `from`, of a value that SORT accepts to `visit`: a
+/// list in its order, a sorted set by score, a set in any order.
 ///
 /// # Errors
-/// It is any other; a page cannot be read; or what `visit` returns, which ends the visit.
+/// The value has another type, a page cannot be read, or `visit` fails, which ends the visit.
 pub fn elements<E: From<ValueError> + From<PageFault>>(
     entry: &Entry<'_>,
     from: usize,
@@ -188,8 +188,8 @@ pub fn elements<E: From<ValueError> + From<PageFault>>(
     }
 }
 
-/// A string, or at this time the field of a hash; `None` if the value is no such thing or has no
-/// such field.
+/// The value of a string or, if `field` is given, of a hash field at `now_ms`. `None` for another
+/// type or a missing field.
 ///
 /// # Errors
 /// The stored value is malformed.

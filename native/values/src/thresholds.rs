@@ -1,7 +1,7 @@
-//! How small a collection must be for Redis's compact encodings.
+//! Size limits for Redis's compact encodings.
 //!
-//! Redis's parameters, with its defaults: here they decide what OBJECT ENCODING says, as clients and
-//! their tests expect; how values are really kept is FerricStore's own business.
+//! These are Redis's parameters, with its defaults. Here they decide the reply of OBJECT ENCODING,
+//! as clients and their tests expect, and not how FerricStore stores values.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 pub struct Limit(AtomicI64);
 
 impl Limit {
-    /// One with this value.
+    /// A limit with this value.
     pub const fn new(value: i64) -> Limit {
         Limit(AtomicI64::new(value))
     }
@@ -22,13 +22,13 @@ impl Limit {
         self.0.load(Relaxed)
     }
 
-    /// The same for what is never negative.
+    /// The value as a size, for limits that are never negative.
     #[inline]
     pub fn size(&self) -> usize {
         usize::try_from(self.get()).unwrap_or(0)
     }
 
-    /// Changes it.
+    /// Changes the value.
     pub fn set(&self, value: i64) {
         self.0.store(value, Relaxed);
     }
@@ -36,7 +36,7 @@ impl Limit {
 
 /// The limits.
 pub struct Thresholds {
-    /// Most fields of a hash that is a listpack.
+    /// Maximum fields of a hash that is a listpack.
     pub hash_max_entries: Limit,
     /// Longest field or value of a hash that is a listpack, in bytes.
     pub hash_max_value: Limit,
@@ -44,22 +44,23 @@ pub struct Thresholds {
     pub hll_sparse_max: Limit,
     /// Size of a list's node: entries, or -1 to -5 for 4 to 64 KiB.
     pub list_max_size: Limit,
-    /// Nodes at both ends of a list that Redis does not compress; 0 = no compression. Kept only to be
-    /// shown: memory is not compressed here.
+    /// Nodes at both ends of a list that Redis does not compress; 0 = no compression. Only
+    /// reported: FerricStore does not compress memory.
     pub list_compress_depth: Limit,
-    /// Length of the pages of lists and streams, in bytes; 0 = by their size. Shared with the codec.
+    /// Length of the pages of lists and streams, in bytes; 0 = chosen by the value's size. Shared
+    /// with the codec.
     pub page_size: Arc<Limit>,
-    /// Most members of a set that is an intset.
+    /// Maximum members of a set that is an intset.
     pub set_max_intset: Limit,
     /// How long a stream recognises a retried entry unless XCFGSET says otherwise, in seconds.
     pub stream_idmp_duration: Limit,
-    /// How many entries of each producer it recognises.
+    /// How many entries per producer a stream recognises as retries.
     pub stream_idmp_maxsize: Limit,
     /// Longest node of a stream, in bytes; 0 = no limit.
     pub stream_node_bytes: Limit,
-    /// Most entries of a node of a stream; 0 = no limit.
+    /// Maximum entries of a stream's node; 0 = no limit.
     pub stream_node_entries: Limit,
-    /// Most members of a sorted set that is a listpack.
+    /// Maximum members of a sorted set that is a listpack.
     pub zset_max_entries: Limit,
     /// Longest member of a sorted set that is a listpack, in bytes.
     pub zset_max_value: Limit,

@@ -1,7 +1,8 @@
-//! The bytes of images and deltas: numbers, and strings with their length in front.
+//! The encoding primitives of images and deltas: numbers, and length-prefixed strings.
 //!
-//! Numbers are LEB128 (DWARF 5, §7.6): seven bits a byte, lowest first, the top bit says that more
-//! follow. Signed ones are mapped to 0, -1, 1, -2 … first (zigzag, Protocol Buffers "Encoding").
+//! Numbers are LEB128 (DWARF 5, §7.6): seven bits a byte, lowest first, with the top bit set if
+//! more follow. Signed ones are mapped to 0, -1, 1, -2 … first (zigzag, Protocol Buffers
+//! "Encoding").
 
 use ferric_engine::Malformed;
 
@@ -47,11 +48,11 @@ pub fn bytes_len(bytes: &[u8]) -> usize {
     number_len(bytes.len() as u64) + bytes.len()
 }
 
-/// Hands each element at the front of `bytes` to `take`, until `read` finds no whole one. Returns
-/// how many bytes they have.
+/// Passes each complete element at the front of `bytes` to `take`, until `read` fails. Returns the
+/// number of bytes consumed.
 ///
 /// # Errors
-/// What `take` returns.
+/// `take` fails.
 pub fn take_elements<'b, T>(
     bytes: &'b [u8],
     read: impl Fn(&mut Reader<'b>) -> Result<T, Malformed>,
@@ -83,7 +84,7 @@ impl<'b> Reader<'b> {
         self.rest.is_empty()
     }
 
-    /// What is left.
+    /// The unread bytes.
     #[inline]
     pub fn rest(&self) -> &'b [u8] {
         self.rest
@@ -103,7 +104,7 @@ impl<'b> Reader<'b> {
     /// A number.
     ///
     /// # Errors
-    /// It is cut short, or does not fit 64 bits.
+    /// The number is truncated or does not fit 64 bits.
     #[inline]
     pub fn number(&mut self) -> Result<u64, Malformed> {
         match self.rest {
@@ -153,7 +154,7 @@ impl<'b> Reader<'b> {
     /// A double.
     ///
     /// # Errors
-    /// It is cut short.
+    /// The input is truncated.
     #[inline]
     pub fn double(&mut self) -> Result<f64, Malformed> {
         let bytes = self.take(8)?.try_into().map_err(|_| Malformed)?;
@@ -171,10 +172,10 @@ impl<'b> Reader<'b> {
         Ok(taken)
     }
 
-    /// A string with its length in front.
+    /// A length-prefixed string.
     ///
     /// # Errors
-    /// It is cut short.
+    /// The input is truncated.
     #[inline]
     pub fn bytes(&mut self) -> Result<&'b [u8], Malformed> {
         let len = self.size()?;

@@ -1,8 +1,8 @@
-//! A filter in pieces, as BF.SCANDUMP hands it out: a header, then parts of the layers' bytes,
-//! each with the position behind it (counted from 1 over all layers).
+//! The BF.SCANDUMP format: a header, then parts of the layers' bytes, each with the position that
+//! follows it (1-based, counted over all layers).
 //!
-//! Header, little-endian: items (8) · layers (4) · options (4) · growth (4) · for each layer:
-//! bytes (8), bits (8), items (8), error (8), bits per item (8), hashes (4), capacity (8) and the
+//! Header, little-endian: items (8) · layers (4) · options (4) · growth (4) · for each layer: bytes
+//! (8), bits (8), items (8), error (8), bits per item (8), hashes (4), capacity (8) and the
 //! logarithm of bits if that is a power of two by design (1; here it never is).
 
 use smallvec::SmallVec;
@@ -16,7 +16,8 @@ const MAX_PART: u64 = 1 << 20;
 const HEAD: usize = 20;
 const LAYER: usize = 53;
 
-/// Sizes are not rounded to powers of two; hashes have 64 bits; there are no further layers.
+/// Option bits, in order: sizes are not rounded to powers of two; hashes have 64 bits; the filter
+/// does not grow.
 const NO_ROUNDING: u32 = 1;
 const WIDE: u32 = 4;
 const FIXED: u32 = 8;
@@ -44,7 +45,7 @@ pub fn header(view: View<'_>) -> Vec<u8> {
     out
 }
 
-/// The filter of a header, its bits all 0; `None` if it is not one that [`header`] can have made.
+/// Creates an all-zero filter from a header. `None` if [`header`] cannot have produced it.
 pub fn from_header(header: &[u8]) -> Option<Bloom> {
     let (head, layers) = header.split_at_checked(HEAD)?;
     let (layers, rest) = layers.as_chunks::<LAYER>();
@@ -81,7 +82,7 @@ fn layer_of(bytes: &[u8; LAYER]) -> Option<Layer> {
     (layer.is_valid() && word(8)? == bits && bytes[LAYER - 1] == 0).then_some(layer)
 }
 
-/// The layer and the byte in it of a position from 0 on, and how many bytes there are from there.
+/// Maps a 0-based position to its layer, the offset in that layer and the bytes left in it.
 fn locate(layers: &[Layer], mut at: u64) -> Option<(usize, u64, u64)> {
     for (number, layer) in layers.iter().enumerate() {
         match at.checked_sub(layer.bytes) {
@@ -92,8 +93,8 @@ fn locate(layers: &[Layer], mut at: u64) -> Option<(usize, u64, u64)> {
     None
 }
 
-/// The part that begins at a position (from 1 on), and the position behind it: 0 and nothing
-/// behind the end.
+/// The part that starts at a 1-based position, and the position that follows it. Past the end,
+/// returns 0 and no bytes.
 pub fn part(view: View<'_>, position: u64) -> (u64, Vec<u8>) {
     let (_, layers) = view.parts();
     let shapes: SmallVec<[Layer; 4]> = layers.iter().map(|(layer, _)| *layer).collect();
@@ -110,18 +111,18 @@ pub fn part(view: View<'_>, position: u64) -> (u64, Vec<u8>) {
 /// Why a part cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Its position is none.
+    /// The position is invalid.
     BadData,
-    /// There is no layer there.
+    /// No layer contains the position.
     NoLayer,
-    /// It is longer than the rest of the layer.
+    /// The part is longer than the rest of the layer.
     TooLong,
 }
 
-/// The delta that puts the part that ends before a position (from 1 on) into a filter.
+/// Builds the delta that loads the part that ends just before the 1-based `position`.
 ///
 /// # Errors
-/// It does not belong there.
+/// The part does not fit at that position.
 pub fn load(view: View<'_>, position: u64, part: &[u8]) -> Result<Vec<u8>, Refusal> {
     let start = position.checked_sub(part.len() as u64).filter(|_| position > 0);
     let start = start.ok_or(Refusal::BadData)?;

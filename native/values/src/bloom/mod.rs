@@ -1,9 +1,9 @@
-//! Scalable Bloom filters: whether an item was probably added before.
+//! Scalable Bloom filters, which test whether an item was probably added before.
 //!
-//! A filter has layers (Almeida et al., "Scalable Bloom Filters", 2007): when the newest one has as
-//! many items as it was made for, another one is added, larger and with half the error rate. Bits
-//! are chosen by double hashing (Kirsch and Mitzenmacher, 2006). Sizes, hashes and the order of bits
-//! are those of Redis Stack, and so is the form in which BF.SCANDUMP hands a filter out.
+//! A filter has layers (Almeida et al., "Scalable Bloom Filters", 2007): when the newest layer
+//! reaches its capacity, a larger one with half the error rate is added. Bits are chosen by double
+//! hashing (Kirsch and Mitzenmacher, 2006). Sizes, hashes, bit order and the BF.SCANDUMP format
+//! match Redis Stack.
 
 pub mod dump;
 
@@ -17,35 +17,35 @@ use super::murmur::murmur64a;
 use super::wire::{Reader, put_double, put_number};
 use super::{Collection, Kind};
 
-/// Most bytes that the layers of a filter have together.
+/// Maximum total size of a filter's layers.
 pub const MAX_BYTES: u64 = 2 << 30;
 
-/// Error rate of a layer, as part of the one before it.
+/// Ratio of a layer's error rate to that of the previous layer.
 const TIGHTENING: f64 = 0.5;
 
-/// Most bits of an item; the least error rate that a double can have takes fewer.
+/// Maximum bits per item. Even the smallest error rate that a double can hold needs fewer.
 const MAX_HASHES: u32 = 2048;
 
-/// Seed of an item's first hash, which is that of the second.
+/// Seed of an item's first hash, which in turn seeds the second.
 const SEED: u64 = 0xc6a4_a793_5bd1_e995;
 
-// What a delta consists of.
+// Delta opcodes.
 const GROW: u8 = 0;
 const SET: u8 = 1;
 const OVERWRITE: u8 = 2;
 
-/// What a layer is like.
+/// A layer's parameters and item count.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Layer {
-    /// Items that it is made for.
+    /// Number of items that the layer is sized for.
     pub capacity: u64,
-    /// Part of the items never added that it takes for added when it has `capacity` items.
+    /// False positive rate when the layer holds `capacity` items.
     pub error: f64,
-    /// Bytes of its bits, a multiple of 8.
+    /// Size of the bit array, a multiple of 8.
     pub bytes: u64,
-    /// Bits of an item.
+    /// Number of bits set per item.
     pub hashes: u32,
-    /// Items that were added to it.
+    /// Number of items added.
     pub items: u64,
 }
 
@@ -124,18 +124,18 @@ pub struct Bloom {
 }
 
 impl Bloom {
-    /// An empty filter for `capacity` items. Each further layer has `growth` times as many; 0 for no
-    /// further ones. `None` if that would be too large.
+    /// An empty filter for `capacity` items. Each further layer has `growth` times as many; 0 for
+    /// no further ones. `None` if that would be too large.
     pub fn new(capacity: u64, error: f64, growth: u32) -> Option<Bloom> {
         let first = if growth == 0 { error } else { error * TIGHTENING };
         let layer = Layer::new(capacity, first)?;
         Some(Bloom { growth, layers: vec![(layer, Cells::new(layer.bytes as usize))] })
     }
 
-    /// A filter with these layers, each with its bits.
+    /// Creates a filter from layers and their bit arrays.
     ///
     /// # Errors
-    /// It would be too large, or a layer is none.
+    /// The filter would be too large, or a layer is invalid.
     pub fn of_layers(growth: u32, layers: Vec<(Layer, Vec<u8>)>) -> Result<Bloom, Malformed> {
         let mut bloom = Bloom { growth, layers: Vec::with_capacity(layers.len()) };
         for (layer, bits) in layers {
@@ -214,7 +214,7 @@ impl Object for Bloom {
     }
 }
 
-/// What the head of an image says.
+/// Parses an image's header: the growth factor and the layers.
 fn read_head(reader: &mut Reader<'_>) -> Result<(u32, SmallVec<[Layer; 4]>), Malformed> {
     let growth = u32::try_from(reader.number()?).map_err(|_| Malformed)?;
     let (mut layers, mut bytes) = (SmallVec::new(), 0);
@@ -232,9 +232,9 @@ fn read_head(reader: &mut Reader<'_>) -> Result<(u32, SmallVec<[Layer; 4]>), Mal
 /// Read access to a filter.
 #[derive(Clone, Copy)]
 pub enum View<'b> {
-    /// A structure.
+    /// A filter in memory.
     Object(&'b Bloom),
-    /// Its image.
+    /// A filter's image.
     Image(&'b [u8]),
 }
 
@@ -242,8 +242,8 @@ pub enum View<'b> {
 type Layers<'b> = SmallVec<[(Layer, cells::View<'b>); 4]>;
 
 impl<'b> View<'b> {
-    /// Factor between layers, 0 if there is one only; and the layers. Nothing for a malformed image,
-    /// which the log's checksums rule out.
+    /// The growth factor (0 if the filter does not grow) and the layers. Empty for a malformed
+    /// image, which the log's checksums rule out.
     pub fn parts(self) -> (u32, Layers<'b>) {
         match self {
             View::Object(bloom) => {
@@ -264,12 +264,12 @@ impl<'b> View<'b> {
         Ok((growth, layers?))
     }
 
-    /// Factor between the capacities of layers, 0 if there is one only.
+    /// Ratio between the capacities of successive layers; 0 if the filter does not grow.
     pub fn growth(self) -> u32 {
         self.parts().0
     }
 
-    /// What the layers are like.
+    /// The parameters of each layer.
     pub fn layers(self) -> SmallVec<[Layer; 4]> {
         self.parts().1.iter().map(|(layer, _)| *layer).collect()
     }
@@ -286,7 +286,7 @@ impl<'b> View<'b> {
     }
 }
 
-/// What became of an item.
+/// The result of adding an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Added {
     /// It is in the filter now.
@@ -295,11 +295,11 @@ pub enum Added {
     Known,
     /// The filter is full and does not grow.
     Full,
-    /// The filter is as large as a filter may be.
+    /// The filter has reached its maximum size.
     TooLarge,
 }
 
-/// Items being added to a filter.
+/// Collects additions to a filter into a delta.
 pub struct Addition<'b> {
     growth: u32,
     layers: SmallVec<[NewLayer<'b>; 4]>,
@@ -312,7 +312,7 @@ struct NewLayer<'b> {
 }
 
 impl<'b> Addition<'b> {
-    /// Adds to this filter.
+    /// Starts adding to the filter in `view`.
     pub fn new(view: View<'b>) -> Addition<'b> {
         let (growth, layers) = view.parts();
         let layers = layers

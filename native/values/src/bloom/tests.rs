@@ -110,7 +110,7 @@ proptest! {
         let mut packed = bloom.encode();
         for batch in batches {
             let items: Vec<Vec<u8>> = batch.iter().map(|item| item.to_string().into()).collect();
-            // The same through an image.
+            // Repeat the additions on the image.
             let mut addition = Addition::new(Bloom::view_image(&packed));
             let added: Vec<Added> = items.iter().map(|item| addition.add(item)).collect();
             let delta = addition.into_delta();

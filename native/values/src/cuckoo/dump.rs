@@ -1,5 +1,5 @@
-//! A filter in pieces, as CF.SCANDUMP hands it out: a header, then parts of the layers' bytes, each
-//! with the position behind it (counted from 1 over all layers).
+//! The CF.SCANDUMP format: a header, then parts of the layers' bytes, each with the position that
+//! follows it (1-based, counted over all layers).
 //!
 //! Header, little-endian: items (8) · buckets of the first layer (8) · deletes (8) · layers (8) ·
 //! size of a bucket (2) · iterations (2) · expansion (2).
@@ -26,8 +26,8 @@ pub fn header(parts: &Parts<'_>) -> Vec<u8> {
     out
 }
 
-/// The filter of a header, without fingerprints; `None` if it is not one that [`header`] can have
-/// made.
+/// Creates a filter without fingerprints from a header. `None` if [`header`] cannot have produced
+/// it.
 pub fn from_header(header: &[u8; HEADER]) -> Option<Cuckoo> {
     let (words, rest) = header.as_chunks::<8>();
     let [items, buckets, deletes, layers] = [0, 1, 2, 3].map(|at| u64::from_le_bytes(words[at]));
@@ -46,7 +46,7 @@ pub fn from_header(header: &[u8; HEADER]) -> Option<Cuckoo> {
     Some(filter)
 }
 
-/// The layer and the byte in it of a position from 0 on, and how many bytes there are from there.
+/// Maps a 0-based position to its layer, the offset in that layer and the bytes left in it.
 fn locate(parts: &Parts<'_>, mut at: u64) -> Option<(usize, u64, u64)> {
     for (number, layer) in parts.layers.iter().enumerate() {
         let len = layer.len() as u64;
@@ -58,7 +58,7 @@ fn locate(parts: &Parts<'_>, mut at: u64) -> Option<(usize, u64, u64)> {
     None
 }
 
-/// The part that begins at a position (from 1 on), and the position behind it; nothing behind the
+/// The part that starts at a 1-based position, and the position that follows it. `None` past the
 /// end.
 pub fn part(parts: &Parts<'_>, position: u64) -> Option<(u64, Vec<u8>)> {
     let (number, at, left) = locate(parts, position.checked_sub(1)?)?;
@@ -68,8 +68,8 @@ pub fn part(parts: &Parts<'_>, position: u64) -> Option<(u64, Vec<u8>)> {
     Some((position + len, out))
 }
 
-/// The delta that puts the part that ends before a position (from 1 on) into a filter; `None` if it
-/// does not belong there.
+/// Builds the delta that loads the part that ends just before the 1-based `position`. `None` if the
+/// part does not fit there.
 pub fn load(parts: &Parts<'_>, position: u64, part: &[u8]) -> Option<Vec<u8>> {
     let at = position.checked_sub(1)?.checked_sub(part.len() as u64)?;
     let (number, at, left) = locate(parts, at)?;

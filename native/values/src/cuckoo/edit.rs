@@ -6,23 +6,23 @@ use super::{COUNTS, GROW, Parts, Print, SET, SHRINK, Shape, bucket, other_home};
 use crate::cells::{self, Draft};
 use crate::wire::put_number;
 
-/// What became of an item.
+/// The result of inserting an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inserted {
-    /// It is in the filter now, once more than before.
+    /// One more copy of the item is in the filter.
     Yes,
-    /// There is no room, and the filter does not grow.
+    /// There is no free slot, and the filter does not grow.
     Full,
-    /// There is no room, and the filter is as large as a filter may be.
+    /// There is no free slot, and the filter has reached its maximum size.
     TooLarge,
 }
 
-/// Items being added to a filter or deleted from it.
+/// Collects insertions and deletions into a delta.
 pub struct Edit<'c> {
     shape: Shape,
     items: u64,
     deletes: u64,
-    /// Layers that the filter had at first.
+    /// Number of layers before the edit.
     before: usize,
     layers: SmallVec<[Layer<'c>; 4]>,
     changed: bool,
@@ -40,7 +40,7 @@ impl Layer<'_> {
 }
 
 impl<'c> Edit<'c> {
-    /// Changes this filter.
+    /// Starts an edit of the filter.
     pub fn new(parts: Parts<'c>) -> Edit<'c> {
         let Parts { shape, items, deletes, layers } = parts;
         let size = u64::from(shape.bucket_size);
@@ -55,7 +55,7 @@ impl<'c> Edit<'c> {
         bucket(home, self.layers[layer].buckets, self.shape.bucket_size)
     }
 
-    /// Where a fingerprint (0: a free place) is in one of two buckets of a layer.
+    /// Finds a fingerprint (or, with 0, a free slot) in either of two buckets of a layer.
     fn find(&self, layer: usize, homes: [u64; 2], print: u8) -> Option<usize> {
         homes.iter().find_map(|&home| self.layers[layer].find(self.bucket(layer, home), print))
     }
@@ -87,8 +87,8 @@ impl<'c> Edit<'c> {
         Inserted::Yes
     }
 
-    /// Makes room in the newest layer by moving fingerprints to their other buckets, and puts the
-    /// new one there. If there is none after so many moves, everything goes back to where it was.
+    /// Inserts into the newest layer by moving fingerprints to their alternate buckets. If
+    /// `max_iterations` moves find no free slot, undoes them all and returns false.
     fn move_about(&mut self, new: Print) -> bool {
         let layer = self.layers.len() - 1;
         let buckets = self.layers[layer].buckets;
@@ -123,7 +123,7 @@ impl<'c> Edit<'c> {
         Some(number)
     }
 
-    /// Takes an item out once, newest layers first; whether it was there.
+    /// Deletes one copy of an item, newest layers first. Returns whether it was found.
     pub fn delete(&mut self, item: &[u8]) -> bool {
         let Print { print, homes } = Print::new(item);
         let found = (0..self.layers.len())
@@ -137,16 +137,15 @@ impl<'c> Edit<'c> {
         true
     }
 
-    /// Bytes that [`Edit::compact`] will look at now: 0 if too little was deleted for it to be worth
-    /// while.
+    /// Bytes that [`Edit::compact`] would scan now; 0 if too few deletions make it worthwhile.
     pub fn compactable(&self) -> usize {
         let worth = self.layers.len() > 1 && self.deletes as f64 > self.items as f64 * 0.1;
         let last = self.layers.last().filter(|_| worth);
         last.map_or(0, |layer| layer.buckets as usize * usize::from(self.shape.bucket_size))
     }
 
-    /// Moves fingerprints from the newest layers to free places of older ones; layers that become
-    /// empty go. Ends with the first that does not.
+    /// Moves fingerprints from the newest layers to free slots in older ones and drops the emptied
+    /// layers. Stops at the first layer that cannot be emptied.
     pub fn compact(&mut self) {
         while self.layers.len() > 1 && self.empty_last() {
             self.layers.pop();
@@ -155,7 +154,7 @@ impl<'c> Edit<'c> {
         self.changed = true;
     }
 
-    /// Whether all fingerprints of the newest layer found another place.
+    /// Moves the newest layer's fingerprints to older layers. Returns whether all of them moved.
     fn empty_last(&mut self) -> bool {
         let last = self.layers.len() - 1;
         let size = usize::from(self.shape.bucket_size);

@@ -1,10 +1,9 @@
-//! Cuckoo filters: whether an item was probably added, with deletion and counts.
+//! Cuckoo filters: probabilistic membership tests, with deletion and counts.
 //!
-//! Source: Fan et al., "Cuckoo Filter: Practically Better Than Bloom" (2014). A one-byte fingerprint
-//! of an item is in one of two buckets, each of which can be told from the other and the
-//! fingerprint. When there is no room, fingerprints are moved about; when that does not help, a
-//! further layer is added. Sizes, hashes and the way of moving are those of Redis Stack, and so is
-//! the form in which CF.SCANDUMP hands a filter out.
+//! Source: Fan et al., "Cuckoo Filter: Practically Better Than Bloom" (2014). An item's one-byte
+//! fingerprint is in one of two buckets, each of which can be computed from the other and the
+//! fingerprint. When both are full, fingerprints are relocated; if that fails, a layer is added.
+//! Sizes, hashes, relocation and the CF.SCANDUMP format match Redis Stack.
 
 pub mod dump;
 mod edit;
@@ -19,27 +18,27 @@ use super::murmur::murmur64a;
 use super::wire::{Reader, put_number};
 use super::{Collection, Kind};
 
-/// Most bytes that the layers of a filter have together.
+/// Maximum total size of a filter's layers.
 pub const MAX_BYTES: u64 = 2 << 30;
 
-/// Most layers of a filter.
+/// Maximum number of layers in a filter.
 pub const MAX_LAYERS: usize = 32;
 
-// What a delta consists of.
+// Delta opcodes.
 const GROW: u8 = 0;
 const SET: u8 = 1;
 const COUNTS: u8 = 2;
 const OVERWRITE: u8 = 3;
 const SHRINK: u8 = 4;
 
-/// What a filter is like.
+/// A filter's parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Buckets of the first layer, a power of two.
     pub buckets: u64,
     /// Fingerprints in a bucket.
     pub bucket_size: u8,
-    /// How often fingerprints are moved to make room for another.
+    /// Maximum number of relocations for one insertion.
     pub max_iterations: u16,
     /// Factor between the buckets of one layer and the next, a power of two; 0: there is one layer.
     pub expansion: u16,
@@ -77,7 +76,7 @@ impl Shape {
         self.layer_buckets(layer)?.checked_mul(u64::from(self.bucket_size))
     }
 
-    /// Bytes of the first layers; `None` if they may not be so many.
+    /// Total size of the first `layers` layers; `None` if their number or size exceeds the limit.
     fn bytes_of(&self, layers: usize) -> Option<u64> {
         if layers > MAX_LAYERS {
             return None;
@@ -88,7 +87,7 @@ impl Shape {
     }
 }
 
-/// The fingerprint of an item, and the numbers that its buckets are the remainders of.
+/// An item's fingerprint and two hashes. Its buckets are the hashes modulo the bucket count.
 #[derive(Clone, Copy)]
 struct Print {
     print: u8,
@@ -129,10 +128,10 @@ impl Cuckoo {
         Cuckoo { shape, items: 0, deletes: 0, layers: vec![first] }
     }
 
-    /// A filter with these layers: the fingerprints of each.
+    /// Creates a filter from the fingerprint table of each layer.
     ///
     /// # Errors
-    /// It would be too large, or a layer does not have the size that follows from its place.
+    /// The filter would be too large, or a layer has the wrong size for its index.
     pub fn of_layers(
         shape: Shape,
         (items, deletes): (u64, u64),
@@ -222,7 +221,7 @@ impl Object for Cuckoo {
     }
 }
 
-/// What the head of an image says.
+/// The header of an image.
 struct Head {
     shape: Shape,
     items: u64,
@@ -254,19 +253,19 @@ impl Head {
 /// Read access to a filter.
 #[derive(Clone, Copy)]
 pub enum View<'c> {
-    /// A structure.
+    /// A filter in memory.
     Object(&'c Cuckoo),
-    /// Its image.
+    /// A filter's image.
     Image(&'c [u8]),
 }
 
 /// A filter for reading.
 pub struct Parts<'c> {
-    /// What it is like.
+    /// The filter's parameters.
     pub shape: Shape,
     /// Fingerprints in it.
     pub items: u64,
-    /// Fingerprints that were deleted since it was made compact.
+    /// Fingerprints deleted since the filter was last compacted.
     pub deletes: u64,
     layers: SmallVec<[cells::View<'c>; 4]>,
 }
@@ -310,7 +309,7 @@ impl Parts<'_> {
         self.layers.iter().map(|layer| layer.len() as u64).sum()
     }
 
-    /// How often an item is probably in the filter.
+    /// The probable number of copies of an item in the filter.
     pub fn count(&self, item: &[u8]) -> u64 {
         let Print { print, homes } = Print::new(item);
         let size = self.shape.bucket_size;

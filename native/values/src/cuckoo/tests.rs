@@ -68,7 +68,7 @@ fn layers_have_a_limit() {
 
 #[test]
 fn false_positives_stay_within_bounds() {
-    // Two buckets of two one-byte fingerprints: 4 of 255, if they are full.
+    // Two full buckets of two one-byte fingerprints give a rate of 4/255.
     let mut filter = filter(1 << 16, 2, 20, 1);
     for number in 0..50_000 {
         assert_eq!(insert(&mut filter, &number.to_string()), Inserted::Yes);

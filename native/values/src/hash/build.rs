@@ -1,7 +1,7 @@
-//! A hash that is only to be stored: its image, written field by field.
+//! Builds a hash's image field by field, for a hash that is only going to be stored.
 //!
-//! Nobody looks anything up in it, so no table is made of the fields. That a name is there twice shows at
-//! the end, by the hashes of all names.
+//! No lookups are needed, so no table is built. Duplicate names are detected at the end, from the
+//! hashes of all names.
 
 use ferric_engine::Malformed;
 
@@ -9,12 +9,12 @@ use super::Field;
 use super::packed::{Packed, write, write_header};
 use crate::table::Table;
 
-/// The image of a hash in the making.
+/// An image under construction.
 pub struct Builder {
-    /// It begins with a header for as many fields as were announced.
+    /// Starts with a header for the announced number of fields.
     image: Vec<u8>,
     header: usize,
-    /// Of each name.
+    /// The hash of each name.
     hashes: Vec<u64>,
     expiring: usize,
     last_expiry: u64,
@@ -22,7 +22,7 @@ pub struct Builder {
 
 /// The image of a hash.
 pub struct Built {
-    /// As it is stored.
+    /// The image as it is stored.
     pub image: Vec<u8>,
     /// Whether any field expires.
     pub expiring: bool,
@@ -31,7 +31,7 @@ pub struct Built {
 }
 
 impl Builder {
-    /// A hash that will probably have so many fields.
+    /// Starts a hash with an expected `len` fields.
     pub fn new(len: usize) -> Builder {
         let mut image = Vec::new();
         write_header(&mut image, len, false);
@@ -39,7 +39,7 @@ impl Builder {
         Builder { image, header, hashes: Vec::new(), expiring: 0, last_expiry: 0 }
     }
 
-    /// Adds a field that is not there yet.
+    /// Adds a field, whose name must be new.
     #[inline]
     pub fn add(&mut self, name: &[u8], field: Field<'_>) {
         write(&mut self.image, name, field);
@@ -48,10 +48,10 @@ impl Builder {
         self.last_expiry = self.last_expiry.max(field.expiry_ms);
     }
 
-    /// The image.
+    /// Completes the image.
     ///
     /// # Errors
-    /// A name is there twice.
+    /// A name occurs twice.
     pub fn finish(mut self) -> Result<Built, Malformed> {
         let (len, expiring) = (self.hashes.len(), self.expiring > 0);
         let mut header = Vec::new();
@@ -67,7 +67,7 @@ impl Builder {
     }
 }
 
-/// Whether a name is there twice.
+/// Whether any name occurs twice.
 fn has_twice(fields: Packed<'_>) -> bool {
     let mut names: Vec<&[u8]> = fields.entries().map(|(name, _)| name).collect();
     names.sort_unstable();

@@ -1,4 +1,4 @@
-//! Makes a large hash of the parts of its image.
+//! Decodes a large hash incrementally from parts of its image.
 
 use ferric_engine::{Decoder, Malformed, Object};
 
@@ -10,7 +10,7 @@ use crate::wire::{Reader, take_elements};
 /// A hash whose image arrives in parts.
 #[derive(Default)]
 pub struct HashDecoder {
-    /// The number of fields that have not come yet, and whether any may have an expiry.
+    /// The number of fields still to come, and whether any may have an expiry.
     header: Option<(usize, bool)>,
     hash: Hash,
     len: usize,
@@ -33,7 +33,7 @@ impl Decoder for HashDecoder {
     }
 
     fn finish(self: Box<Self>) -> Result<Box<dyn Object>, Malformed> {
-        // No field is over at time 0. One that came twice makes the hash too short.
+        // No field is expired at time 0. A duplicate name leaves the hash too short.
         let is_whole = self.header.is_some() && self.hash.view().live(0).len() == self.len;
         if is_whole { Ok(Box::new(self.hash)) } else { Err(Malformed) }
     }

@@ -1,4 +1,4 @@
-//! A change of a hash that a command makes: its delta, and what is known of the hash after it.
+//! A command's change to a hash: the delta, and the resulting counts and expiry bounds.
 
 use ferric_engine::{Malformed, Meta};
 use smallvec::SmallVec;
@@ -10,33 +10,33 @@ use crate::thresholds::Thresholds;
 use crate::wire::{put_bytes, put_number};
 use crate::{Collection, StoredValue, ValueChange};
 
-/// Fields that are over which a change of a large hash removes beside its own work.
+/// Maximum number of expired fields that an edit of a large hash removes as a side effect.
 const SWEPT: usize = 32;
 
-/// For more fields than this, a change begins with room for so many.
+/// Maximum number of fields for which delta space is preallocated.
 const MANY: usize = 16;
 
-/// A change in the making.
+/// An edit in progress.
 pub struct Edit<'h, 'a> {
     held: Option<StoredValue<'h, Hash>>,
     live: Live<'h>,
     delta: Vec<u8>,
-    /// What this change has made of fields: the expiry, `None` without the field.
+    /// The new expiry of each field that this edit touched; `None` if it was removed.
     touched: PendingEdits<'a, Option<u64>>,
-    /// Fields of a large hash that were over and are removed by this change.
+    /// Expired fields of a large hash that this edit removes.
     swept: SmallVec<[&'h [u8]; 1]>,
     /// Stored fields after the change, and those of them with an expiry.
     len: usize,
     expiring: usize,
-    /// No field that expires does so later.
+    /// Upper bound on the fields' expiries.
     last_expiry: u64,
-    /// No field that expires does so earlier.
+    /// Lower bound on the fields' expiries.
     first_expiry: Option<u64>,
     flags: u8,
 }
 
 impl<'h, 'a> Edit<'h, 'a> {
-    /// Begins a change of what a key holds by a command that names so many fields.
+    /// Starts an edit of a key's value for a command that names `names` fields.
     #[inline]
     pub fn new(held: Option<StoredValue<'h, Hash>>, now_ms: u64, names: usize) -> Edit<'h, 'a> {
         let held = held.filter(|held| !held.view.live(now_ms).is_empty());
@@ -62,7 +62,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         edit
     }
 
-    /// Counts the fields that expire, and removes some that are over.
+    /// Counts the fields that have an expiry, and removes some expired ones.
     fn sweep(&mut self) {
         match self.live.form() {
             FormView::Packed(packed) if packed.is_expiring() => {
@@ -96,7 +96,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         self.first_expiry
     }
 
-    /// The field as this change has left it so far; a value that was set by it is not shown.
+    /// The field with the edit so far applied, except that a value set by the edit is not visible.
     #[inline]
     pub fn get(&self, name: &[u8]) -> Option<Field<'h>> {
         let field = self.live.get(name);
@@ -112,7 +112,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     /// Gives a field a value and an expiry (0: none). True if the field is new.
     pub fn set(&mut self, name: &'a [u8], value: &[u8], expiry_ms: u64) -> bool {
         let old = self.get(name);
-        // A field that is over and not swept yet is stored, though nobody sees it.
+        // An expired field that has not been swept is invisible but still stored.
         let stored = old.or_else(|| self.stored_over(name));
         if stored.is_none() {
             self.len += 1;
@@ -127,7 +127,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         old.is_none()
     }
 
-    /// Changes the expiry of a field that is there (0: none).
+    /// Changes the expiry of an existing field (0: none).
     pub fn set_expiry(&mut self, name: &'a [u8], old: Field<'_>, expiry_ms: u64) {
         self.count_expiry(old.expiry_ms, expiry_ms);
         self.put(op::EXPIRE, name);
@@ -143,7 +143,8 @@ impl<'h, 'a> Edit<'h, 'a> {
         true
     }
 
-    /// Redis keeps a hash with words this long, or of more fields, as a hash table.
+    /// Sets the hash table flag if Redis would convert the hash: `longest` (a name or value length)
+    /// or the number of fields exceeds its threshold.
     pub fn outgrow(&mut self, thresholds: &Thresholds, longest: usize) {
         let (entries, value) =
             (thresholds.hash_max_entries.size(), thresholds.hash_max_value.size());
@@ -152,7 +153,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         }
     }
 
-    /// What is to be written; `None` when nothing has changed.
+    /// The change to write; `None` if nothing has changed.
     ///
     /// # Errors
     /// The stored hash is malformed.
@@ -184,7 +185,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         Ok(Some(held.change(meta, &self.delta, left)?))
     }
 
-    /// A field of a large hash that is over and stays stored, unless it is overwritten.
+    /// An expired field of a large hash that stays stored unless it is overwritten.
     fn stored_over(&self, name: &[u8]) -> Option<Field<'h>> {
         match self.live.form() {
             FormView::Table(fields) if fields.expiring() > 0 && !self.swept.contains(&name) => {

@@ -21,8 +21,8 @@ const DEADLINE_BYTES: usize = 24;
 #[derive(Clone, Default)]
 pub(super) struct Fields {
     table: Table,
-    /// Expiry and hash of each field that has one. In runs like a stream's identifiers, which are
-    /// pairs of numbers too: so a clone shares them.
+    /// Expiry and name hash of each field that expires. These are pairs of numbers like stream IDs,
+    /// so they use the same runs, which a clone shares.
     deadlines: Runs<Id>,
     ranks: Ranks,
 }
@@ -53,10 +53,10 @@ fn rank_of(payload: &[u8]) -> Option<u16> {
 }
 
 impl Fields {
-    /// The fields of an image that has been checked.
+    /// Builds the table from a validated image.
     ///
     /// # Errors
-    /// A name is there twice.
+    /// A name occurs twice.
     pub(super) fn of(image: Packed<'_>) -> Result<Fields, Malformed> {
         let mut fields = Fields::default();
         if image.len() > MAX_ORDERED {
@@ -69,7 +69,7 @@ impl Fields {
         if fields.len() == image.len() { Ok(fields) } else { Err(Malformed) }
     }
 
-    /// Number of fields, with those that are over.
+    /// Number of fields, including expired ones.
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.table.len()
@@ -107,12 +107,12 @@ impl Fields {
         self.deadlines.len()
     }
 
-    /// Number of fields that are over at this time.
+    /// Number of fields that are expired at `now_ms`.
     pub(super) fn over(&self, now_ms: u64) -> usize {
         self.past(now_ms).count()
     }
 
-    /// Names of fields that are over, those first that were over first.
+    /// Names of the expired fields, earliest expiry first.
     pub(super) fn names_over(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
         self.past(now_ms).flat_map(move |past| {
             let same = self.table.with_hash(past.seq);
@@ -204,7 +204,7 @@ impl Fields {
         self.table.heap_bytes() + self.deadlines.len() * DEADLINE_BYTES
     }
 
-    /// About the length of the image: lengths of names and values may take more bytes than here.
+    /// Approximate image length: the length prefixes of names and values may take more bytes.
     pub(super) fn image_len(&self) -> usize {
         const LENGTHS: usize = 2;
         self.table.content_bytes() + self.len() * LENGTHS + MAX_NUMBERS

@@ -1,12 +1,12 @@
-//! A hash as of a point in time: without the fields that are over.
+//! A hash at a point in time, without its expired fields.
 
 use super::{Field, FormView, View};
 use crate::dice::Dice;
 
-/// Draws that may meet fields that are over before all fields are looked at.
+/// Random draws that may hit expired fields before a full scan is used instead.
 const DRAWS: usize = 64;
 
-/// Read access to what is there.
+/// Read access to the unexpired fields.
 #[derive(Clone, Copy)]
 pub struct Live<'a> {
     form: FormView<'a>,
@@ -79,8 +79,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Number of fields and of those that are over but still stored, or a little more: what it
-    /// takes to look at all of them.
+    /// Number of stored fields, including expired ones, or slightly more: the cost of a full scan.
     pub fn stored(&self) -> usize {
         match self.form {
             FormView::Packed(packed) => packed.len(),
@@ -88,7 +87,8 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Number of stored fields that are over, as far as counting them takes time; at most `limit`.
+    /// Number of stored expired fields, up to `limit`. Always 0 for a packed hash, where they are
+    /// cheap to count.
     pub fn over(&self, limit: usize) -> usize {
         match self.form {
             FormView::Packed(_) => 0,
@@ -96,7 +96,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// About the bytes of all names and values.
+    /// Approximate total size of all names and values.
     pub fn bytes(&self) -> usize {
         match self.form {
             FormView::Packed(packed) => packed.bytes(),
@@ -117,7 +117,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Hands about `count` fields to `visit`, and returns the cursor of those that follow; see
+    /// Passes about `count` fields to `visit` and returns the next cursor; see
     /// [`Table::scan`](crate::table::Table::scan). A small hash is visited as a whole.
     pub fn scan(
         &self,
@@ -140,7 +140,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// A field, each with the same probability; `None` when there is none.
+    /// A uniformly random field; `None` if there is none.
     pub fn random(&self, dice: &mut Dice) -> Option<(&'a [u8], Field<'a>)> {
         let FormView::Table(fields) = self.form else {
             let chosen = dice.below(self.len());

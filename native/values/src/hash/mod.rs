@@ -1,4 +1,4 @@
-//! Hashes: fields with values, and expiries of single fields.
+//! Hashes: fields with values, and per-field expiries.
 //!
 //! ```text
 //! image:   number: 2 * (number of fields) + (1 if any field may expire) · fields
@@ -10,8 +10,8 @@
 //!                       4 name number            change the expiry; 0: none
 //! ```
 //!
-//! Numbers and strings are those of [`wire`]. A field whose expiry has passed stays until
-//! a change removes it, but [`Live`] shows it to nobody.
+//! Numbers and strings are encoded as in [`wire`]. An expired field stays stored until a change
+//! removes it, but [`Live`] hides it.
 
 mod build;
 mod decoder;
@@ -35,10 +35,10 @@ use packed::{Draft, Packed};
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
 use super::{Kind, wire};
 
-/// `Meta::flags`: Redis would keep it as a hash table, and would not go back.
+/// `Meta::flags`: Redis would have converted the hash to a hash table, which is irreversible.
 pub const HASHTABLE: u8 = 1;
 
-/// `Meta::flags`: a field of it has had an expiry. (The engine takes 2 to say that all fields expire.)
+/// `Meta::flags`: some field has had an expiry. (The engine uses 2 to mark that all fields expire.)
 pub const EXPIRING: u8 = 4;
 
 /// A field as it is stored.
@@ -51,7 +51,7 @@ pub struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// Whether it is over, as keys are: when the clock has passed its expiry.
+    /// Whether the field has expired. As for keys, the clock must be past the expiry.
     #[inline]
     fn is_over(&self, now_ms: u64) -> bool {
         self.expiry_ms != 0 && now_ms > self.expiry_ms
@@ -89,7 +89,7 @@ enum FormView<'a> {
 }
 
 impl<'a> View<'a> {
-    /// What is there at this time.
+    /// The fields that are unexpired at `now_ms`.
     pub fn live(self, now_ms: u64) -> Live<'a> {
         Live::new(self, now_ms)
     }
@@ -120,7 +120,7 @@ impl<'a> View<'a> {
 }
 
 impl Hash {
-    /// An empty hash, with room for this many bytes of fields.
+    /// An empty hash with capacity for `bytes` bytes of fields.
     fn with_capacity(bytes: usize) -> Hash {
         Hash { form: Form::Packed(Draft::with_capacity(bytes.min(MAX_PACKED))) }
     }
@@ -140,7 +140,7 @@ impl Hash {
         }
     }
 
-    /// The image, or itself if it is too large to be stored as one.
+    /// The image, or the hash itself if it is too large to be stored as an image.
     fn into_short_image(self) -> Result<Vec<u8>, Hash> {
         match self.form {
             Form::Packed(packed) => Ok(packed.into_image()),
@@ -262,7 +262,7 @@ impl Collection for Hash {
     }
 
     fn change_short(image: &[u8], delta: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
-        // No operation adds more to the image than it has bytes.
+        // No operation grows the image by more than its own length.
         if image.len() + delta.len() > MAX_PACKED {
             return Ok(None);
         }

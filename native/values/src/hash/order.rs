@@ -4,13 +4,13 @@
 //! a table therefore has a rank. An image lists fields by rank, so ranks themselves are not stored.
 
 /// A hash with more fields has no order, and does not get it back when it shrinks. This is above
-/// the usual values of `hash-max-listpack-entries`.
+/// typical values of `hash-max-listpack-entries`.
 pub(super) const MAX_ORDERED: usize = 2048;
 
 /// Ranks that may be unused in a hash of any size.
 const SPARE_RANKS: usize = 64;
 
-/// Gives out the ranks of one hash.
+/// Assigns the ranks of one hash.
 #[derive(Clone, Copy)]
 pub(super) struct Ranks {
     /// All ranks in use are below this. `None` without an order.

@@ -7,7 +7,7 @@ use ferric_engine::Malformed;
 use super::Field;
 use crate::wire::{self, Reader, put_bytes, put_number};
 
-/// Room for the numbers before a name, before a value and for an expiry, in bytes.
+/// Maximum bytes for a field's three numbers: name length, value length and expiry.
 pub(super) const MAX_NUMBERS: usize = 3 * wire::MAX_NUMBER;
 
 /// The fields of an image.
@@ -38,7 +38,7 @@ pub(super) fn write(out: &mut Vec<u8>, name: &[u8], field: Field<'_>) {
     put_bytes(out, field.value);
 }
 
-/// What an image begins with.
+/// Appends an image's header.
 pub(super) fn write_header(out: &mut Vec<u8>, len: usize, expiring: bool) {
     put_number(out, (len as u64) << 1 | u64::from(expiring));
 }
@@ -52,10 +52,10 @@ impl<'a> Packed<'a> {
         Packed { len: head >> 1, expiring: head & 1 == 1, entries: reader.rest() }
     }
 
-    /// Whether the image is well-formed.
+    /// Validates the image.
     ///
     /// # Errors
-    /// It is not.
+    /// The image is malformed.
     pub(super) fn check(self) -> Result<(), Malformed> {
         let (mut reader, mut count, mut expiring) = (Reader::new(self.entries), 0, false);
         while !reader.is_empty() {
@@ -83,7 +83,7 @@ impl<'a> Packed<'a> {
         Some(self.find(name)?.1)
     }
 
-    /// The field, and where it stands.
+    /// The field and its byte range.
     #[inline]
     fn find(self, name: &[u8]) -> Option<(Range<usize>, Field<'a>)> {
         let mut reader = Reader::new(self.entries);
@@ -100,7 +100,7 @@ impl<'a> Packed<'a> {
         }
     }
 
-    /// Number of fields, with those that are over.
+    /// Number of fields, including expired ones.
     #[inline]
     pub(super) fn len(self) -> usize {
         self.len
@@ -113,7 +113,7 @@ impl<'a> Packed<'a> {
     }
 }
 
-/// A hash that changes: its image, whose header is written at the end.
+/// A mutable packed hash. The image's header is updated at the end.
 #[derive(Clone, Default)]
 pub(super) struct Draft {
     len: usize,
@@ -124,14 +124,14 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// No fields, with room for some.
+    /// An empty hash with capacity for `bytes` bytes of fields.
     pub(super) fn with_capacity(bytes: usize) -> Draft {
         let mut image = Vec::with_capacity(bytes + MAX_NUMBERS);
         write_header(&mut image, 0, false);
         Draft { start: image.len(), image, ..Draft::default() }
     }
 
-    /// The hash with this image, and room for more.
+    /// Copies an image, with spare capacity for `more` bytes.
     pub(super) fn of(image: &[u8], more: usize) -> Draft {
         let Packed { len, expiring, entries } = Packed::of(image);
         let mut copy = Vec::with_capacity(image.len() + more + MAX_NUMBERS);
@@ -165,7 +165,7 @@ impl Draft {
         self.image
     }
 
-    /// A field that is there keeps its place, as in Redis's listpacks.
+    /// An existing field keeps its position, as in Redis's listpacks.
     pub(super) fn set(&mut self, name: &[u8], field: Field<'_>) {
         self.expiring |= field.expiry_ms != 0;
         let Some((Range { start, end }, old)) = self.as_ref().find(name) else {
@@ -185,7 +185,7 @@ impl Draft {
         }
     }
 
-    /// Puts what `add` appends to the image in the place of some of its bytes.
+    /// Replaces the range `old` with the bytes that `add` appends to the image.
     fn replace(&mut self, old: Range<usize>, add: impl FnOnce(&mut Vec<u8>)) {
         let before = self.image.len();
         add(&mut self.image);

@@ -37,7 +37,7 @@ fn name(number: u16) -> Vec<u8> {
     vec![b'n'; usize::from(number % 7)].into_iter().chain(number.to_string().into_bytes()).collect()
 }
 
-/// Makes the change that `make` says, as a command does; replays its delta on `replica`.
+/// Runs the edit `make` on the stored image, as a command does.
 fn change<'a>(
     stored: &mut Option<(Meta, Vec<u8>)>,
     names: usize,
@@ -63,7 +63,7 @@ fn change<'a>(
     };
 }
 
-/// What is there, by all ways of looking.
+/// The live fields, cross-checked through every way of reading them.
 fn contents(stored: &Option<(Meta, Vec<u8>)>) -> Model {
     let Some((_, image)) = stored else { return Model::new() };
     let hash = Hash::decode(image).expect("well-formed");
@@ -140,7 +140,7 @@ proptest! {
             if let Some((meta, _)) = &stored {
                 let all_expire = model.values().all(|(_, expiry)| *expiry != 0);
                 let last = model.values().map(|(_, expiry)| *expiry).max().unwrap_or(0);
-                // A field that went may have been the last one.
+                // A removed field may have had the latest expiry.
                 let expected = if all_expire { meta.contents_expiry_ms.max(last) } else { 0 };
                 prop_assert_eq!((meta.expiry_ms, meta.contents_expiry_ms), (0, expected));
             }
@@ -156,7 +156,7 @@ proptest! {
         let _ = Hash::decode(&bytes);
         let mut hash = Hash::default();
         let _ = hash.apply(&bytes);
-        // Nearly an image.
+        // An image with one flipped bit.
         (0..40).for_each(|n| hash.set(&name(n), Field { value: b"value", expiry_ms: n.into() }));
         bytes = hash.encode();
         let at = usize::from(at) % bytes.len();

@@ -24,7 +24,7 @@ pub(super) fn pack(registers: [u8; 4]) -> [u8; 3] {
     [a, b, c]
 }
 
-/// Three bytes, and which of their registers is the one wanted.
+/// The offset of a register's three-byte group, and its index in the group.
 fn group(register: usize) -> (usize, usize) {
     (register / 4 * 3, register % 4)
 }
@@ -45,8 +45,8 @@ pub(super) fn set(bytes: &mut [u8], register: usize, value: u8) {
 
 /// How many registers have each value.
 pub(super) fn histogram(bytes: &[u8]) -> Histogram {
-    // Four at once: mostly the same value follows itself, and a counter that has just been written
-    // cannot be counted up again at once.
+    // Four sets of counters: consecutive values are usually equal, and incrementing the same
+    // counter twice in a row stalls the processor.
     let mut counts = [[0; RANKS]; 4];
     for bytes in bytes.as_chunks::<3>().0 {
         for (counts, value) in counts.iter_mut().zip(unpack(*bytes)) {

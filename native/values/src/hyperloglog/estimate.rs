@@ -1,15 +1,14 @@
-//! The number of different elements, from how many registers have each value.
+//! Estimates the cardinality from the histogram of register values.
 //!
 //! Source: Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches",
-//! arXiv:1702.01284, algorithms 6 (the estimate), 5 (sigma) and 4 (tau). The operations come in
-//! the order in which Redis does them, so that the last bit is the same.
+//! arXiv:1702.01284, algorithms 6 (the estimate), 5 (sigma) and 4 (tau). The operations are in the
+//! same order as in Redis, so that results match to the last bit.
 
 use super::{Histogram, RANK_BITS, REGISTERS};
 
 /// 1 / (2 ln 2).
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
-/// The estimate.
 pub(super) fn count(histogram: &Histogram) -> u64 {
     let m = REGISTERS as f64;
     let longest = RANK_BITS as usize;
@@ -22,8 +21,8 @@ pub(super) fn count(histogram: &Histogram) -> u64 {
     round(ALPHA * m * m / z)
 }
 
-/// To the nearest integer. Beyond 63 bits, which only values that are no HyperLogLog's lead to,
-/// what C's `llroundl` gives on x86-64.
+/// Rounds to the nearest integer. Beyond 63 bits, which only invalid registers reach, returns what
+/// C's `llroundl` does on x86-64.
 fn round(estimate: f64) -> u64 {
     const TOO_LARGE: f64 = i64::MAX as f64;
     if estimate < TOO_LARGE { estimate.round() as u64 } else { 1 << 63 }

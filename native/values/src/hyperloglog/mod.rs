@@ -1,16 +1,16 @@
-//! HyperLogLog: how many different elements were seen, in 12 KiB at most.
+//! HyperLogLog: estimates the number of distinct elements in at most 12 KiB.
 //!
 //! The algorithm is Flajolet et al., "HyperLogLog: the analysis of a near-optimal cardinality
 //! estimation algorithm" (2007), with the estimator of Ertl (see [`estimate`]). The value is an
-//! ordinary string in Redis's format, so that it can be taken from one server to the other:
+//! ordinary string in Redis's format, so that it can be copied between the two servers:
 //!
 //! ```text
 //! "HYLL" · encoding (1 byte: 0 dense, 1 sparse) · 3 bytes unused · cached count (8) · registers
 //! ```
 //!
-//! The cached count is little-endian; its highest bit says that it is out of date. Registers hold
-//! the longest run seen of zeros that begin an element's hash, plus one: dense, six bits each
-//! ([`dense`]), or sparse, as runs of equal registers ([`sparse`]).
+//! The cached count is little-endian; its highest bit marks it as stale. A register holds one more
+//! than the longest run of zeros seen at the start of an element's hash. Registers are dense, six
+//! bits each ([`dense`]), or sparse, as runs of equal registers ([`sparse`]).
 
 use std::borrow::Cow;
 
@@ -43,7 +43,7 @@ const ENCODING_AT: usize = 4;
 const CACHE_AT: usize = 8;
 const HEADER: usize = 16;
 
-/// The bit of the cached count's last byte that says that it is out of date.
+/// The bit in the cached count's last byte that marks it as stale.
 const OUT_OF_DATE: u8 = 0x80;
 
 /// The registers' encoding.
@@ -55,7 +55,7 @@ pub enum Encoding {
     Sparse,
 }
 
-/// The header is right, but the registers are not.
+/// The header is valid, but the registers are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Corrupted;
 
@@ -71,7 +71,7 @@ pub fn encoding(value: &[u8]) -> Option<Encoding> {
     }
 }
 
-/// One that has seen nothing.
+/// An empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
     let mut value = header(Encoding::Sparse);
     sparse::push_zeros(&mut value, REGISTERS);
@@ -85,12 +85,12 @@ fn header(encoding: Encoding) -> Vec<u8> {
     value
 }
 
-/// Raises the register of a place to its rank, unless it is as high already; whether it was raised.
-/// A sparse value that would be longer than `sparse_max` becomes dense. Only a value that changes is
+/// Raises the register of `place` to its rank if it is lower, and returns whether it was raised. A
+/// sparse value that would exceed `sparse_max` bytes becomes dense. Only a value that changes is
 /// copied. The cached count is left as it is.
 ///
 /// # Errors
-/// The registers cannot be understood; nothing has changed then.
+/// The registers are corrupt. The value is unchanged.
 pub fn raise(
     value: &mut Cow<'_, [u8]>,
     place: Place,
@@ -115,10 +115,10 @@ pub fn raise(
     Ok(true)
 }
 
-/// Makes a sparse value dense; whether it was sparse.
+/// Converts a sparse value to dense. Returns whether it was sparse.
 ///
 /// # Errors
-/// The registers cannot be understood; nothing has changed then.
+/// The registers are corrupt. The value is unchanged.
 pub fn make_dense(value: &mut Vec<u8>) -> Result<bool, Corrupted> {
     if encoding(value) != Some(Encoding::Sparse) {
         return Ok(false);
@@ -137,20 +137,20 @@ pub fn cached_count(value: &[u8]) -> Option<u64> {
     (cache[7] & OUT_OF_DATE == 0).then(|| u64::from_le_bytes(*cache))
 }
 
-/// Writes down a count for [`cached_count`].
+/// Stores a count for [`cached_count`].
 pub fn cache_count(value: &mut [u8], count: u64) {
     value[CACHE_AT..HEADER].copy_from_slice(&count.to_le_bytes());
 }
 
-/// Makes the cached count out of date; the rest of its bits stay.
+/// Marks the cached count as stale and keeps its other bits.
 pub fn invalidate_count(value: &mut [u8]) {
     value[HEADER - 1] |= OUT_OF_DATE;
 }
 
-/// Estimates the number of different elements.
+/// Estimates the number of distinct elements.
 ///
 /// # Errors
-/// The registers cannot be understood.
+/// The registers are corrupt.
 pub fn count(value: &[u8]) -> Result<u64, Corrupted> {
     let registers = &value[HEADER..];
     let histogram = match encoding(value) {

@@ -1,4 +1,4 @@
-//! Registers of a byte each: where several HyperLogLogs are merged.
+//! One-byte registers, used to merge several HyperLogLogs.
 
 use super::{Corrupted, Encoding, HEADER, Histogram, Place, RANKS, REGISTERS};
 use super::{dense, encoding, estimate, sparse};
@@ -7,16 +7,16 @@ use super::{dense, encoding, estimate, sparse};
 pub struct Registers(Vec<u8>);
 
 impl Registers {
-    /// Those of the empty set.
+    /// The registers of the empty set.
     #[expect(clippy::new_without_default, reason = "a set of registers has no natural default")]
     pub fn new() -> Registers {
         Registers(vec![0; REGISTERS])
     }
 
-    /// Adds the elements that another one has seen.
+    /// Merges another HyperLogLog into the union.
     ///
     /// # Errors
-    /// It is no HyperLogLog that can be understood; a part of it may have been added.
+    /// `value` is not a valid HyperLogLog. Part of it may have been merged.
     pub fn merge(&mut self, value: &[u8]) -> Result<(), Corrupted> {
         match encoding(value) {
             Some(Encoding::Dense) => self.merge_dense(&value[HEADER..]),
@@ -48,8 +48,8 @@ impl Registers {
 
     /// Estimates the number of different elements.
     pub fn count(&self) -> u64 {
-        // Several counters of each value, for the reason that `dense::histogram` has; and of a
-        // union of few elements most registers are zero.
+        // Several counters per value, for the same reason as in `dense::histogram`. Zero groups are
+        // skipped because most registers of a small union are zero.
         const LANES: usize = size_of::<u64>();
         let (mut counts, mut zeros) = ([[0; RANKS]; LANES], 0);
         for group in self.0.as_chunks::<LANES>().0 {
@@ -67,7 +67,7 @@ impl Registers {
         estimate::count(&histogram)
     }
 
-    /// The places with a rank other than zero, in the order of their registers.
+    /// The non-zero registers and their ranks, in order.
     pub fn places(&self) -> impl Iterator<Item = Place> {
         let places = self.0.iter().enumerate().map(|(register, &rank)| Place { register, rank });
         places.filter(|place| place.rank != 0)

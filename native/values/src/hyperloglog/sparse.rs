@@ -7,7 +7,8 @@
 //! | `1vvvvvll`          | 1 to 4 registers with a value of 1 to 32 (each less one)       |
 //!
 //! The runs cover all registers in order. There are several ways to write the same registers: which
-//! runs are split and joined, and when, follows Redis, so that the same history gives the same bytes.
+//! runs are split and joined, and when, follows Redis, so that the same history gives the same
+//! bytes.
 
 use std::fmt::Write as _;
 
@@ -17,7 +18,7 @@ const SHORT_ZEROS: usize = 64;
 const MAX_VALUE: u8 = 32;
 const MAX_VALUES: usize = 4;
 
-/// Neighbours that are looked at for runs to be joined.
+/// Number of neighbouring runs that are checked for joining.
 const JOINED: usize = 5;
 
 /// A run of equal registers.
@@ -75,11 +76,11 @@ fn values(rank: u8, len: usize) -> u8 {
 
 /// A register as [`find`] sees it.
 pub(super) enum Found {
-    /// It is as high as it should be.
+    /// The register is already high enough.
     High,
-    /// It is in this run, and has to be raised.
+    /// The register is in this run and has to be raised.
     Low(Opcode),
-    /// It has to be raised to what a run cannot say.
+    /// The new rank is too high for the sparse encoding.
     TooHigh,
 }
 
@@ -94,7 +95,7 @@ pub(super) struct Opcode {
     before: usize,
 }
 
-/// Looks for the run of a place's register.
+/// Finds the run that contains the register of `place`.
 pub(super) fn find(bytes: &[u8], place: Place) -> Result<Found, Corrupted> {
     if place.rank > MAX_VALUE {
         return Ok(Found::TooHigh);
@@ -115,8 +116,8 @@ pub(super) fn find(bytes: &[u8], place: Place) -> Result<Found, Corrupted> {
 }
 
 impl Opcode {
-    /// Raises a register of this run of `value`; false, and nothing has changed, if that made the
-    /// value longer than `max`.
+    /// Raises a register of this run in `value`. Returns false and changes nothing if the value
+    /// would grow beyond `max` bytes.
     pub(super) fn replace(&self, value: &mut Vec<u8>, place: Place, max: usize) -> bool {
         let raised = self.split(place);
         let len = value.len() - self.run.bytes + raised.len();
@@ -149,7 +150,7 @@ impl Opcode {
 /// Joins neighbours of equal value from `at` on as far as one run can hold them.
 fn join(value: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOINED {
-        // A long run of zeros whose second byte is missing ends behind the value.
+        // A long run of zeros whose second byte is missing ends past the end of the value.
         let Some(run) = value.get(at..).and_then(Run::read) else { return };
         let next = value.get(at + run.bytes..).and_then(Run::read);
         match next {

@@ -1,14 +1,14 @@
-//! Changes of a document, at places that have been found already: no path is ever evaluated again.
+//! Changes to a document at resolved locations, so that replay never evaluates a path.
 //!
-//! A delta is a sequence of changes. A change is a tag, a location (a count, and so many steps: 0
-//! and a name, or 1 and an index) and, by its tag:
+//! A delta is a sequence of changes. A change is a tag, a location (a count, then that many steps:
+//! 0 and a name, or 1 and an index) and, depending on the tag:
 //!
-//! | tag | what follows | effect |
+//! | tag | operands | effect |
 //! |---|---|---|
-//! | 0 put | a value | the location holds it; its last step may name a new member |
-//! | 1 remove | | the element or member goes |
-//! | 2 splice | index, count, number of values, values | in this array, these elements make way for those values |
-//! | 3 append | a string | this string becomes longer |
+//! | 0 put | a value | stores the value; the last step may name a new member |
+//! | 1 remove | | removes the element or member |
+//! | 2 splice | index, count, number of values, values | replaces these array elements with the values |
+//! | 3 append | a string | appends to the string |
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,12 +29,12 @@ pub(super) const APPEND: u8 = 3;
 const NAME: u8 = 0;
 const INDEX: u8 = 1;
 
-/// One step from a value to one in it.
+/// One step from a value to a child.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step<'a> {
     /// To the member with this name.
     Name(&'a str),
-    /// To the element with this number.
+    /// To the element at this index.
     Index(usize),
 }
 
@@ -79,7 +79,7 @@ pub(super) fn at<'j>(root: &'j Json, location: &[Step<'_>]) -> Option<&'j Json> 
     })
 }
 
-/// The value at a location, to be changed; what is shared on the way there is copied.
+/// Mutable access to the value at a location. Copies the shared nodes on the path.
 pub(super) fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'j mut Json> {
     location.iter().try_fold(root, |value, step| match (value, step) {
         (Json::Object(members), Step::Name(name)) => Arc::make_mut(members).get_mut(name),
@@ -88,10 +88,10 @@ pub(super) fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'
     })
 }
 
-/// Makes the changes of a delta, and notes in `trial` how to take them back.
+/// Applies a delta, and records in `trial` how to undo it.
 ///
 /// # Errors
-/// It is none of this document; it may have been changed in part then.
+/// The delta does not match the document, which may be partly changed.
 pub(super) fn replay(
     root: &mut Json,
     weight: &mut Weight,
@@ -146,7 +146,7 @@ pub(super) fn members_mut<'j>(
     }
 }
 
-/// Adds or removes a member; accounts for what the others take for that, but not for its value.
+/// Adds or removes a member, and accounts for the object's own overhead but not for the value.
 fn change_members<R>(
     members: &mut Members,
     weight: &mut Weight,
@@ -162,7 +162,7 @@ fn change_members<R>(
     result
 }
 
-/// Does the same for an array.
+/// Like `change_members`, for an array.
 fn change_elements(
     elements: &mut VecDeque<Json>,
     weight: &mut Weight,
@@ -177,8 +177,8 @@ fn change_elements(
     weight.add(taken(elements));
 }
 
-/// Removes a member or an element, and with an element those that the following changes remove before it in the same
-/// array: together they cost one pass over it.
+/// Removes a member or an element. Directly following removals of earlier elements in the same
+/// array are batched, so that together they cost one pass over it.
 fn remove_at(
     root: &mut Json,
     weight: &mut Weight,
@@ -206,7 +206,7 @@ fn remove_at(
     Ok(())
 }
 
-/// Takes the next change, if it removes an element of the array at `parent` that is before the one at `index`.
+/// Consumes the next change if it removes an element before `index` from the array at `parent`.
 pub(super) fn removal_before(
     reader: &mut Reader<'_>,
     parent: &[Step<'_>],
@@ -225,7 +225,7 @@ pub(super) fn removal_before(
     Some(*before)
 }
 
-/// Removes the elements at these places, the last one first, and shows them.
+/// Removes the elements at the indexes in `gone`, which descend, and passes each to `show`.
 fn remove_elements(elements: &mut VecDeque<Json>, gone: &[usize], mut show: impl FnMut(&Json)) {
     let len = elements.len();
     let moved: usize = gone.iter().map(|&at| at.min(len - at)).fold(0, usize::saturating_add);
@@ -260,7 +260,7 @@ fn splice_at(
         values.iter().for_each(|value| weight.add(value.weight()));
         elements.drain(from..end).for_each(|old| weight.subtract(old.weight()));
         if !values.is_empty() {
-            // What is behind the place comes first for a moment, so that the values are added at an end.
+            // Rotate the insertion point to the end, append the values there, and rotate back.
             let behind = elements.len() - from;
             elements.rotate_left(from);
             elements.extend(values);
@@ -284,21 +284,20 @@ fn append_at(
     Ok(())
 }
 
-/// Changes of a document that have been decided on, but not been made.
+/// Changes to a document that are recorded but not yet applied.
 pub struct Draft {
-    /// The document with the changes made, for those who have to see them.
+    /// A copy with the changes applied, for later changes that depend on them.
     working: Option<(Json, Weight)>,
     delta: Vec<u8>,
 }
 
 impl Draft {
-    /// No changes; those to come do not depend on each other.
+    /// An empty draft for changes that are independent of each other.
     pub fn new() -> Draft {
         Draft { working: None, delta: Vec::new() }
     }
 
-    /// No changes; those to come may be changes of what others have changed. What they touch is
-    /// copied.
+    /// An empty draft for changes that may build on earlier ones. The nodes they touch are copied.
     pub fn dependent(root: Json) -> Draft {
         Draft { working: Some((root, Weight::default())), delta: Vec::new() }
     }
@@ -323,22 +322,22 @@ impl Draft {
         self.delta.is_empty()
     }
 
-    /// What they are.
+    /// The encoded changes.
     pub fn into_delta(self) -> Vec<u8> {
         self.delta
     }
 
-    /// A location holds this value from now on.
+    /// Stores a value at a location.
     pub fn put(&mut self, location: &[Step<'_>], value: &Json) {
         self.change(PUT, location, |delta| put(delta, value));
     }
 
-    /// An element or member goes.
+    /// Removes an element or member.
     pub fn remove(&mut self, location: &[Step<'_>]) {
         self.change(REMOVE, location, |_| ());
     }
 
-    /// In an array, the `removed` elements from the one at `from` on make way for `values`.
+    /// Replaces `removed` array elements, starting at `from`, with `values`.
     pub fn splice(&mut self, location: &[Step<'_>], from: usize, removed: usize, values: &[Json]) {
         self.change(SPLICE, location, |delta| {
             for number in [from, removed, values.len()] {
@@ -348,7 +347,7 @@ impl Draft {
         });
     }
 
-    /// A string becomes longer.
+    /// Appends to a string.
     pub fn append(&mut self, location: &[Step<'_>], suffix: &str) {
         self.change(APPEND, location, |delta| put_bytes(delta, suffix.as_bytes()));
     }

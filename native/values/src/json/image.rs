@@ -1,14 +1,14 @@
-//! Values as bytes: a tag, then what it says.
+//! The binary encoding of values: a tag, then its payload.
 //!
-//! | tag | what follows |
+//! | tag | payload |
 //! |---|---|
 //! | 0, 1, 2 | nothing: `null`, `false`, `true` |
 //! | 3 | a signed number |
 //! | 4 | a number above 2^63 - 1 |
 //! | 5 | a double, 8 bytes, finite |
 //! | 6 | a string, UTF-8 |
-//! | 7 | a count, and so many values |
-//! | 8 | a count, and so many names (strings, all different), each with its value |
+//! | 7 | a count, then that many values |
+//! | 8 | a count, then that many names (distinct strings), each with its value |
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ const STRING: u8 = 6;
 const ARRAY: u8 = 7;
 const OBJECT: u8 = 8;
 
-/// Most elements or members for which memory is taken before they have been read.
+/// Maximum number of elements or members that are preallocated before they are read.
 const MAX_RESERVED: usize = 64;
 
 /// Bytes of a value's image without its elements or members.
@@ -99,7 +99,7 @@ pub(super) fn put(out: &mut Vec<u8>, value: &Json) {
 /// Reads a value in which arrays and objects are nested at most `depth` deep.
 ///
 /// # Errors
-/// It is none.
+/// The input is malformed or nested too deeply.
 pub(super) fn read(reader: &mut Reader<'_>, depth: usize) -> Result<Json, Malformed> {
     Ok(match reader.byte()? {
         NULL => Json::Null,
@@ -124,7 +124,7 @@ pub(super) fn read(reader: &mut Reader<'_>, depth: usize) -> Result<Json, Malfor
 /// Reads a string.
 ///
 /// # Errors
-/// It is none, or not UTF-8.
+/// The string is malformed or not UTF-8.
 pub(super) fn read_text<'b>(reader: &mut Reader<'b>) -> Result<&'b str, Malformed> {
     str::from_utf8(reader.bytes()?).map_err(|_| Malformed)
 }
@@ -158,7 +158,7 @@ struct Part {
 }
 
 impl Part {
-    /// The next element, or member with its name; goes on to the one behind it.
+    /// Returns the next element, or the next member with its name, and advances.
     fn next(&mut self) -> Option<(Option<&str>, &Json)> {
         let at = self.written;
         self.written += 1;
@@ -172,9 +172,9 @@ impl Part {
 
 /// A document that is written part by part.
 pub(super) struct Frozen {
-    /// What is to be written before anything else.
+    /// The root, until its header is written.
     root: Option<Json>,
-    /// What is being written, the outermost first.
+    /// The partly written arrays and objects, outermost first.
     open: Vec<Part>,
 }
 
@@ -183,7 +183,7 @@ impl Frozen {
         Frozen { root: Some(root), open: Vec::new() }
     }
 
-    /// Writes a value; what it contains comes next.
+    /// Writes a value's header, and schedules its children to be written next.
     fn begin(open: &mut Vec<Part>, out: &mut Vec<u8>, value: &Json) {
         put_head(out, value);
         if matches!(value, Json::Array(_) | Json::Object(_)) {

@@ -8,26 +8,26 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Json;
 
-/// Members that are looked for one by one; more are hashed.
+/// Maximum number of members that are searched linearly. Larger objects get a hash index.
 const FEW: usize = 16;
 
-/// Drawn anew for each process, so that nobody can prepare names which all collide.
+/// Random per process, so that an attacker cannot prepare colliding names.
 static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0u8));
 
 fn hash(name: &str) -> u64 {
     xxh3_64_with_seed(name.as_bytes(), *SEED)
 }
 
-/// Names and values. A removed member's place is taken by the last one, as in RedisJSON.
+/// Names and values. The last member moves into a removed member's position, as in RedisJSON.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     entries: Vec<(Arc<str>, Json)>,
-    /// Places in `entries` by hash; empty for few.
+    /// Indexes into `entries` by name hash; empty for a small object.
     places: HashTable<usize>,
 }
 
 impl Members {
-    /// None, with room for some.
+    /// An empty object with capacity for `count` members.
     pub fn with_capacity(count: usize) -> Members {
         Members { entries: Vec::with_capacity(count), places: HashTable::new() }
     }
@@ -47,7 +47,7 @@ impl Members {
         self.entries.iter().map(|(name, value)| (&**name, value))
     }
 
-    /// The one at a place.
+    /// The member at an index.
     pub fn at(&self, place: usize) -> Option<(&str, &Json)> {
         self.entries.get(place).map(|(name, value)| (&**name, value))
     }
@@ -68,7 +68,7 @@ impl Members {
         self.entries.get_mut(place).map(|(_, value)| value)
     }
 
-    /// Sets a member; returns the value that it had.
+    /// Sets a member and returns its old value.
     pub fn insert(&mut self, name: &str, value: Json) -> Option<Json> {
         if let Some(old) = self.get_mut(name) {
             return Some(std::mem::replace(old, value));
@@ -89,18 +89,18 @@ impl Members {
         Some(self.entries.swap_remove(place).1)
     }
 
-    /// Memory of the members, in bytes, without what is behind pointers.
+    /// Memory of the member list and index, in bytes, excluding the names' and values' allocations.
     pub fn heap_bytes(&self) -> usize {
         self.entries.capacity() * size_of::<(Arc<str>, Json)>() + self.places.allocation_size()
     }
 
-    /// Exchanges the last member with the one at `place`. After an insertion, that takes back the
-    /// change of order that removing the member has made.
+    /// Swaps the last member with the one at `place`. After a removed member is reinserted, this
+    /// restores the original order.
     pub(super) fn swap_last(&mut self, place: usize) {
         let Some(last) = self.entries.len().checked_sub(1).filter(|last| place < *last) else {
             return;
         };
-        // By way of a place that no member has, so that each search finds only its own entry.
+        // Go through an unused index, so that each lookup finds only its own entry.
         let (of_place, of_last) = (hash(&self.entries[place].0), hash(&self.entries[last].0));
         let moves =
             [(of_place, place, last + 1), (of_last, last, place), (of_place, last + 1, last)];
@@ -119,8 +119,8 @@ impl Members {
         self.places.find(hash(name), |&place| &*self.entries[place].0 == name).copied()
     }
 
-    /// Notes the places of all members that have none noted: all when they stop being few, then
-    /// that of a new last one.
+    /// Adds the members that are missing from the hash index: all of them when the object first
+    /// exceeds `FEW`, afterwards only the new last one.
     fn note_places(&mut self) {
         let Members { entries, places } = self;
         for place in places.len()..entries.len() {
@@ -128,7 +128,7 @@ impl Members {
         }
     }
 
-    /// Forgets the place of a member that goes; the last one moves there.
+    /// Removes a member from the hash index, and points the last member's entry to its position.
     fn move_place(&mut self, name: &str, place: usize) {
         let last = self.entries.len() - 1;
         let last_hash = hash(&self.entries[last].0);

@@ -1,9 +1,8 @@
 //! JSON documents.
 //!
-//! A document is a tree whose arrays and objects are shared copy on write, so that a snapshot of it
-//! is one reference. Its members keep their order, integers stay integers as far as 64 bits go, and
-//! strings are UTF-8 (RFC 8259). Arrays and objects are nested at most [`MAX_DEPTH`] deep: that bounds
-//! every recursion here.
+//! A document is a tree of copy-on-write arrays and objects, so a snapshot costs one reference.
+//! Members keep their order, integers that fit in 64 bits stay integers, and strings are UTF-8 (RFC
+//! 8259). Nesting is limited to [`MAX_DEPTH`], which bounds every recursion in this module.
 
 mod delta;
 mod image;
@@ -26,11 +25,11 @@ pub use delta::{Draft, Location, Step};
 pub use members::Members;
 pub use string::Text;
 
-/// How deep arrays and objects may be nested, the outermost being 1: RedisJSON's limit of 128 levels
-/// counts what they contain as a level.
+/// Maximum nesting of arrays and objects, the outermost being 1. RedisJSON's limit of 128 levels
+/// counts the innermost values as a level.
 pub const MAX_DEPTH: usize = 127;
 
-/// Memory that each shared part takes for its two counts, in bytes.
+/// Size in bytes of the two reference counts of an `Arc`.
 const COUNTS: usize = 2 * size_of::<usize>();
 
 /// A JSON value.
@@ -48,18 +47,18 @@ pub enum Json {
     Double(f64),
     /// Text.
     String(Text),
-    /// Values in order. Documents serve as queues, so both ends are as quick to change.
+    /// Values in order. A deque, because documents serve as queues and change at both ends.
     Array(Arc<VecDeque<Json>>),
     /// Values by name.
     Object(Arc<Members>),
 }
 
-/// What a value takes, in bytes.
+/// The size of a value, in bytes.
 #[derive(Clone, Copy, Default)]
 struct Weight {
-    /// Of memory behind the value itself.
+    /// Heap memory, excluding the value itself.
     heap: usize,
-    /// Of the image.
+    /// Length of the image.
     image: usize,
 }
 
@@ -147,7 +146,7 @@ fn member_weight(name: &str, value: &Json) -> Weight {
     weight
 }
 
-/// A document: a value, and what it takes.
+/// A document: a value and its size.
 #[derive(Clone)]
 pub struct Document {
     root: Json,
@@ -196,14 +195,14 @@ impl Object for Document {
 /// Read access to a document.
 #[derive(Clone, Copy)]
 pub enum View<'d> {
-    /// A structure.
+    /// A document in memory.
     Object(&'d Document),
-    /// Its image.
+    /// A document's image.
     Image(&'d [u8]),
 }
 
 impl View<'_> {
-    /// Shows the value to `use_value`. An image has to be read for that: it is short.
+    /// Calls `use_value` with the value. An image, which is short, is decoded first.
     ///
     /// # Errors
     /// The image is malformed, which the log's checksums rule out.

@@ -3,21 +3,21 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// From this length on a string that grows keeps room to grow further, so that appending to it again and again costs
-/// as much as what is appended. Short ones are copied, and take no more memory than they need.
+/// Length in bytes from which a growing string keeps spare capacity, so that repeated appends cost
+/// only the appended bytes. Shorter strings are copied and waste no memory.
 const GROWS_FROM: usize = 512;
 
 /// The text of a JSON string.
 #[derive(Clone, Debug)]
 pub enum Text {
-    /// Just its bytes.
+    /// No spare capacity.
     Exact(Arc<str>),
-    /// With room behind them.
+    /// With spare capacity.
     Growing(Arc<String>),
 }
 
 impl Text {
-    /// Makes it longer.
+    /// Appends `suffix`.
     pub fn push(&mut self, suffix: &str) {
         match self {
             Text::Growing(text) => Arc::make_mut(text).push_str(suffix),
@@ -33,7 +33,7 @@ impl Text {
         }
     }
 
-    /// Takes back what was added behind the first `len` bytes.
+    /// Undoes appends by truncating to `len` bytes.
     pub(super) fn truncate(&mut self, len: usize) {
         match self {
             Text::Growing(text) => Arc::make_mut(text).truncate(len),
@@ -41,7 +41,7 @@ impl Text {
         }
     }
 
-    /// Memory behind it, in bytes, without the counts of what is shared.
+    /// Heap memory in bytes, excluding the reference counts.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Text::Exact(text) => text.len(),

@@ -49,7 +49,7 @@ fn any_json() -> impl Strategy<Value = Json> {
     })
 }
 
-/// All places of a value.
+/// All locations in a value.
 fn places(value: &Json) -> Vec<Location<'_>> {
     let matches = path::Path::parse("$..*").expect("a path");
     let found = matches.find(value, &mut path::Budget::long()).expect("short");
@@ -58,7 +58,7 @@ fn places(value: &Json) -> Vec<Location<'_>> {
     places
 }
 
-/// Decides on a change at one of the places of a document, chosen by numbers.
+/// Drafts a change at the location that `at` selects, of the kind that `what` selects.
 fn change(draft: &mut Draft, root: &Json, at: usize, what: u8, value: &Json) {
     let places = places(root);
     let place = &places[at % places.len()];
@@ -170,7 +170,7 @@ fn hostile_images_are_refused() {
         // Counts of elements that are not there.
         &[7, 0xff, 0xff, 0xff, 0xff, 0x0f],
         &[8, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
-        // No UTF-8; a name twice; a number of the wrong kind; no number; nothing; too much.
+        // Invalid UTF-8; duplicate name; wrong number tag; infinity; empty; trailing bytes.
         &[6, 1, 0xff],
         &[8, 2, 1, b'a', 0, 1, b'a', 0],
         &[4, 7],
@@ -187,7 +187,7 @@ fn hostile_images_are_refused() {
 fn hostile_deltas_are_refused() {
     let root = json(r#"{"a":[1,2],"s":"x"}"#);
     for delta in [
-        // Tags, locations, places and values that are none.
+        // Invalid tags, locations, indexes and values.
         &[9, 0][..],
         &[0, 1, 2, 0],
         &[0, 1, 1, 0, 0],

@@ -7,10 +7,10 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 
 use super::{Json, Members};
 
-/// Reads a value.
+/// Parses JSON text.
 ///
 /// # Errors
-/// What is wrong, and where; nesting beyond [`super::MAX_DEPTH`] is refused as well.
+/// A syntax error with its position, or nesting beyond [`super::MAX_DEPTH`].
 pub fn parse(text: &str) -> Result<Json, serde_json::Error> {
     // serde_json's own limit of nesting is the same.
     serde_json::from_str(text)
@@ -22,7 +22,7 @@ impl<'de> Deserialize<'de> for Json {
     }
 }
 
-/// Makes values of what a parser finds.
+/// The serde visitor that builds values.
 struct Builder;
 
 impl<'de> Visitor<'de> for Builder {
@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for Builder {
 
     fn visit_map<A: MapAccess<'de>>(self, mut source: A) -> Result<Json, A::Error> {
         let mut members = Members::default();
-        // Of members with the same name the last one counts.
+        // The last of several members with the same name wins.
         while let Some((name, value)) = source.next_entry::<std::borrow::Cow<'_, str>, Json>()? {
             members.insert(&name, value);
         }
@@ -82,11 +82,11 @@ pub struct Format<'a> {
     pub indent: &'a [u8],
     /// Between elements or members, and around all of them.
     pub newline: &'a [u8],
-    /// Between the colon behind a name and its value.
+    /// Between the colon after a name and the value.
     pub space: &'a [u8],
 }
 
-/// The text would be longer than it may be.
+/// The text would exceed the limit.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLong;
 
@@ -94,13 +94,13 @@ pub struct TooLong;
 pub struct Printer<'o, 'f> {
     out: &'o mut Vec<u8>,
     format: Format<'f>,
-    /// Most bytes of `out`.
+    /// Maximum length of `out`.
     limit: usize,
     level: usize,
 }
 
 impl<'o, 'f> Printer<'o, 'f> {
-    /// Prints to `out`, which is not to become much longer than `limit` bytes.
+    /// Prints to `out`, which will not grow much beyond `limit` bytes.
     pub fn new(out: &'o mut Vec<u8>, format: Format<'f>, limit: usize) -> Printer<'o, 'f> {
         Printer { out, format, limit, level: 0 }
     }
@@ -108,7 +108,7 @@ impl<'o, 'f> Printer<'o, 'f> {
     /// Prints a value.
     ///
     /// # Errors
-    /// That became too long; a part of it has been printed then.
+    /// The output exceeds the limit. Part of the value has been printed.
     pub fn value(&mut self, value: &Json) -> Result<(), TooLong> {
         match value {
             Json::Null => self.out.extend_from_slice(b"null"),

@@ -1,5 +1,5 @@
-//! Taking back changes of a document. Changing a snapshot instead would copy every array and object
-//! on the way to the change, however wide.
+//! An undo log for tentative changes to a document. Changing a snapshot instead would copy every
+//! array and object on the path to the change, however wide.
 
 use ferric_engine::Malformed;
 
@@ -11,10 +11,11 @@ use super::image::{name_len, put};
 use super::{Json, Weight};
 use crate::wire::{Reader, put_number};
 
-/// More elements of one array are not put back one by one: removing them was a pass over it too.
+/// Maximum removals from one array that are undone one by one. Above that the whole array is saved,
+/// as removing them took a pass over it too.
 const FEW_REMOVALS: usize = 16;
 
-/// How to take back the changes so far, in the order in which they were made.
+/// Undo records for the changes so far, oldest first.
 #[derive(Clone, Default)]
 pub(super) struct Trial(Vec<Undo>);
 
@@ -22,7 +23,7 @@ pub(super) struct Trial(Vec<Undo>);
 #[derive(Clone)]
 enum Undo {
     Apply(Vec<u8>),
-    /// The last member of the object at this location goes back to this place.
+    /// Moves the last member of the object at this location back to this index.
     Reorder(Vec<u8>, usize),
     /// The string at this location had this length.
     Truncate(Vec<u8>, usize),
@@ -35,7 +36,8 @@ fn encoded(tag: Option<u8>, location: &[Step<'_>]) -> Vec<u8> {
 }
 
 impl Trial {
-    /// Notes how to take back the change that is about to be made. `rest` follows its location.
+    /// Records how to undo the change that is about to be made. `rest` is the delta after the
+    /// change's location.
     pub(super) fn note(
         &mut self,
         root: &Json,
@@ -114,7 +116,7 @@ impl Trial {
         self.0.push(Undo::Apply(delta));
     }
 
-    /// Takes all changes back.
+    /// Undoes all changes.
     pub(super) fn undo(self, root: &mut Json, weight: &mut Weight) -> Result<(), Malformed> {
         for undo in self.0.iter().rev() {
             match undo {

@@ -4,28 +4,28 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::gap::GapVec;
 
-/// Size of a chunk of several elements, in bytes with what is kept for each of them. Redis's nodes
-/// have the same size unless configured otherwise: what a chunk costs beside its elements is then
-/// lost among them, and changing one in its middle is still a short move.
+/// Maximum size in bytes of a chunk of several elements, including per-element overhead. This is
+/// also Redis's default node size: per-chunk overhead is negligible, and an edit in the middle
+/// still moves few bytes.
 pub(super) const CHUNK_BYTES: usize = 8 << 10;
 
-/// What a chunk keeps for each element, in bytes.
+/// Overhead per element, in bytes.
 const PER_ELEMENT: usize = size_of::<u16>();
 
-/// Length from which on an element is alone in its chunk even if there is room for others.
+/// Length from which an element gets a chunk of its own, even if others would fit.
 static ALONE: AtomicUsize = AtomicUsize::new(CHUNK_BYTES);
 
-/// Changes the length from which on elements that are added, in any list of this process, are alone in
-/// their chunks; 0 is the usual one. Tests have large elements that way without writing many bytes.
+/// Sets the length from which new elements get a chunk of their own, for all lists in the process;
+/// 0 restores the default. Lets tests have large elements without writing many bytes.
 pub fn set_alone(len: usize) {
     ALONE.store(if len == 0 { CHUNK_BYTES } else { len }, Relaxed);
 }
 
-/// Elements one after another, and where each begins.
+/// Contiguous elements and their start offsets.
 ///
 /// A chunk of several elements is at most [`CHUNK_BYTES`] long; a longer element is alone in its
-/// chunk. Positions are kept modulo 2^16 and count from the first element's, whatever that is:
-/// so neither end moves when something comes or goes at the other.
+/// chunk. Offsets are kept modulo 2^16, relative to the first element's arbitrary offset, so adding
+/// or removing at one end does not change the others.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chunk {
     data: GapVec<u8>,
@@ -58,7 +58,7 @@ impl Chunk {
         self.data.capacity() + self.starts.capacity() * PER_ELEMENT
     }
 
-    /// Size by which chunks are limited, in bytes.
+    /// The size that counts against the chunk limit, in bytes.
     pub(super) fn size(&self) -> usize {
         self.data.len() + self.starts.len() * PER_ELEMENT
     }
@@ -70,13 +70,13 @@ impl Chunk {
             || len < ALONE.load(Relaxed) && self.size() + PER_ELEMENT + len <= CHUNK_BYTES
     }
 
-    /// Whether the element at `at`, which is there, may become `len` bytes long.
+    /// Whether the existing element at `at` may become `len` bytes long.
     pub(super) fn may_replace(&self, at: usize, len: usize) -> bool {
         self.len() == 1
             || len < ALONE.load(Relaxed) && self.size() - self.get(at).len() + len <= CHUNK_BYTES
     }
 
-    /// Where the element at `at` begins; for the number of elements, where the last one ends.
+    /// The offset of the element at `at`, or the end of the data if `at` is the number of elements.
     #[inline]
     fn offset(&self, at: usize) -> usize {
         match self.starts.as_slice() {
@@ -87,13 +87,13 @@ impl Chunk {
         }
     }
 
-    /// The element at `at`, which is there.
+    /// The element at `at`, which must exist.
     #[inline]
     pub(super) fn get(&self, at: usize) -> &[u8] {
         &self.data.as_slice()[self.offset(at)..self.offset(at + 1)]
     }
 
-    /// Adds an element, for which there is room, at the end.
+    /// Appends an element, which must fit.
     #[inline]
     pub(super) fn push_back(&mut self, element: &[u8]) {
         let first = self.starts.as_slice().first().copied().unwrap_or(0);
@@ -101,7 +101,7 @@ impl Chunk {
         self.data.push_back(element);
     }
 
-    /// Adds an element, for which there is room, at the beginning.
+    /// Prepends an element, which must fit.
     #[inline]
     pub(super) fn push_front(&mut self, element: &[u8]) {
         let first = self.starts.as_slice().first().copied().unwrap_or(0);
@@ -109,7 +109,7 @@ impl Chunk {
         self.data.push_front(element);
     }
 
-    /// Adds an element, for which there is room, before the one at `at`.
+    /// Inserts an element, which must fit, before the one at `at`.
     pub(super) fn insert(&mut self, at: usize, element: &[u8]) {
         if at == 0 {
             return self.push_front(element);
@@ -123,34 +123,34 @@ impl Chunk {
         self.shift(at + 1, element.len() as u16);
     }
 
-    /// Gives the element at `at`, which is there, another value that [`Chunk::may_replace`] it.
+    /// Replaces the existing element at `at`. [`Chunk::may_replace`] must allow it.
     pub(super) fn replace(&mut self, at: usize, element: &[u8]) {
         let (from, to) = (self.offset(at), self.offset(at + 1));
         self.data.replace(from, to - from, element);
         self.shift(at + 1, (element.len() as u16).wrapping_sub((to - from) as u16));
     }
 
-    /// Moves the starts from `at` on.
+    /// Adds `by` to the start offsets from `at` on.
     fn shift(&mut self, at: usize, by: u16) {
         for start in &mut self.starts.as_mut_slice()[at..] {
             *start = start.wrapping_add(by);
         }
     }
 
-    /// Takes `count` elements, which are there, from the beginning.
+    /// Removes the first `count` elements, which must exist.
     pub(super) fn drop_front(&mut self, count: usize) {
         self.data.drop_front(self.offset(count));
         self.starts.drop_front(count);
     }
 
-    /// Takes `count` elements, which are there, from the end.
+    /// Removes the last `count` elements, which must exist.
     pub(super) fn drop_back(&mut self, count: usize) {
         let kept = self.len() - count;
         self.data.drop_back(self.data.len() - self.offset(kept));
         self.starts.drop_back(count);
     }
 
-    /// Takes the elements at these ascending positions, each of which is there.
+    /// Removes the elements at these ascending positions, which must exist.
     pub(super) fn remove(&mut self, positions: &[usize]) {
         if let [at] = *positions {
             return self.remove_one(at);
@@ -178,7 +178,7 @@ impl Chunk {
         self.shift(at, ((to - from) as u16).wrapping_neg());
     }
 
-    /// Takes the elements from `at` on into a chunk of their own.
+    /// Moves the elements from `at` on into a new chunk.
     pub(super) fn split_off(&mut self, at: usize) -> Chunk {
         let mut tail = self.clone();
         tail.drop_front(at);
@@ -188,14 +188,14 @@ impl Chunk {
         tail
     }
 
-    /// Adds the elements of another chunk, for which there is room, at the end.
+    /// Appends the elements of another chunk, which must fit.
     pub(super) fn append(&mut self, other: &Chunk) {
         for at in 0..other.len() {
             self.push_back(other.get(at));
         }
     }
 
-    /// Gives memory back that is kept for growth.
+    /// Releases spare capacity.
     pub(super) fn shrink(&mut self) {
         self.data.shrink();
         self.starts.shrink();

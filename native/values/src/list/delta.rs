@@ -1,15 +1,15 @@
-//! Changes of a list as bytes: steps, one after another.
+//! The encoding of list changes: a sequence of steps.
 //!
 //! ```text
 //! delta  = step { step }
-//! step   = 1 number { string }       elements added at the end, in this order
-//!        | 2 number { string }       elements added at the beginning, one before the other
-//!        | 3 number number           so many elements taken from the beginning, and from the end
-//!        | 4 number string           the element at a position has another value
-//!        | 5 number string           an element added before a position, or at the end
-//!        | 6 number { number }       so many elements taken: the position of the first, then for
-//!                                    each other how many stay between it and the one before
-//!        | 7 number family slice     the elements from a position on are those of a slice of a page
+//! step   = 1 number { string }       append the elements, in this order
+//!        | 2 number { string }       prepend the elements, each before the previous one
+//!        | 3 number number           remove this many elements from the front, and from the back
+//!        | 4 number string           replace the element at a position
+//!        | 5 number string           insert an element before a position, or at the end
+//!        | 6 number { number }       remove this many elements: the position of the first, then
+//!                                    for each other the number kept since the previous one
+//!        | 7 number family slice     the elements from a position on become a slice of a page
 //! slice  = page from count bytes     family and page take 8 bytes each
 //! ```
 
@@ -28,7 +28,7 @@ const INSERT: u8 = 5;
 const REMOVE: u8 = 6;
 const PAGE: u8 = 7;
 
-/// Room for a step's numbers, in bytes; most are short.
+/// Bytes reserved for a step's numbers, most of which are short.
 const STEP: usize = 8;
 
 /// A change under construction.
@@ -56,7 +56,7 @@ impl Delta {
         self
     }
 
-    /// Takes elements from both ends.
+    /// Removes elements from both ends.
     pub fn trim(mut self, front: usize, back: usize) -> Delta {
         self.0.reserve(STEP);
         self.0.push(TRIM);
@@ -65,12 +65,12 @@ impl Delta {
         self
     }
 
-    /// Takes elements from one end.
+    /// Removes elements from one end.
     pub fn pop(self, end: End, count: usize) -> Delta {
         if end == End::Left { self.trim(count, 0) } else { self.trim(0, count) }
     }
 
-    /// Gives the element at a position another value.
+    /// Replaces the element at a position.
     pub fn set(self, at: usize, element: &[u8]) -> Delta {
         self.at(SET, at, element)
     }
@@ -88,7 +88,7 @@ impl Delta {
         self
     }
 
-    /// The `len` elements from position `at` on are in a page from now on.
+    /// Replaces the `len` elements from position `at` on with a slice of a page.
     pub(super) fn page(mut self, at: usize, family: u64, slice: Slice, len: usize) -> Delta {
         self.0.push(PAGE);
         put_number(&mut self.0, at as u64);
@@ -97,7 +97,7 @@ impl Delta {
         self
     }
 
-    /// Takes the elements at these ascending positions.
+    /// Removes the elements at these ascending positions.
     pub fn remove(mut self, positions: &[usize]) -> Delta {
         self.0.reserve(STEP + positions.len());
         self.0.push(REMOVE);
@@ -111,28 +111,28 @@ impl Delta {
     }
 }
 
-/// A step, read.
+/// A decoded step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step<'d> {
-    /// So many elements, which follow, added at an end, one after the other.
+    /// Pushes this many elements, which follow in the delta, onto an end.
     Push(End, usize),
-    /// Elements taken from the beginning and from the end.
+    /// Removes elements from the front and from the back.
     Trim(usize, usize),
-    /// The element at a position has another value.
+    /// Replaces the element at a position.
     Set(usize, &'d [u8]),
-    /// An element added before a position.
+    /// Inserts an element before a position.
     Insert(usize, &'d [u8]),
-    /// Elements taken from these positions, ascending.
+    /// Removes the elements at these ascending positions.
     Remove(Vec<usize>),
-    /// The elements from a position on are in a page of this family: a slice of so many.
+    /// Replaces elements with a slice of a page: position, family, slice and element count.
     Page(usize, u64, (Slice, usize)),
 }
 
 impl<'d> Step<'d> {
-    /// The next step of a delta.
+    /// Reads the next step of a delta.
     ///
     /// # Errors
-    /// There is none.
+    /// The step is truncated or malformed.
     pub(super) fn read(reader: &mut Reader<'d>) -> Result<Step<'d>, Malformed> {
         Ok(match reader.byte()? {
             PUSH_BACK => Step::Push(End::Right, read_count(reader)?),
@@ -147,7 +147,7 @@ impl<'d> Step<'d> {
     }
 }
 
-/// A number that says how many things follow, each of a byte or more.
+/// Reads the count of the items that follow, each of which takes at least one byte.
 fn read_count(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
     let count = reader.size()?;
     if count <= reader.rest().len() { Ok(count) } else { Err(Malformed) }

@@ -1,9 +1,9 @@
 //! The chunks of a list, in order.
 //!
-//! Chunks are counted in blocks, so that a position is found by skipping blocks, then the chunks of
-//! one: a list of a million short elements has some thousand chunks in some tens of blocks. Blocks
-//! and chunks are shared with frozen copies until they are changed; a copy of the directory copies
-//! its blocks' references only. A slice of a page counts as a chunk whose elements are elsewhere.
+//! Chunks are grouped in blocks, so a position is found by skipping blocks and then chunks: a list
+//! of a million short elements has a few thousand chunks in a few dozen blocks. Blocks and chunks
+//! are shared with frozen copies until they change, and copying the directory copies only the block
+//! references. A slice of a page counts as a chunk whose elements are stored elsewhere.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use super::chunk::{CHUNK_BYTES, Chunk};
 use super::slice::Slice;
 use crate::page::WORD;
 
-/// Most chunks of a block.
+/// Maximum number of chunks in a block.
 const MAX_BLOCK: usize = 128;
 
-/// A chunk that becomes shorter than this joins a neighbour if there is room, in bytes.
+/// Size in bytes below which a chunk is joined with a neighbour, if the result fits.
 const SPARSE: usize = CHUNK_BYTES / 4;
 
-/// Size up to which chunks are joined, in bytes: some room stays, or the next insertion would part
-/// them again.
+/// Maximum size in bytes of a joined chunk. It leaves slack, or the next insertion would split the
+/// chunk again.
 const JOINED: usize = CHUNK_BYTES * 3 / 4;
 
-/// Memory that a chunk takes beside its contents, in bytes: its structure with the reference
-/// counts, its place in the block, and what the allocator keeps for three allocations.
+/// Memory overhead of a chunk, in bytes: its structure with the reference counts, its slot in the
+/// block, and allocator overhead for three allocations.
 const CHUNK_OVERHEAD: usize = size_of::<Chunk>() + 2 * size_of::<usize>() + size_of::<Node>() + 48;
 
 /// A chunk, and the number of its elements: kept here so that counting does not visit the chunks.
@@ -113,14 +113,14 @@ impl Group {
     }
 }
 
-/// Where an element is.
+/// The position of an element in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Number of the block.
+    /// Index of the block.
     pub(super) block: usize,
-    /// Number of the chunk in the block.
+    /// Index of the chunk in the block.
     pub(super) node: usize,
-    /// Number of the element in the chunk.
+    /// Index of the element in the chunk.
     pub(super) at: usize,
 }
 
@@ -188,12 +188,12 @@ impl Directory {
         self.totals.len - self.totals.paged_len
     }
 
-    /// Bytes of these.
+    /// Bytes of the resident elements.
     pub(super) fn data_len(&self) -> usize {
         self.totals.data
     }
 
-    /// Bytes that they would take in pages.
+    /// Bytes that the resident elements would take in pages.
     pub(super) fn resident_bytes(&self) -> usize {
         self.totals.data + self.resident_len() * WORD
     }
@@ -204,12 +204,12 @@ impl Directory {
         self.totals.slices
     }
 
-    /// About how many bytes these have.
+    /// Approximate size of the slices.
     pub(super) fn paged_bytes(&self) -> u64 {
         self.totals.paged_bytes
     }
 
-    /// Memory that the list takes, in bytes, as if no chunk kept room for growth.
+    /// Memory that the list takes, in bytes, ignoring the chunks' spare capacity.
     pub(super) fn heap_bytes(&self) -> usize {
         let Totals { data, chunks, slices, .. } = self.totals;
         let nodes = chunks * CHUNK_OVERHEAD + slices * size_of::<Node>();
@@ -226,7 +226,7 @@ impl Directory {
         self.groups.get(number).map(|group| &*group.block)
     }
 
-    /// A node that is there.
+    /// A node, which must exist.
     #[inline]
     fn node(&self, block: usize, node: usize) -> &Node {
         &self.groups[block].block.nodes[node]
@@ -244,12 +244,12 @@ impl Directory {
         Nodes { directory: self, next: place.map(|place| (place.block, place.node)), from }
     }
 
-    /// The node at a place and those that follow it, seen from an end.
+    /// The nodes starting at `place`, moving away from the end `from`.
     pub(super) fn nodes_from(&self, place: Place, from: End) -> Nodes<'_> {
         Nodes { directory: self, next: Some((place.block, place.node)), from }
     }
 
-    /// The place of element `index`, if there is one: counted from the nearer end.
+    /// Finds element `index`, if it exists, by counting from the nearer end.
     pub(super) fn locate(&self, index: usize) -> Option<Place> {
         if index >= self.len() {
             return None;
@@ -260,8 +260,8 @@ impl Directory {
         Some(Place { block, node, at })
     }
 
-    /// Changes a node if it is a resident chunk; it may become empty, which [`Directory::tidy`]
-    /// mends.
+    /// Changes a node if it is a resident chunk. [`Directory::tidy`] removes one that becomes
+    /// empty.
     #[inline]
     fn edit(&mut self, block: usize, node: usize, change: impl FnOnce(&mut Chunk)) {
         let group = &mut self.groups[block];
@@ -306,7 +306,7 @@ impl Directory {
             if self.takes(block, node, element.len()) {
                 return self.edit(block, node, |chunk| chunk.push_back(element));
             }
-            // It lies between others from now on and grows no more.
+            // The chunk becomes an interior one and stops growing.
             self.edit(block, node, Chunk::shrink);
         }
         self.append_chunk(Chunk::of(element));
@@ -346,8 +346,8 @@ impl Directory {
         self.insert_node(block, self.groups[block].block.len(), node);
     }
 
-    /// Puts a node before the one at `at` of a block. The block is not full; or it is for a
-    /// moment, until [`Directory::part`] has mended that.
+    /// Inserts a node at index `at` of a block. If that overfills the block, the caller must call
+    /// [`Directory::part`].
     fn insert_node(&mut self, block: usize, at: usize, node: Node) {
         let group = &mut self.groups[block];
         self.totals.add(&node);
@@ -355,7 +355,7 @@ impl Directory {
         Arc::make_mut(&mut group.block).nodes.insert(at, node);
     }
 
-    /// Takes the chunks `from..to` of a block, and the block with its last one.
+    /// Removes the chunks `from..to` of a block, and the block if it becomes empty.
     fn remove_chunks(&mut self, block: usize, from: usize, to: usize) {
         let group = &mut self.groups[block];
         for node in Arc::make_mut(&mut group.block).nodes.drain(from..to) {
@@ -367,7 +367,7 @@ impl Directory {
         }
     }
 
-    /// Parts a block that has become too long.
+    /// Splits a block that has too many chunks.
     fn part(&mut self, block: usize) {
         while let Some(group) = self.groups.get_mut(block).filter(|it| it.block.len() > MAX_BLOCK) {
             let nodes = &mut Arc::make_mut(&mut group.block).nodes;
@@ -378,8 +378,7 @@ impl Directory {
         }
     }
 
-    /// Makes the elements of a node from a place on, which is not its first, a node of their own.
-    /// The block may have to be parted then.
+    /// Splits a node before an element other than its first. The block may then need splitting too.
     fn split(&mut self, Place { block, node, at }: Place) {
         let len = self.node(block, node).len;
         let mut tail = self.node(block, node).slice().map(|slice| {
@@ -390,7 +389,7 @@ impl Directory {
         tail.into_iter().for_each(|tail| self.insert_node(block, node + 1, tail));
     }
 
-    /// Replaces `len` elements from position `at` on, which are there, by a slice of as many.
+    /// Replaces `len` existing elements from position `at` on with a slice of the same length.
     pub(super) fn replace(&mut self, at: usize, slice: Slice, len: usize) {
         for boundary in [at, at + len] {
             if let Some(place) = self.locate(boundary).filter(|place| place.at > 0) {
@@ -429,7 +428,7 @@ impl Directory {
         group.len += second.len;
     }
 
-    /// Takes the first `count` elements, which are there.
+    /// Removes the first `count` elements, which must exist.
     pub(super) fn drop_front(&mut self, mut count: usize) {
         while count > 0
             && let Some(group) = self.groups.front()
@@ -445,7 +444,7 @@ impl Directory {
         }
     }
 
-    /// Takes the last `count` elements, which are there.
+    /// Removes the last `count` elements, which must exist.
     pub(super) fn drop_back(&mut self, mut count: usize) {
         while count > 0
             && let Some(group) = self.groups.back()
@@ -462,7 +461,7 @@ impl Directory {
         }
     }
 
-    /// Gives the element at a place, which is there, another value.
+    /// Replaces the existing element at `place`.
     pub(super) fn set(&mut self, place: Place, element: &[u8]) {
         let Place { block, node, at } = place;
         let Some(chunk) = self.node(block, node).chunk() else {
@@ -486,7 +485,7 @@ impl Directory {
         self.insert(place, element);
     }
 
-    /// Adds an element before the one at a place, or at the end of its chunk.
+    /// Inserts an element before the one at `place`, or at the end of its chunk.
     pub(super) fn insert(&mut self, place: Place, element: &[u8]) {
         let Place { block, node, at } = place;
         if self.takes(block, node, element.len()) {
@@ -501,10 +500,10 @@ impl Directory {
         self.part(block);
     }
 
-    /// Takes the elements at these ascending positions, each of which is there.
+    /// Removes the elements at these ascending positions, which must exist.
     pub(super) fn remove(&mut self, positions: &[usize]) {
         let mut left = positions;
-        // From the last on: what is removed does not move what comes before it.
+        // Back to front, so that a removal does not shift the remaining positions.
         while let Some(place) = left.last().and_then(|&last| self.locate(last)) {
             let begin = left[left.len() - 1] - place.at;
             let (before, here) = left.split_at(left.partition_point(|&position| position < begin));
@@ -520,7 +519,7 @@ impl Directory {
         }
     }
 
-    /// Replaces the slice at a place by those that lie between these of its elements.
+    /// Replaces a slice with the slices between its removed elements, `gone`.
     fn remove_from_slice(
         &mut self,
         Place { block, node, .. }: Place,
@@ -540,7 +539,8 @@ impl Directory {
         self.part(block);
     }
 
-    /// Removes a chunk if it has become empty, and joins it with a neighbour if it has become short.
+    /// Removes a chunk if it has become empty, and joins it with a neighbour if it has become
+    /// short.
     fn tidy(&mut self, block: usize, node: usize) {
         match self.node(block, node).chunk() {
             Some(chunk) if chunk.len() == 0 => self.remove_chunks(block, node, node + 1),
@@ -565,7 +565,7 @@ impl Directory {
         self.edit(block, first, |chunk| chunk.append(&second));
     }
 
-    /// Checks what is always true of a directory.
+    /// Checks the directory's invariants.
     #[cfg(test)]
     pub(super) fn check(&self) {
         let mut totals = Totals::default();
@@ -581,7 +581,7 @@ impl Directory {
         }
     }
 
-    /// Memory of the chunks with the room they keep for growth.
+    /// Memory of the chunks, including spare capacity.
     #[cfg(test)]
     pub(super) fn reserved_bytes(&self) -> usize {
         let chunks = self.nodes(End::Left).filter_map(Node::chunk);
@@ -593,7 +593,7 @@ impl Directory {
 #[derive(Clone)]
 pub(super) struct Nodes<'d> {
     directory: &'d Directory,
-    /// The numbers of a block, and of a node in it.
+    /// Block index and node index.
     next: Option<(usize, usize)>,
     from: End,
 }
@@ -616,8 +616,8 @@ impl<'d> Iterator for Nodes<'d> {
     }
 }
 
-/// Which of several runs of these lengths, `total` together, position `index` is in, and where in
-/// it: counted from the nearer end.
+/// Maps `index` to a run and an offset in it, counting from the nearer end. The runs have the
+/// lengths `lens`, which sum to `total`.
 fn skip(
     lens: impl DoubleEndedIterator<Item = usize> + ExactSizeIterator,
     index: usize,
@@ -642,8 +642,8 @@ fn skip(
     None
 }
 
-/// How many of these chunks have no more than `count` elements together, and how many of those
-/// are left for the next.
+/// The number of leading nodes that `count` elements cover completely, and the remainder of
+/// `count`.
 fn whole<'n>(nodes: impl Iterator<Item = &'n Node>, mut count: usize) -> (usize, usize) {
     let mut number = 0;
     for node in nodes {

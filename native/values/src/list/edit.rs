@@ -1,5 +1,5 @@
-//! Changes of an image as it is. Most lists that change are short, such as the jobs that a worker has in hand, and
-//! copying their bytes takes a small part of the time that making a list of them takes.
+//! Applies deltas directly to an image. Most lists that change are short, such as a worker's jobs
+//! in progress, and copying their bytes is much faster than decoding them.
 
 use std::ops::Range;
 
@@ -9,10 +9,10 @@ use super::delta::Step;
 use super::{End, image_of};
 use crate::wire::{Reader, number_len};
 
-/// The image after a change, the same as that of the changed list.
+/// The image after a delta, identical to the encoding of the changed list.
 ///
 /// # Errors
-/// The image or the change makes no sense.
+/// The image or the delta is malformed.
 pub(super) fn changed(image: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut reader = Reader::new(image);
     let len = reader.size()?;
@@ -25,14 +25,14 @@ pub(super) fn changed(image: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> 
     Ok(image_of(entries.len, &entries.bytes))
 }
 
-/// What follows the number of elements in an image: each with its length.
+/// The length-prefixed elements that follow the count in an image.
 struct Entries {
     len: usize,
     bytes: Vec<u8>,
 }
 
 impl Entries {
-    /// Makes the change that the next step of a delta is.
+    /// Applies the next step of a delta.
     fn step(&mut self, delta: &mut Reader<'_>) -> Result<(), Malformed> {
         match Step::read(delta)? {
             Step::Push(end, count) => {
@@ -66,7 +66,7 @@ impl Entries {
         Ok(())
     }
 
-    /// Where `count` entries end of which the first begins at `from`.
+    /// The offset after `count` entries that start at offset `from`.
     fn after(&self, from: usize, count: usize) -> Result<usize, Malformed> {
         let mut reader = Reader::new(&self.bytes[from..]);
         for _ in 0..count {
@@ -75,7 +75,7 @@ impl Entries {
         Ok(self.bytes.len() - reader.rest().len())
     }
 
-    /// Puts an element in the place of some bytes.
+    /// Replaces a byte range with an element.
     fn put(&mut self, place: Range<usize>, element: &[u8]) {
         let head = number_len(element.len() as u64);
         let (from, to) = (place.start, place.start + head + element.len());
@@ -92,9 +92,9 @@ impl Entries {
         self.bytes[from + head..to].copy_from_slice(element);
     }
 
-    /// Takes the elements at these ascending positions.
+    /// Removes the elements at these ascending positions.
     fn remove(&mut self, positions: &[usize]) -> Result<(), Malformed> {
-        // What has been looked at, and what has been kept of it, up to these places.
+        // `seen` is the read offset and `kept` the write offset.
         let (mut seen, mut kept, mut next) = (0, 0, 0);
         for &at in positions {
             let from = self.after(seen, at - next)?;

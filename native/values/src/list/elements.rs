@@ -1,4 +1,4 @@
-//! Walking over the elements of a list.
+//! Iterators over the elements of a list.
 
 use super::chunk::Chunk;
 use super::directory::Directory;
@@ -23,7 +23,7 @@ impl<'l> Elements<'l> {
         Elements { source: Source::Image(entries), left }
     }
 
-    /// Of a large list `left` elements from the one at `index` on.
+    /// `left` elements of a large list, starting at `index`.
     pub(super) fn of_chunks(directory: &'l Directory, index: usize, left: usize) -> Elements<'l> {
         let cursor = Cursor::at(directory, index);
         let left = if cursor.chunk.is_some() { left } else { 0 };
@@ -50,17 +50,17 @@ impl<'l> Iterator for Elements<'l> {
 
 /// The elements in reverse order.
 pub enum Backward<'l> {
-    /// Of an image, which can only be read from its beginning: taken apart before.
+    /// Over an image, which can only be read forward and is therefore parsed in advance.
     Image(std::iter::Rev<std::vec::IntoIter<&'l [u8]>>),
-    /// Of a large list.
+    /// Over a large list.
     Chunks(BackwardCursor<'l>),
 }
 
-/// A place in a large list, reached from its end.
+/// A cursor that moves backward through a large list.
 pub struct BackwardCursor<'l>(Cursor<'l>);
 
 impl<'l> Backward<'l> {
-    /// Of a large list the elements before the one at `end`.
+    /// The elements of a large list before the one at `end`.
     pub(super) fn of_chunks(directory: &'l Directory, end: usize) -> Backward<'l> {
         let mut cursor = Cursor::at(directory, end.saturating_sub(1));
         cursor.at += usize::from(end > 0);
@@ -80,7 +80,7 @@ impl<'l> Iterator for Backward<'l> {
     }
 }
 
-/// A place between two elements of a large list.
+/// A position between two elements of a large list.
 #[derive(Clone)]
 struct Cursor<'l> {
     directory: &'l Directory,
@@ -92,7 +92,7 @@ struct Cursor<'l> {
 }
 
 impl<'l> Cursor<'l> {
-    /// Before the element at `index`; without one, nowhere.
+    /// A cursor before the element at `index`. It is exhausted if there is no such element.
     fn at(directory: &'l Directory, index: usize) -> Cursor<'l> {
         assert_eq!(directory.slices(), 0, "a list with pages is read by visiting it");
         let Some(place) = directory.locate(index) else {
@@ -108,7 +108,7 @@ impl<'l> Cursor<'l> {
         self.chunk = self.directory.block(self.block).and_then(|block| block.chunk(self.node));
     }
 
-    /// The element behind the place, which moves behind it.
+    /// Returns the next element and moves past it.
     #[inline]
     fn forward(&mut self) -> Option<&'l [u8]> {
         loop {
@@ -126,7 +126,7 @@ impl<'l> Cursor<'l> {
         }
     }
 
-    /// The element before the place, which moves before it.
+    /// Returns the previous element and moves before it.
     #[inline]
     fn backward(&mut self) -> Option<&'l [u8]> {
         loop {

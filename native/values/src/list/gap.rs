@@ -1,9 +1,9 @@
 //! A vector that grows and shrinks cheaply at both ends.
 
-/// Least room, in items, that is made when a buffer is too small.
+/// Minimum number of items by which a buffer grows.
 const MIN_GROWTH: usize = 16;
 
-/// Items with a gap of free places before them, beside the free places that a `Vec` has after them.
+/// A `Vec` with spare capacity before its items as well as after them.
 #[derive(Debug)]
 pub(super) struct GapVec<T> {
     buffer: Vec<T>,
@@ -17,7 +17,7 @@ impl<T> Default for GapVec<T> {
     }
 }
 
-/// A copy has no free places.
+/// A clone has no spare capacity.
 impl<T: Copy> Clone for GapVec<T> {
     fn clone(&self) -> GapVec<T> {
         GapVec { buffer: self.as_slice().to_vec(), first: 0 }
@@ -43,18 +43,18 @@ impl<T> GapVec<T> {
         self.buffer.len() - self.first
     }
 
-    /// Places, free ones included.
+    /// Number of slots, including free ones.
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         self.buffer.capacity()
     }
 
-    /// Takes `count` items, which have to be there, from the beginning.
+    /// Removes the first `count` items, which must exist.
     pub(super) fn drop_front(&mut self, count: usize) {
         self.first += count;
     }
 
-    /// Takes `count` items, which have to be there, from the end.
+    /// Removes the last `count` items, which must exist.
     pub(super) fn drop_back(&mut self, count: usize) {
         let len = self.buffer.len() - count;
         self.buffer.truncate(len);
@@ -62,7 +62,7 @@ impl<T> GapVec<T> {
 }
 
 impl<T: Copy + Default> GapVec<T> {
-    /// An empty one with room for `capacity` items at the end.
+    /// An empty vector with capacity for `capacity` items at the back.
     pub(super) fn with_capacity(capacity: usize) -> GapVec<T> {
         GapVec { buffer: Vec::with_capacity(capacity), first: 0 }
     }
@@ -93,7 +93,7 @@ impl<T: Copy + Default> GapVec<T> {
         self.buffer.splice(at..at + count, items.iter().copied());
     }
 
-    /// Gives the free places back, unless they are few.
+    /// Releases the spare capacity, unless it is small.
     pub(super) fn shrink(&mut self) {
         let free = self.buffer.capacity() - self.len();
         if free > self.len() / 16 {
@@ -101,8 +101,8 @@ impl<T: Copy + Default> GapVec<T> {
         }
     }
 
-    /// Makes at least `more` places behind the items: of the gap if that is large enough for moves
-    /// to be rare, or of new memory.
+    /// Reserves at least `more` slots after the items. Reuses the gap if it is large enough for
+    /// moves to be rare, and reallocates otherwise.
     fn make_room_behind(&mut self, more: usize) {
         let len = self.len();
         let free = self.buffer.capacity() - len;
@@ -117,7 +117,7 @@ impl<T: Copy + Default> GapVec<T> {
         self.first = 0;
     }
 
-    /// Makes at least `more` places before the items; likewise.
+    /// Reserves at least `more` slots before the items, in the same way.
     fn make_room_before(&mut self, more: usize) {
         let len = self.len();
         let free = self.buffer.capacity() - len;
@@ -136,7 +136,7 @@ impl<T: Copy + Default> GapVec<T> {
     }
 }
 
-/// Free places to make for `more` items beside `len`: in proportion, so that few are made often.
+/// Slots to add for `more` items. Proportional to `len`, so that reallocations are rare.
 fn growth(len: usize, more: usize) -> usize {
     more.max(len / 4).max(MIN_GROWTH)
 }

@@ -1,11 +1,11 @@
 //! Lists.
 //!
-//! An image is the number of elements, then each with its length. In memory a list is a deque of
-//! chunks of packed elements: [`chunk`], in blocks that make positions quick to find:
-//! [`directory`].
+//! An image is the number of elements, then each element with its length. In memory a list is a
+//! deque of chunks of packed elements ([`chunk`]), grouped in blocks for fast indexing
+//! ([`directory`]).
 //!
-//! In a list with pages, some of the chunks are [`mod@slice`]s of these ([`paged`]). Its image begins
-//! with 0, which no other does:
+//! In a list with pages, some chunks are [`mod@slice`]s of pages ([`paged`]). Only such a list has
+//! an image that begins with 0:
 //!
 //! ```text
 //! image = 0 family { 0 slice | count string{count} }
@@ -56,12 +56,12 @@ pub struct List {
     family: u64,
 }
 
-/// Read access to a list. What returns references to elements is only for lists without pages.
+/// Read access to a list. Methods that return references to elements need a list without pages.
 #[derive(Clone, Copy)]
 pub enum View<'l> {
-    /// To an image: the number of elements, and what follows it.
+    /// An image: the number of elements, and the bytes after it.
     Image(usize, Reader<'l>),
-    /// To a list in memory.
+    /// A list in memory.
     List(&'l List),
 }
 
@@ -127,7 +127,7 @@ pub fn image<'e>(elements: impl ExactSizeIterator<Item = &'e [u8]> + Clone) -> V
     image
 }
 
-/// The image of a list of `len` elements, which are given as they are in it.
+/// The image of a list of `len` elements that are already encoded.
 pub fn image_of(len: usize, elements: &[u8]) -> Vec<u8> {
     let mut image = Vec::with_capacity(MAX_NUMBER + elements.len());
     put_number(&mut image, len as u64);
@@ -135,7 +135,7 @@ pub fn image_of(len: usize, elements: &[u8]) -> Vec<u8> {
     image
 }
 
-/// A key holds a list of these elements from now on, whatever it held.
+/// Replaces a key's value, of any type, with a list of these elements.
 pub fn put<'e>(
     elements: impl ExactSizeIterator<Item = &'e [u8]> + Clone,
     expiry_ms: u64,
@@ -145,7 +145,7 @@ pub fn put<'e>(
 }
 
 impl List {
-    /// Makes the change that the next step of a delta is.
+    /// Applies the next step of a delta.
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         let directory = &mut self.directory;
         match Step::read(reader)? {
@@ -191,7 +191,7 @@ impl List {
         Ok(())
     }
 
-    /// Makes a list of what follows the 0 in the image of one with pages.
+    /// Decodes the image of a list with pages, after its leading 0.
     fn decode_paged(mut reader: Reader<'_>) -> Result<List, Malformed> {
         let mut list = List { family: read_word(&mut reader)?, ..List::default() };
         while !reader.is_empty() {
@@ -222,7 +222,7 @@ impl Object for List {
     }
 
     fn image_len(&self) -> usize {
-        /// A slice, usually.
+        /// Typical encoded size of a slice.
         const SLICE: usize = 16;
         let directory = &self.directory;
         // Lengths take one byte up to 127, then two.
@@ -247,7 +247,7 @@ impl Object for List {
     }
 }
 
-/// The contents of a list at some time.
+/// A snapshot of a list's contents.
 struct Frozen {
     /// Number of elements, until it is written.
     len: Option<usize>,
@@ -320,7 +320,7 @@ impl Collection for List {
     fn decode(image: &[u8]) -> Result<List, Malformed> {
         let mut reader = Reader::new(image);
         let len = reader.size()?;
-        // A list without elements does not exist: its key is gone.
+        // Empty lists do not exist (the key is deleted), so 0 marks a list with pages.
         if len == 0 {
             return List::decode_paged(reader);
         }

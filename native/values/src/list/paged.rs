@@ -1,4 +1,4 @@
-//! Lists with pages: reading through them, and making them.
+//! Lists with pages: reading through pages, and creating them.
 
 use std::ops::{ControlFlow, Range};
 
@@ -9,9 +9,9 @@ use super::slice::Slice;
 use super::{Delta, End, List, View};
 use crate::page::{Page, PageFault, PageWriter, WORD, next_page, short_run};
 
-/// Resident elements that are not at an end are spilled once there are so many pages of them.
+/// Resident elements that are not at an end are spilled once they fill this many pages.
 const SCATTERED_PAGES: usize = 4;
-/// A resident run at the right end is looked for within so many bytes of it.
+/// Maximum distance from the right end that is searched for the start of a resident run.
 const NEAR_BYTES: usize = 4 << 20;
 
 impl View<'_> {
@@ -21,11 +21,10 @@ impl View<'_> {
         matches!(self, View::List(list) if list.directory.slices() > 0)
     }
 
-    /// Hands the elements at these positions, as far as they exist, to `each`, beginning at one end
-    /// of the range.
+    /// Passes the existing elements in `range` to `each`, starting at the end `from`.
     ///
     /// # Errors
-    /// A page cannot be read, or what `each` returns.
+    /// A page cannot be read, or `each` fails.
     #[inline]
     pub fn visit<E: From<PageFault>>(
         self,
@@ -126,7 +125,7 @@ impl List {
     /// The position of the first element of a resident run that is worth a page of `len` bytes.
     fn run_to_spill(&self, len: usize) -> Option<usize> {
         let directory = &self.directory;
-        // Bytes and elements of the run at an end; `None` if that is longer than `most`.
+        // Bytes and element count of the resident run at an end; `None` if it exceeds `most` bytes.
         let run_at = |end: End, most: usize| {
             let mut run = directory.nodes(end).take_while(|node| node.slice().is_none());
             run.try_fold((0, 0), |(bytes, count), node| {

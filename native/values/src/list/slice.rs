@@ -5,14 +5,14 @@ use ferric_engine::Malformed;
 use crate::page::{put_word, read_word};
 use crate::wire::{Reader, put_number};
 
-/// Where the elements are. Their number is kept beside it.
+/// The elements' location in a page. Their count is stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slice {
     /// The number of the page.
     pub(super) page: u64,
     /// The first element's number in the page.
     pub(super) from: u32,
-    /// Their length in the page; an estimate unless they are all of it.
+    /// The elements' size in the page; an estimate unless they are the whole page.
     pub(super) bytes: u32,
 }
 

@@ -18,7 +18,7 @@ enum ValueChange {
     Freeze,
 }
 
-/// Elements around the lengths at which something changes, mostly short.
+/// Elements with lengths around the encoding's thresholds, mostly short.
 fn element() -> impl Strategy<Value = Vec<u8>> {
     let len = prop_oneof![
         20 => 0usize..20,
@@ -57,7 +57,7 @@ fn change() -> impl Strategy<Value = ValueChange> {
 
 type Model = VecDeque<Vec<u8>>;
 
-/// The delta of a change of a list like `model`, which is changed as well.
+/// Applies a change to `model` and returns the equivalent delta.
 fn play(model: &mut Model, change: ValueChange) -> Delta {
     let scaled = |at: usize, len: usize| at * len / 1000;
     match change {
@@ -123,7 +123,7 @@ fn assert_same(list: &List, model: &Model) {
     }
 }
 
-/// What a frozen copy writes, in parts of about `budget` bytes.
+/// The image that a frozen copy writes in parts of about `budget` bytes.
 fn written(mut frozen: Box<dyn Image>, budget: usize) -> Vec<u8> {
     let (mut all, mut part) = (Vec::new(), Vec::new());
     loop {
@@ -186,7 +186,7 @@ proptest! {
         }
     }
 
-    /// Deltas that look right but for their numbers.
+    /// Deltas with valid opcodes and arbitrary operands.
     #[test]
     fn any_numbers_are_refused_or_applied(
         steps in prop::collection::vec((1u8..7, prop::collection::vec(0u8..8, 0..6)), 0..6),
@@ -207,7 +207,7 @@ fn images_are_checked() {
     for image in [&b""[..], b"\x00", b"\x01", b"\x02\x01a", b"\x01\x01a\x01b", b"\x01\x05a"] {
         assert!(List::decode(image).is_err(), "{image:?}");
     }
-    // A number of elements that nothing follows must not become memory.
+    // A count with no elements after it must not cause an allocation.
     assert!(List::decode(b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01").is_err());
 }
 

@@ -54,7 +54,8 @@ const QUOTIENT_BITS: u32 = 67;
 
 impl Format {
     /// Rounds `significand × 2^exponent`, or a little more when `inexact`. `significand` must have
-    /// at least two bits more than the precision when `inexact`. `None` when the result is too large.
+    /// at least two bits more than the precision when `inexact`. `None` when the result is too
+    /// large.
     pub fn round(
         &self,
         negative: bool,
@@ -84,9 +85,9 @@ impl Format {
         Some(Finite { negative, significand: rounded as u64, exponent })
     }
 
-    /// The number nearest to what is spelled, by C's rules for `strtod` in the C locale: decimal or
-    /// hexadecimal, with an optional exponent, or `inf`, `infinity`. `None` when it is spelled
-    /// otherwise, is NaN, is too large, or is not zero but rounds to zero.
+    /// Parses text to the nearest number, by C's rules for `strtod` in the C locale: decimal or
+    /// hexadecimal, with an optional exponent, or `inf`, `infinity`. `None` for other syntax, NaN,
+    /// overflow, or a non-zero number that rounds to zero.
     pub fn parse(&self, text: &[u8]) -> Option<Number> {
         match read(text)? {
             Spelling::Infinity { negative } => Some(Number::Infinite { negative }),

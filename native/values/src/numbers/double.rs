@@ -9,9 +9,9 @@ const FORMAT: Format = Format { precision: 53, min_exponent: -1_074, max_exponen
 /// Longer texts are not read: no number needs them, and their cost would grow without bound.
 const MAX_TEXT: usize = 1 << 20;
 
-/// The number a text spells, as Redis reads a `double`: `strtod` without white space in front and
-/// with nothing left over. `None` when it is none, is NaN or is out of range. Infinities are
-/// spelled `inf` or `infinity`.
+/// Parses a `double` as Redis does: `strtod` with no leading white space and no trailing bytes.
+/// `None` for invalid syntax, NaN or a number out of range. Infinities are spelled `inf` or
+/// `infinity`.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     if text.len() > MAX_TEXT {
         return None;
@@ -35,8 +35,8 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     Some(f64::from_bits(sign | biased << (FORMAT.precision - 1) | fraction))
 }
 
-/// The number that a short text of digits spells, perhaps with a sign and a point: most numbers that
-/// clients send. The standard library rounds them correctly too, and much faster.
+/// Fast path for short texts of digits with an optional sign and point, which is most client input.
+/// The standard library also rounds these correctly, and is much faster.
 #[inline]
 fn parse_plain(text: &[u8]) -> Option<f64> {
     const MAX_PLAIN: usize = 32;
@@ -47,9 +47,9 @@ fn parse_plain(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// The number that C's `strtod` makes of a text when nothing is left over: white space may stand in
-/// front, what is too large is infinite, and what is too small is 0, as is the empty text. A NUL byte
-/// ends the text. `None` when it is no number, or NaN. Ranges of scores have this grammar.
+/// Parses the whole text as C's `strtod` does: leading white space is allowed, overflow gives
+/// infinity, and underflow or an empty text gives 0. A NUL byte ends the text. `None` for invalid
+/// syntax or NaN. Score ranges use this grammar.
 pub fn parse_strtod(text: &[u8]) -> Option<f64> {
     let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
     if text.is_empty() {
@@ -85,7 +85,7 @@ pub fn format_17(number: f64) -> String {
     format_general::<17>(number)
 }
 
-/// A double with so many significant digits, as C's `%.*g` prints it.
+/// A double with `DIGITS` significant digits, as C's `%.*g` prints it.
 pub fn format_general<const DIGITS: usize>(number: f64) -> String {
     if !number.is_finite() {
         return if number.is_nan() { "nan".into() } else { format!("{number}") };

@@ -71,8 +71,8 @@ impl Extended {
         if negative { -magnitude } else { magnitude }
     }
 
-    /// The number a text spells, as Redis reads a `long double`. `None` when it is none, is NaN or
-    /// is out of range.
+    /// Parses a `long double` as Redis does. `None` for invalid syntax, NaN or a number out of
+    /// range.
     pub fn parse(text: &[u8]) -> Option<Extended> {
         if text.len() > MAX_TEXT {
             return None;
@@ -85,8 +85,8 @@ impl Extended {
         matches!(self.0, Number::Finite(_))
     }
 
-    /// About the same number in double precision; infinite when it has no room there, but never zero if it
-    /// is not.
+    /// Approximates the number as a double. Overflow gives infinity, but a non-zero number never
+    /// becomes zero.
     pub fn to_f64(self) -> f64 {
         let (negative, magnitude) = match self.0 {
             Number::Infinite { negative } => (negative, f64::INFINITY),

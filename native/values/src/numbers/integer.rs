@@ -28,11 +28,11 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
-/// Parses an unsigned integer as C's `strtoul` in base 10 does, when nothing is left over: a sign
-/// is allowed (a negative number wraps around), leading zeros too, and the empty word is 0. What
-/// follows a NUL byte is not looked at. `None` when there is anything else or 64 bits overflow.
+/// Parses the whole text as C's `strtoul` in base 10 does: a sign (a negative number wraps around)
+/// and leading zeros are allowed, and the empty text is 0. A NUL byte ends the text. `None` for any
+/// other syntax or if 64 bits overflow.
 ///
-/// SCAN's cursor has this grammar, apart from white space in front.
+/// SCAN's cursor has this grammar, apart from leading white space.
 pub fn parse_strtoul(text: &[u8]) -> Option<u64> {
     let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
     let (negative, digits) = match text.split_first() {

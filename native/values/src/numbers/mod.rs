@@ -1,5 +1,5 @@
-//! Numbers as words of a command or as stored values: which spellings Redis takes, and how it
-//! writes them back.
+//! Numbers in command arguments and stored values: the syntax that Redis accepts, and how it
+//! formats them.
 
 mod binary;
 mod double;

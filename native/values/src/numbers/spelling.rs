@@ -1,7 +1,7 @@
 //! How floating-point numbers are spelled in C: what `strtod` and `strtold` read.
 
-/// Digits that are kept exactly. The nearest number of any supported format is decided by fewer
-/// digits than this and the knowledge whether others follow that are not 0.
+/// Digits that are kept exactly. In every supported format, rounding depends on fewer digits than
+/// this and on whether any later digit is non-zero.
 const MAX_DIGITS: usize = 12_000;
 
 /// A number as written.
@@ -109,8 +109,8 @@ fn take_digits(text: &[u8], is_digit: fn(u8) -> bool) -> (&[u8], &[u8]) {
     text.split_at(text.iter().position(|&byte| !is_digit(byte)).unwrap_or(text.len()))
 }
 
-/// A decimal exponent with an optional sign. Saturates: what is that large or small overflows or
-/// vanishes whatever the digits are, since no text is that long.
+/// A decimal exponent with an optional sign. It saturates: such an exponent overflows or underflows
+/// regardless of the digits, since no text is long enough to offset it.
 fn exponent(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text.split_first()? {
         (b'-', rest) => (true, rest),

@@ -1,4 +1,4 @@
-//! Makes a large set of the parts of its image.
+//! Decodes a large set incrementally from parts of its image.
 
 use ferric_engine::{Decoder, Malformed, Object};
 

@@ -1,4 +1,4 @@
-//! A change of a set that a command makes.
+//! A command's change to a set.
 
 use ferric_engine::{Malformed, Meta};
 
@@ -10,11 +10,11 @@ use crate::thresholds::Thresholds;
 use crate::wire::put_bytes;
 use crate::{StoredValue, ValueChange};
 
-/// A change in the making.
+/// An edit in progress.
 pub struct Edit<'h, 'a> {
     held: Option<StoredValue<'h, Set>>,
     delta: Vec<u8>,
-    /// Whether members that this change has touched are there after it.
+    /// Whether each member that this edit touched is present afterwards.
     touched: PendingEdits<'a, bool>,
     len: usize,
     flags: u8,
@@ -22,7 +22,7 @@ pub struct Edit<'h, 'a> {
 }
 
 impl<'h, 'a> Edit<'h, 'a> {
-    /// Begins a change of what a key holds by a command that names so many members.
+    /// Starts an edit of a key's value for a command that names `names` members.
     pub fn new(
         held: Option<StoredValue<'h, Set>>,
         thresholds: &Thresholds,
@@ -68,13 +68,13 @@ impl<'h, 'a> Edit<'h, 'a> {
         there
     }
 
-    /// Removes a member that is there and that this change has not touched.
+    /// Removes an existing member that this edit has not touched.
     pub fn take(&mut self, member: &[u8]) {
         self.len -= 1;
         self.put(op::REMOVE, member);
     }
 
-    /// What is to be written; `None` when nothing has changed.
+    /// The change to write; `None` if nothing has changed.
     ///
     /// # Errors
     /// The stored set is malformed.
@@ -102,7 +102,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 }
 
-/// A set in the making, with Redis's rules for its encoding.
+/// Builds a set, following Redis's rules for its encoding.
 pub struct Builder {
     set: Set,
     flags: u8,
@@ -129,12 +129,12 @@ impl Builder {
         self.set.remove(member);
     }
 
-    /// What has been built so far.
+    /// The set so far.
     pub fn view(&self) -> View<'_> {
         self.set.view()
     }
 
-    /// The key holds this set from now on; without members, nothing.
+    /// Replaces the key's value with this set, or deletes the key if the set is empty.
     pub fn finish(&self, expiry_ms: u64) -> ValueChange {
         if self.set.view().is_empty() {
             return ValueChange::Delete;

@@ -43,10 +43,10 @@ impl<B: AsRef<[u8]>> Integers<B> {
         Integers { width, bytes }
     }
 
-    /// Whether they are whole numbers in ascending order.
+    /// Validates the encoding.
     ///
     /// # Errors
-    /// They are not.
+    /// The length is not a multiple of the width, or the integers do not ascend.
     pub(super) fn check(&self) -> Result<(), Malformed> {
         let whole = self.bytes.as_ref().len().is_multiple_of(self.width);
         let ascending = self.iter().zip(self.iter().skip(1)).all(|(a, b)| a < b);
@@ -74,7 +74,7 @@ impl<B: AsRef<[u8]>> Integers<B> {
         self.bytes.as_ref().chunks_exact(self.width).map(read)
     }
 
-    /// Where the number is, or where it belongs.
+    /// Binary search: the number's index, or its insertion point.
     #[inline]
     pub(super) fn find(&self, number: i64) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len());

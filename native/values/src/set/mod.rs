@@ -7,8 +7,8 @@
 //!                       2 member       remove
 //! ```
 //!
-//! Numbers and strings are those of [`wire`]. A set is one of integers until it gets another
-//! member, or more than [`MAX_INTEGERS`]; then it never is again.
+//! Numbers and strings are encoded as in [`wire`]. A set uses the integer form until it gets a
+//! non-integer member or more than [`MAX_INTEGERS`] members, and never converts back.
 
 mod decoder;
 mod edit;
@@ -30,10 +30,10 @@ use super::table::{Table, scan_list};
 use super::{Kind, wire};
 use crate::numbers::parse_i64;
 
-/// `Meta::flags`: Redis would keep it as a hash table, and would not go back.
+/// `Meta::flags`: Redis would have converted the set to a hash table, which is irreversible.
 pub const HASHTABLE: u8 = 1;
 
-/// Most members of a set of integers: inserting one moves at most 8 KiB.
+/// Maximum members in the integer form, so that an insertion moves at most 8 KiB.
 const MAX_INTEGERS: usize = 1024;
 
 /// First byte of an image that lists members.
@@ -49,7 +49,7 @@ pub enum Member<'a> {
 }
 
 impl Member<'_> {
-    /// Hands the member's bytes to `use_bytes`.
+    /// Calls `use_bytes` with the member's bytes.
     #[inline]
     pub fn with<R>(self, use_bytes: impl FnOnce(&[u8]) -> R) -> R {
         match self {
@@ -113,7 +113,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// About the bytes of all members.
+    /// Approximate total size of all members.
     pub fn bytes(&self) -> usize {
         match self.form {
             FormView::Integers(integers) => integers.bytes().len() * 2,
@@ -159,8 +159,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Hands about `count` members to `visit`, and returns the cursor of those that follow; see
-    /// [`Table::scan`]. A small set, or one of integers, is visited as a whole.
+    /// Passes about `count` members to `visit` and returns the next cursor; see [`Table::scan`]. A
+    /// small set, or one of integers, is visited as a whole.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(Member<'a>)) -> u64 {
         match self.form {
             FormView::Table(table) => {
@@ -173,7 +173,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// [`View::scan`], but a small set is visited in parts as well: as Redis does if the set was no `intset`.
+    /// Like [`View::scan`], but also visits a small set in parts, as Redis does for a set that is
+    /// not an `intset`.
     pub fn scan_in_parts(
         &self,
         cursor: u64,
@@ -187,8 +188,8 @@ impl<'a> View<'a> {
         scan_list(members, cursor, &mut count.max(1), visit).unwrap_or(0)
     }
 
-    /// A member, each with the same probability; `None` when there is none. Which one depends only
-    /// on the members and the dice, whether they are packed or in a table.
+    /// A uniformly random member; `None` if there is none. The choice depends only on the members
+    /// and the generator, not on whether the set is packed or a table.
     pub fn random(&self, dice: &mut Dice) -> Option<Member<'a>> {
         match self.form {
             FormView::Table(table) => table.random(dice).map(|(text, _)| Member::Text(text)),
@@ -197,7 +198,7 @@ impl<'a> View<'a> {
                 Some(Member::Integer(integers.get(dice.below(integers.len()))))
             }
             FormView::Packed(packed) => {
-                // As from a table of one chunk, which would be drawn first.
+                // Draw as a table of one chunk does, which uses one number to pick the chunk first.
                 let rank = (dice.bits(), dice.below(packed.len())).1;
                 let mut members: Vec<_> = packed.members().collect();
                 let rank = rank.min(members.len().checked_sub(1)?);
@@ -323,7 +324,7 @@ impl Object for Set {
 /// The image of a large set.
 struct Frozen {
     table: Table,
-    /// The chunk to write next; `None`: what stands before the members.
+    /// The chunk to write next; `None`: the header.
     next: Option<usize>,
 }
 

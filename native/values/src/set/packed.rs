@@ -13,17 +13,17 @@ pub(super) struct Packed<B> {
 }
 
 impl<'a> Packed<&'a [u8]> {
-    /// The set that such an image describes, after its first byte.
+    /// Parses an image without its first byte.
     #[inline]
     pub(super) fn of(image: &'a [u8]) -> Packed<&'a [u8]> {
         let mut reader = Reader::new(image);
         Packed { len: reader.size().unwrap_or(0), entries: reader.rest() }
     }
 
-    /// Whether the image is well-formed.
+    /// Validates the image.
     ///
     /// # Errors
-    /// It is not.
+    /// The image is malformed.
     pub(super) fn check(self) -> Result<(), Malformed> {
         let (mut reader, mut count) = (Reader::new(self.entries), 0);
         while !reader.is_empty() {

@@ -1,31 +1,31 @@
-//! Places in the order of a sorted set.
+//! Boundaries in the order of a sorted set.
 
 use std::cmp::Ordering;
 
-/// A place between two neighbouring entries: every entry lies before it or behind it.
+/// A boundary between two neighbouring entries: every entry is either before or after it.
 #[derive(Clone, Copy, Debug)]
 pub enum Bound<'a> {
-    /// Before the entries with this score, or behind them.
+    /// Before or after the entries with this score.
     Score {
         /// The score.
         score: f64,
-        /// Behind them.
+        /// After them.
         behind: bool,
     },
-    /// Before the entry with this score and member, or behind it, whether or not it is there.
+    /// Before or after the entry with this score and member, which need not exist.
     Entry {
         /// The score.
         score: f64,
         /// The member.
         member: &'a [u8],
-        /// Behind it.
+        /// After the entry.
         behind: bool,
     },
-    /// Where members begin to be greater, when all scores are equal.
+    /// A lexicographic boundary, for a set whose scores are all equal.
     Lex {
         /// The member.
         limit: Limit<'a>,
-        /// Behind the member itself.
+        /// After the member itself.
         behind: bool,
     },
 }
@@ -42,7 +42,7 @@ pub enum Limit<'a> {
 }
 
 impl Bound<'_> {
-    /// Whether an entry lies before this place. `member` is asked for only when the score does not
+    /// Whether the bound comes after an entry. `member` is called only if the score does not
     /// decide.
     #[inline]
     pub fn is_behind<'m>(&self, score: f64, member: impl FnOnce() -> &'m [u8]) -> bool {

@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
-/// Most children.
+/// Maximum number of children.
 const MAX_CHILDREN: usize = 64;
 
-/// What a branch knows about a child.
+/// A branch's summary of one child.
 #[derive(Clone, Copy, Debug)]
 pub struct Child {
     /// Number of the leaf or branch.
     pub id: u32,
-    /// Its entries.
+    /// Number of entries below the child.
     pub count: usize,
     /// The score of its first entry.
     pub first: f64,
@@ -24,12 +24,12 @@ pub struct Branch {
 }
 
 impl Branch {
-    /// Entries below it.
+    /// Number of entries below the branch.
     pub fn count(&self) -> usize {
         self.children.iter().map(|child| child.count).sum()
     }
 
-    /// The child with the entry of this rank, and the ranks below the branch that it has.
+    /// The index of the child that holds `rank`, and that child's range of ranks in the branch.
     pub fn child_of(&self, rank: usize) -> (usize, Range<usize>) {
         let mut start = 0;
         for (at, child) in self.children.iter().enumerate() {
@@ -52,13 +52,13 @@ impl Branch {
         self.children.len() < MAX_CHILDREN / 4
     }
 
-    /// Whether both together are one branch with room to grow.
+    /// Whether both fit in one branch with space to grow.
     pub fn fits_with(&self, other: &Branch) -> bool {
         self.children.len() + other.children.len() <= MAX_CHILDREN * 3 / 4
     }
 
-    /// Takes away the second half, or only the last child when that is the one that was `inserted`:
-    /// nodes that come in order leave full branches behind.
+    /// Splits off the second half, or only the last child if it is the one just `inserted`, so that
+    /// ascending insertions leave full branches.
     pub fn split_off(&mut self, inserted: usize) -> Branch {
         let len = self.children.len();
         let at = if inserted + 1 == len { inserted } else { len / 2 };

@@ -1,4 +1,4 @@
-//! Makes a large sorted set of the parts of its image.
+//! Decodes a large sorted set incrementally from parts of its image.
 
 use std::cmp::Ordering;
 
@@ -11,7 +11,7 @@ use crate::wire::{Reader, take_elements};
 /// A sorted set whose image arrives in parts.
 pub struct SortedSetDecoder {
     image_len: usize,
-    /// The number of entries that have not come yet, and those that have.
+    /// The number of entries still to come, and the tree of those received.
     building: Option<(usize, Builder)>,
     /// The newest entry, which the next one must follow.
     last_score: Option<f64>,

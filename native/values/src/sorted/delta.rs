@@ -1,12 +1,12 @@
-//! What is logged about a change of a sorted set.
+//! The logged encoding of a change to a sorted set.
 //!
-//! A delta is a sequence of steps. Each begins with a byte that says what happens:
+//! A delta is a sequence of steps, each of which begins with an opcode byte:
 //!
-//! | byte | then | effect |
+//! | byte | operands | effect |
 //! |---|---|---|
-//! | 1 | score, member | the member has this score from now on |
-//! | 2 | member | the member goes |
-//! | 3 | first rank, count | the entries with these ranks go |
+//! | 1 | score, member | adds the member or changes its score |
+//! | 2 | member | removes the member |
+//! | 3 | first rank, count | removes the entries with these ranks |
 
 use std::ops::Range;
 
@@ -20,32 +20,32 @@ const SET: u8 = 1;
 const REMOVE: u8 = 2;
 const REMOVE_RANGE: u8 = 3;
 
-/// The bytes of a delta that is being made.
+/// A delta under construction.
 #[derive(Debug, Default)]
 pub struct Delta(Vec<u8>);
 
 impl Delta {
-    /// A member has this score, which is not NaN, from now on.
+    /// Adds a member or changes its score, which must not be NaN.
     pub fn set(&mut self, score: f64, member: &[u8]) {
         self.0.reserve(1 + entry_len(score, member));
         self.0.push(SET);
         put_entry(&mut self.0, score, member);
     }
 
-    /// A member goes.
+    /// Removes a member.
     pub fn remove(&mut self, member: &[u8]) {
         self.0.push(REMOVE);
         put_bytes(&mut self.0, member);
     }
 
-    /// The entries with these ranks, which exist when this step is made, go.
+    /// Removes the entries with these ranks, which must exist when the step is applied.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         self.0.push(REMOVE_RANGE);
         put_number(&mut self.0, ranks.start as u64);
         put_number(&mut self.0, ranks.len() as u64);
     }
 
-    /// Whether nothing happens.
+    /// Whether the delta has no steps.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -58,18 +58,18 @@ impl Delta {
 
 /// A step of a delta.
 pub enum Step<'a> {
-    /// A member has this score from now on.
+    /// Adds a member or changes its score.
     Set(f64, &'a [u8]),
-    /// A member goes.
+    /// Removes a member.
     Remove(&'a [u8]),
-    /// Entries with these ranks go.
+    /// Removes the entries with these ranks.
     RemoveRange(Range<usize>),
 }
 
 /// Reads the next step.
 ///
 /// # Errors
-/// The bytes are no delta.
+/// The step is malformed.
 pub fn read<'a>(reader: &mut Reader<'a>) -> Result<Step<'a>, Malformed> {
     match reader.byte()? {
         SET => Ok(Step::Set(score::read(reader)?, reader.bytes()?)),

@@ -1,18 +1,18 @@
-//! Which leaf of a large sorted set holds a member.
+//! Maps the members of a large sorted set to their leaves.
 //!
-//! Members are known here by 32-bit hashes only: the leaf says whether it is really the member that
-//! was meant. So an entry takes 8 bytes, whatever the member's length.
+//! The index stores only 32-bit hashes (tags), and the leaf confirms the member. An entry therefore
+//! takes 8 bytes regardless of the member's length.
 //!
 //! The table grows and shrinks by one segment at a time (linear hashing; Litwin, "Linear hashing: a
-//! new tool for file and table addressing", 1980): no change ever moves more than a segment. Groups of
-//! segments are shared with clones until one of both changes.
+//! new tool for file and table addressing", 1980), so no change moves more than a segment. Groups
+//! of segments are shared with clones, copy on write.
 
 use std::sync::Arc;
 
 use ferric_engine::{prefetch, prefetch_all};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Entries of a segment on average, above which another segment is added.
+/// Average entries per segment above which another segment is added.
 const LOAD: usize = 20;
 
 /// Segments of a group.
@@ -34,7 +34,8 @@ struct Pointer {
 /// The pointers whose tags have the same low bits.
 type Segment = Vec<Pointer>;
 
-/// From tags to leaves. A clone shares the groups: for a million entries some hundred counters.
+/// Maps tags to leaves. A clone shares the groups, which costs a few hundred reference counts for a
+/// million entries.
 #[derive(Clone, Debug)]
 pub struct Index {
     segments: Segments,
@@ -81,7 +82,7 @@ impl Segments {
         *self.get_mut(self.count - 1) = segment;
     }
 
-    /// Takes away the last one, which is there.
+    /// Removes the last segment, which must exist.
     fn pop(&mut self) -> Segment {
         let last = std::mem::take(self.get_mut(self.count - 1));
         self.count -= 1;
@@ -103,7 +104,7 @@ impl Index {
         Index { segments: Segments::of(len.div_ceil(LOAD).max(1)), len: 0 }
     }
 
-    /// The segment for a tag: as many low bits as there are segments for.
+    /// The segment for a tag, chosen by as many low bits as the segment count allows.
     #[inline]
     fn segment(&self, tag: u32) -> usize {
         let count = self.segments.len();
@@ -119,14 +120,14 @@ impl Index {
         segment.filter(move |pointer| pointer.tag == tag).map(|pointer| pointer.leaf)
     }
 
-    /// Requests the segments of these tags.
+    /// Prefetches the segments of these tags.
     pub fn prefetch(&self, tags: &[u32]) {
         let segments = tags.iter().map(|&tag| self.segments.get(self.segment(tag)));
         segments.clone().for_each(|segment| prefetch(segment));
         segments.for_each(|segment| prefetch_all(segment));
     }
 
-    /// Notes where a member is.
+    /// Records a member's leaf.
     pub fn insert(&mut self, tag: u32, leaf: u32) {
         let at = self.segment(tag);
         push(self.segments.get_mut(at), Pointer { tag, leaf });
@@ -136,7 +137,7 @@ impl Index {
         }
     }
 
-    /// Notes that a member is in another leaf now.
+    /// Records that a member has moved to another leaf.
     pub fn relocate(&mut self, tag: u32, from: u32, to: u32) {
         let at = self.segment(tag);
         let mut pointers = self.segments.get_mut(at).iter_mut();
@@ -145,7 +146,7 @@ impl Index {
         }
     }
 
-    /// Forgets a member.
+    /// Removes a member.
     pub fn remove(&mut self, tag: u32, leaf: u32) {
         let at = self.segment(tag);
         let segment = self.segments.get_mut(at);
@@ -158,7 +159,7 @@ impl Index {
         }
     }
 
-    /// Adds a segment, to which the entries of another go whose next bit is set.
+    /// Splits a segment: entries whose next tag bit is set move to a new one.
     fn grow(&mut self) {
         let new = self.segments.len();
         let bit = 1usize << new.ilog2();
@@ -168,18 +169,18 @@ impl Index {
         self.segments.push(moved);
     }
 
-    /// Takes away the last segment; its entries go to the one they came from.
+    /// Removes the last segment and returns its entries to the one it was split from.
     fn shrink(&mut self) {
         let last = self.segments.pop();
         let at = self.segments.len();
         self.segments.get_mut(at ^ (1 << at.ilog2())).extend(last);
     }
 
-    /// Tags and leaves of a part of the entries, and where the next part begins; 0 after the last.
+    /// The tags and leaves of one part of the entries, and the next cursor; 0 after the last part.
     ///
-    /// The parts follow the order of the tags' bits read backwards: in that order a segment is
-    /// one stretch, and stays within it when it is divided or united with another. So whoever goes
-    /// from part to part meets every entry that is there all the time, whatever else happens.
+    /// Parts follow the order of the bit-reversed tags. In that order a segment is a contiguous
+    /// range, and stays within it when it is split or joined. A scan therefore returns every entry
+    /// that is present throughout, regardless of other changes.
     pub fn part(&self, cursor: u32) -> (impl Iterator<Item = (u32, u32)>, u32) {
         let at = self.segment(cursor.reverse_bits());
         let count = self.segments.len();
@@ -191,7 +192,7 @@ impl Index {
         (segment, end as u32)
     }
 
-    /// The tags that several members have, each with the leaves that these are in.
+    /// The tags that several members share, each with the leaves of those members.
     pub fn ambiguous(&self) -> impl Iterator<Item = (u32, Vec<u32>)> {
         self.segments.iter().flat_map(|segment| {
             let mut sorted = segment.clone();
@@ -212,7 +213,7 @@ impl Index {
     }
 }
 
-/// Appends with little room to spare.
+/// Appends with little spare capacity.
 fn push(segment: &mut Vec<Pointer>, pointer: Pointer) {
     const STEP: usize = 4;
     if segment.len() == segment.capacity() {
@@ -227,7 +228,7 @@ mod tests {
 
     use super::*;
 
-    /// The tags that are met from `cursor` on to the end, or, with `steps`, in so many parts.
+    /// Collects the tags of up to `steps` parts from `cursor` on, and returns the next cursor.
     fn walk(index: &Index, mut cursor: u32, steps: usize, met: &mut HashSet<u32>) -> u32 {
         for _ in 0..steps {
             let (part, next) = index.part(cursor);

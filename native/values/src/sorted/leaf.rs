@@ -8,13 +8,13 @@ use super::bound::Bound;
 use super::packed::entry_len;
 use crate::wire::{Reader, bytes_len, put_bytes};
 
-/// Most entries.
+/// Maximum number of entries.
 const MAX_ENTRIES: usize = 64;
 
-/// Most bytes of members, unless there is only one.
+/// Maximum total size of the members, unless there is only one.
 const MAX_BYTES: usize = 4096;
 
-/// Entries and bytes for which room is made at a time.
+/// Increments by which capacity grows, in entries and in bytes.
 const ENTRY_STEP: usize = 4;
 const BYTE_STEP: usize = 128;
 
@@ -31,10 +31,10 @@ pub struct Leaf {
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     score: f64,
-    /// The hash by which the index knows the member.
+    /// The member's hash in the index.
     tag: u32,
-    /// Where the member is in `bytes`. Less than 2^32: a member is at most 512 MB long, and
-    /// every insertion splits a leaf that is longer than [`MAX_BYTES`], so few such ones meet.
+    /// The member's offset in `bytes`. Less than 2^32: a member is at most 512 MB long, and every
+    /// insertion splits a leaf that is longer than [`MAX_BYTES`], so few such members share a leaf.
     start: u32,
 }
 
@@ -63,32 +63,32 @@ impl Leaf {
         member_at(&self.bytes, self.slots[at].start)
     }
 
-    /// Where entries with this tag are.
+    /// The positions of the entries with this tag.
     pub fn tagged(&self, tag: u32) -> impl Iterator<Item = usize> {
         let slots = self.slots.iter().enumerate();
         slots.filter(move |(_, slot)| slot.tag == tag).map(|(at, _)| at)
     }
 
-    /// Where a member is.
+    /// The position of a member.
     #[inline]
     pub fn find(&self, tag: u32, member: &[u8]) -> Option<usize> {
         let is_it = |slot: &Slot| slot.tag == tag && member_at(&self.bytes, slot.start) == member;
         self.slots.iter().position(is_it)
     }
 
-    /// Requests all slots at once: the cache misses of a search would follow one another.
+    /// Prefetches all slots at once; a search would take the cache misses one after another.
     #[inline]
     pub fn prefetch_slots(&self) {
         prefetch_all(&self.slots);
     }
 
-    /// Requests the place to which the next member is appended.
+    /// Prefetches the memory to which the next member is appended.
     #[inline]
     pub fn prefetch_end(&self) {
         prefetch(self.bytes.as_ptr_range().end);
     }
 
-    /// Requests the first member with this tag.
+    /// Prefetches the first member with this tag.
     #[inline]
     pub fn prefetch_member(&self, tag: u32) {
         if let Some(slot) = self.slots.iter().find(|slot| slot.tag == tag) {
@@ -103,7 +103,7 @@ impl Leaf {
         self.slots.partition_point(|slot| bound.is_behind(slot.score, || member(slot)))
     }
 
-    /// Puts an entry at a place.
+    /// Inserts an entry at position `at`.
     pub fn insert(&mut self, at: usize, score: f64, tag: u32, member: &[u8]) {
         let len = bytes_len(member);
         if self.bytes.capacity() - self.bytes.len() < len {
@@ -150,19 +150,19 @@ impl Leaf {
         self.len() < MAX_ENTRIES / 4 && self.used < MAX_BYTES / 4
     }
 
-    /// Whether both together are one leaf with room to grow.
+    /// Whether both fit in one leaf with space to grow.
     pub fn fits_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_ENTRIES * 3 / 4
             && self.used + other.used <= MAX_BYTES * 3 / 4
     }
 
-    /// Whether a leaf that is filled in order is full, with some room to grow.
+    /// Whether a leaf that is filled in order is full, leaving some space to grow.
     pub fn is_filled(&self) -> bool {
         self.len() >= MAX_ENTRIES * 7 / 8 || self.used >= MAX_BYTES * 7 / 8
     }
 
-    /// Where to split a leaf that has become too large by an entry at `inserted`. Entries that come
-    /// in order leave full leaves behind.
+    /// Where to split a leaf that the entry at `inserted` has made too large. Ascending insertions
+    /// leave full leaves.
     pub fn split_point(&self, inserted: usize) -> usize {
         if inserted + 1 == self.len() {
             return inserted;
@@ -178,7 +178,7 @@ impl Leaf {
         first_half.count().clamp(1, self.len() - 1)
     }
 
-    /// Takes away the entries from `at` on.
+    /// Splits off the entries from `at` on.
     pub fn split_off(&mut self, at: usize) -> Leaf {
         let mut split = Leaf::default();
         split.extend(self, at..self.len());
@@ -188,7 +188,7 @@ impl Leaf {
         split
     }
 
-    /// Appends the entries of the leaf behind this one.
+    /// Appends the entries of the next leaf.
     pub fn append(&mut self, next: &Leaf) {
         self.extend(next, 0..next.len());
     }
@@ -201,7 +201,7 @@ impl Leaf {
         }
     }
 
-    /// Gives back memory that is not used.
+    /// Releases spare capacity.
     pub fn trim(&mut self) {
         self.slots.shrink_to_fit();
         self.repack(0);

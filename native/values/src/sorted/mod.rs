@@ -1,7 +1,7 @@
 //! Sorted sets: distinct members, each with a score, in the order of scores and then of members.
 //!
-//! A small one is one run of bytes ([`packed`]), a large one a tree with an index ([`tree`]). Scores
-//! are never NaN. Sets with coordinates (geo) are sorted sets whose scores are geohashes.
+//! A small one is one run of bytes ([`packed`]), a large one a tree with an index ([`tree`]).
+//! Scores are never NaN. Sets with coordinates (geo) are sorted sets whose scores are geohashes.
 
 mod bound;
 mod branch;
@@ -35,11 +35,11 @@ use delta::Step;
 pub use packed::Entry;
 pub use view::{LexRange, ScoreRange, View};
 
-/// The flag of a set that Redis would keep as a skiplist, which it then is for good.
+/// Flag: Redis would have converted the set to a skiplist, which is irreversible.
 pub const SKIPLIST: u8 = 1;
 
-/// Most entries, and most bytes of an image, of a set that is kept as one run of bytes. Redis's compact
-/// encoding has the same bounds unless they are configured.
+/// Maximum entries and image bytes of a set that is kept as one run of bytes. Redis's compact
+/// encoding has the same bounds by default.
 const MAX_RUN: usize = 128;
 const MAX_RUN_BYTES: usize = 9 << 10;
 
@@ -50,7 +50,7 @@ const MIN_TREE_BYTES: usize = 4 << 10;
 /// Shortest entry in an image, in bytes: a score and an empty member.
 const MIN_ENTRY: usize = 2;
 
-/// Whether a set of so many entries and bytes is one run of bytes.
+/// Whether a set of this size is kept as one run of bytes.
 fn is_run(entries: usize, bytes: usize) -> bool {
     entries <= MAX_RUN && bytes <= MAX_RUN_BYTES
 }
@@ -72,10 +72,10 @@ impl Default for SortedSet {
 }
 
 impl SortedSet {
-    /// The set of entries that are in order ([`order`]).
+    /// Builds a set from entries that are sorted by [`order`].
     ///
     /// # Errors
-    /// Two of them have the same member; this is not noticed if there are only a few.
+    /// Two entries have the same member. This is not detected in a small set.
     pub fn from_entries(entries: &[Entry<'_>]) -> Result<SortedSet, Malformed> {
         let bytes: usize = entries.iter().map(|entry| entry_len(entry.0, entry.1)).sum();
         if is_run(entries.len(), bytes) {
@@ -117,7 +117,7 @@ impl SortedSet {
         self.pack();
     }
 
-    /// Makes one run of bytes of a tree that has become small.
+    /// Converts a tree that has become small to one run of bytes.
     fn pack(&mut self) {
         let Form::Tree(tree) = &self.0 else { return };
         if tree.len() < MIN_TREE && tree.image_len() < MIN_TREE_BYTES {

@@ -1,7 +1,7 @@
 //! Sorted sets as one run of bytes: images, and small sets in memory.
 //!
-//! An image is the number of entries, then the entries in order, each a score ([`super::score`]) and
-//! a member with its length in front.
+//! An image is the number of entries, then the entries in order, each a score ([`super::score`])
+//! and a member with its length in front.
 
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
@@ -24,7 +24,7 @@ pub struct Packed<'a> {
 pub type Entry<'a> = (f64, &'a [u8]);
 
 impl<'a> Packed<'a> {
-    /// The entries of an image that [`PackedSet::image`] or the like made.
+    /// The entries of a trusted image, such as one from [`PackedSet::image`].
     pub fn of_image(image: &'a [u8]) -> Packed<'a> {
         let mut reader = Reader::new(image);
         let len = reader.size().unwrap_or(0);
@@ -55,7 +55,7 @@ impl<'a> Packed<'a> {
         self.iter().take_while(|(score, member)| bound.is_behind(*score, || member)).count()
     }
 
-    /// Hands the entries with these ranks to `visit` until it breaks.
+    /// Passes the entries with these ranks to `visit` until it breaks.
     pub fn visit<B>(
         self,
         ranks: Range<usize>,
@@ -72,7 +72,7 @@ impl<'a> Packed<'a> {
     }
 }
 
-/// Reads entries one after another; ends early where they cannot be understood.
+/// An iterator over entries, which ends early at malformed data.
 pub struct Entries<'a> {
     reader: Reader<'a>,
     whole: usize,
@@ -99,10 +99,10 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// Reads an image of any origin: calls `take` with each entry.
+/// Reads an untrusted image and calls `take` with each entry.
 ///
 /// # Errors
-/// It is not an image: entries are missing, not in order, or not entries.
+/// Entries are missing, out of order or malformed.
 pub fn read_image<'a>(
     image: &'a [u8],
     mut take: impl FnMut(Entry<'a>),
@@ -141,7 +141,7 @@ pub struct PackedSet {
 }
 
 impl PackedSet {
-    /// Entries in order, of which no two have the same member; checks neither.
+    /// Builds a set from sorted entries with distinct members. Checks neither condition.
     pub fn from_entries<'a>(entries: impl Iterator<Item = Entry<'a>>) -> PackedSet {
         let mut set = PackedSet::default();
         for (score, member) in entries {
@@ -151,16 +151,16 @@ impl PackedSet {
         set
     }
 
-    /// The set with an image that [`PackedSet::image`] or the like made.
+    /// Copies a trusted image, such as one from [`PackedSet::image`].
     pub fn of_image(image: &[u8]) -> PackedSet {
         let Packed { len, entries } = Packed::of_image(image);
         PackedSet { len, entries: entries.to_vec() }
     }
 
-    /// Makes a set of an image of any origin.
+    /// Decodes an untrusted image.
     ///
     /// # Errors
-    /// It is not one.
+    /// The image is malformed.
     pub fn decode(image: &[u8]) -> Result<PackedSet, Malformed> {
         let mut members = Vec::new();
         read_image(image, |(_, member)| members.push(member))?;
@@ -219,7 +219,7 @@ impl PackedSet {
         }
         let mut entry = Vec::with_capacity(entry_len(score, member));
         put_entry(&mut entry, score, member);
-        // Most sets stay small, so there is never much room to spare.
+        // Most sets stay small, so keep little spare capacity.
         self.entries.reserve_exact(entry.len());
         self.entries.splice(place..place, entry);
         self.len += 1;

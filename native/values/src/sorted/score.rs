@@ -42,7 +42,7 @@ pub fn len(score: f64) -> usize {
 /// Reads a score.
 ///
 /// # Errors
-/// It is cut short, not a score, or NaN.
+/// The score is truncated, malformed or NaN.
 #[inline]
 pub fn read(reader: &mut Reader<'_>) -> Result<f64, Malformed> {
     match reader.number()? {

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Small sets of scores and members, so that they meet, and members long enough for trees.
+/// Few distinct scores and members, so that they collide, and members long enough for trees.
 fn any_score() -> impl Strategy<Value = f64> {
     prop_oneof![
         (0..8i32).prop_map(f64::from),
@@ -37,7 +37,7 @@ fn any_change() -> impl Strategy<Value = ValueChange> {
     ]
 }
 
-/// The naive one: a list that is sorted when it is looked at.
+/// The reference model: a map that is sorted on each read.
 #[derive(Default)]
 struct Model(BTreeMap<Vec<u8>, f64>);
 
@@ -48,7 +48,7 @@ impl Model {
         entries
     }
 
-    /// Makes a change and says it as a delta.
+    /// Applies a change to the model and appends it to `delta`.
     fn make(&mut self, change: &ValueChange, delta: &mut Delta) {
         match change {
             ValueChange::Set(score, member) => {
@@ -166,7 +166,7 @@ proptest! {
         check(&set, &model);
         check_images(&set, &model);
         check_scan(&set);
-        // Later changes have left what was frozen as it was.
+        // Later changes must not have affected the frozen image.
         let (mut image, expected) = frozen.expect("frozen half-way");
         let mut out = Vec::new();
         while image.write(&mut out, 100) {}

@@ -18,16 +18,16 @@ use super::index::{self, Index};
 use super::leaf::Leaf;
 use super::nodes::Nodes;
 
-/// Memory that a leaf takes beside its entries and one that a branch takes, in bytes, about.
+/// Approximate memory overhead per leaf, including branches, in bytes.
 const LEAF_BYTES: usize = 256;
 
-/// Memory that an entry takes beside its member, in bytes, about: its slot and its length.
+/// Approximate memory overhead per entry, in bytes: its slot and its length prefix.
 const ENTRY_BYTES: usize = 18;
 
 /// A sorted set.
 ///
-/// Nodes are known by their numbers. Leaves, and groups of nodes and of the index, are shared with
-/// frozen images and clones until one of both changes.
+/// Nodes are addressed by number. Leaves, node groups and index groups are shared with frozen
+/// images and clones, copy on write.
 #[derive(Clone, Debug)]
 pub struct Tree {
     leaves: Nodes<Arc<Leaf>>,
@@ -36,7 +36,7 @@ pub struct Tree {
     free_branches: Vec<u32>,
     /// Number of the topmost node: a leaf if `height` is 0, or else a branch.
     root: u32,
-    /// Branches between the root, with it, and a leaf.
+    /// Number of branch levels, including the root.
     height: usize,
     len: usize,
     /// Bytes of all entries in an image, and of all members.
@@ -57,7 +57,7 @@ impl Tree {
         self.image_len
     }
 
-    /// Memory that it takes, in bytes, about.
+    /// Approximate memory use, in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.member_bytes
             + self.len * ENTRY_BYTES
@@ -75,15 +75,15 @@ impl Tree {
         &self.branches[id as usize].children
     }
 
-    /// The leaf with a member, and its place there.
+    /// The leaf that holds a member, and the member's position in it.
     #[inline]
     fn locate(&self, tag: u32, member: &[u8]) -> Option<(u32, usize)> {
         let mut leaves = self.index.leaves(tag);
         leaves.find_map(|id| self.leaf(id).find(tag, member).map(|at| (id, at)))
     }
 
-    /// Requests what lookups of these members read. Each pass needs what the one before has
-    /// requested, and its own misses overlap.
+    /// Prefetches the memory that lookups of these members read. Each pass depends on the previous
+    /// one, and the cache misses within a pass overlap.
     pub fn prefetch<'m>(&self, members: impl Iterator<Item = &'m [u8]>) {
         let tags: SmallVec<[u32; Upcoming::WINDOW]> = members.map(index::tag).collect();
         self.index.prefetch(&tags);
@@ -116,8 +116,8 @@ impl Tree {
         before + self.leaf(id).position(bound)
     }
 
-    /// The child of a branch that `bound` falls into: the last one whose first entry lies before it,
-    /// or else the first one.
+    /// The child of a branch that `bound` falls into: the last one whose first entry lies before
+    /// it, or else the first one.
     #[inline]
     fn child_at(&self, id: u32, level: usize, bound: &Bound<'_>) -> usize {
         let children = self.children(id);
@@ -134,7 +134,7 @@ impl Tree {
         self.leaf(id).member(0)
     }
 
-    /// Hands the entries with these ranks to `visit` until it breaks.
+    /// Passes the entries with these ranks to `visit` until it breaks.
     pub fn visit<'t, B>(
         &'t self,
         ranks: Range<usize>,
@@ -144,8 +144,8 @@ impl Tree {
         self.visit_node(self.root, self.height, ranks, reverse, visit)
     }
 
-    /// [`Tree::visit`] below one node, to which the ranks are relative. No deeper than the tree is
-    /// high.
+    /// [`Tree::visit`] below one node, to which the ranks are relative. The tree's height bounds
+    /// the recursion.
     fn visit_node<'t, B>(
         &'t self,
         id: u32,
@@ -184,8 +184,8 @@ impl Tree {
         }
     }
 
-    /// Hands a part of the entries to `visit` and returns where the next part begins, 0 after the
-    /// last; see [`Index::part`].
+    /// Passes one part of the entries to `visit` and returns the next cursor, 0 after the last
+    /// part; see [`Index::part`].
     pub fn scan<'t>(&'t self, cursor: u32, mut visit: impl FnMut(f64, &'t [u8])) -> u32 {
         let (part, next) = self.index.part(cursor);
         for (tag, id) in part {

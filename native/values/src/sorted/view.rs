@@ -1,4 +1,4 @@
-//! Reading a sorted set, however it is kept.
+//! Reading a sorted set in either representation.
 
 use std::ops::{ControlFlow, Range};
 
@@ -20,11 +20,11 @@ pub enum View<'a> {
 pub struct ScoreRange {
     /// The least score.
     pub min: f64,
-    /// Whether that itself is outside.
+    /// Whether `min` is excluded.
     pub min_exclusive: bool,
     /// The greatest score.
     pub max: f64,
-    /// Whether that itself is outside.
+    /// Whether `max` is excluded.
     pub max_exclusive: bool,
 }
 
@@ -33,11 +33,11 @@ pub struct ScoreRange {
 pub struct LexRange<'a> {
     /// The least member.
     pub min: Limit<'a>,
-    /// Whether that itself is outside.
+    /// Whether `min` is excluded.
     pub min_exclusive: bool,
     /// The greatest member.
     pub max: Limit<'a>,
-    /// Whether that itself is outside.
+    /// Whether `max` is excluded.
     pub max_exclusive: bool,
 }
 
@@ -109,8 +109,7 @@ impl<'a> View<'a> {
 
     /// The ranks of the entries with members in a range, if all scores are equal.
     ///
-    /// If they are not, there is no such range, and Redis's manual leaves open what is found. In a
-    /// small set that is the same as Redis finds.
+    /// Otherwise Redis's manual leaves the result unspecified. For a small set it matches Redis's.
     pub fn ranks_by_lex(self, range: &LexRange<'_>, reverse: bool) -> Range<usize> {
         if range.is_empty() {
             return 0..0;
@@ -125,7 +124,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Hands the entries with these ranks to `visit` until it breaks: in order, or the last one first.
+    /// Passes the entries with these ranks to `visit` until it breaks, in order or in reverse.
     pub fn visit<B>(
         self,
         ranks: Range<usize>,
@@ -146,9 +145,9 @@ impl<'a> View<'a> {
         });
     }
 
-    /// Hands at least `count` entries to `visit`, if there are as many, and returns the cursor of the
-    /// next ones, 0 after the last. Whatever is there from cursor 0 to cursor 0 is handed over at
-    /// least once.
+    /// Passes at least `count` entries to `visit`, if that many remain, and returns the next
+    /// cursor; 0 at the end. An entry that is present throughout a full scan is visited at least
+    /// once.
     pub fn scan(self, cursor: u32, count: usize, mut visit: impl FnMut(f64, &'a [u8])) -> u32 {
         match self {
             View::Packed(packed) => {
@@ -171,9 +170,9 @@ impl<'a> View<'a> {
     }
 }
 
-/// [`View::ranks_by_lex`] in a run of bytes, as Redis searches its own: nothing, if the first entry is
-/// behind the range or the last one before it; else from the end that `reverse` says up to an entry
-/// that is inside, and on as long as the other limit allows.
+/// [`View::ranks_by_lex`] in a run of bytes, searched as Redis does. The result is empty if the
+/// first entry is after the range or the last one before it. Otherwise the search starts at the end
+/// that `reverse` selects, skips to an entry in the range, and continues up to the other limit.
 fn packed_ranks_by_lex(
     packed: Packed<'_>,
     start: &Bound<'_>,

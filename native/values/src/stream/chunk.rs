@@ -1,8 +1,9 @@
-//! Entries that follow one another, packed.
+//! Consecutive entries, packed.
 //!
-//! A chunk is what Redis calls a node of a stream, a listpack in its radix tree. Where nodes end can
-//! be seen by clients: approximate trimming removes whole nodes. So chunks end where Redis's nodes do,
-//! and a chunk knows how long its node would be, and how many deleted entries would still be in it.
+//! A chunk corresponds to a node of a Redis stream, a listpack in its radix tree. Node boundaries
+//! are visible to clients, because approximate trimming removes whole nodes. Chunks therefore end
+//! where Redis's nodes do, and a chunk tracks how long its node would be and how many deleted
+//! entries it would still contain.
 //!
 //! ```text
 //! chunk = names entry*                     the names are the first entry's
@@ -11,10 +12,10 @@
 //! head  = byte [ms] seq
 //! ```
 //!
-//! Bit 0 of a head's byte says that the names are the chunk's. The other bits are the milliseconds
-//! since the entry before (the first: since the chunk's identifier); all of them set, a number `ms`
-//! follows. `seq` is the difference of the sequence numbers if there are no milliseconds between
-//! them, else the sequence number. Deleted entries are removed.
+//! Bit 0 of a head's byte is set if the entry uses the chunk's names. The other bits are the
+//! milliseconds since the previous entry (for the first, since the chunk's ID); if all are set, a
+//! number `ms` follows. `seq` is the difference of the sequence numbers if the milliseconds are
+//! equal, and otherwise the sequence number. Deleted entries are removed.
 
 use std::sync::Arc;
 
@@ -38,14 +39,14 @@ const MAX_HEAD: usize = 21;
 /// Bytes of a listpack without elements.
 const EMPTY_LISTPACK: usize = 7;
 
-/// What is known of a chunk without looking at its entries.
+/// A chunk's metadata, available without reading its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// The identifier of its first entry, which may have been deleted since.
     pub first: Id,
     /// The identifier of the entry added last, which may have been deleted since.
     pub last: Id,
-    /// The identifier of the last entry that is there; `first` when there is none.
+    /// The ID of the last remaining entry; `first` if there is none.
     pub tail: Id,
     /// Number of entries.
     pub live: u32,
@@ -71,10 +72,10 @@ pub struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// Reads an entry of this identifier: names and values.
+    /// Reads the names and values of the entry `id`.
     ///
     /// # Errors
-    /// It is cut short, or has no field.
+    /// The entry is truncated or has no field.
     pub fn read(reader: &mut Reader<'a>, id: Id) -> Result<Item<'a>, Malformed> {
         let start = reader.rest();
         let count = reader.size()?;
@@ -113,7 +114,7 @@ impl<'a> Item<'a> {
     }
 }
 
-/// A chunk, or a slice of a page that stands for several.
+/// A chunk, or a slice of a page that represents several chunks.
 #[derive(Debug)]
 pub struct Chunk {
     head: Head,
@@ -121,10 +122,10 @@ pub struct Chunk {
     page: Option<Box<Slice>>,
 }
 
-/// Chunks are shared, and copied to be changed, most often by an entry more.
+/// Chunks are shared and copied on write, most often to append an entry.
 impl Clone for Chunk {
     fn clone(&self) -> Chunk {
-        /// Room for a usual entry, in bytes.
+        /// Spare capacity for a typical entry, in bytes.
         const ENTRY: usize = 128;
         let mut bytes = Vec::with_capacity(self.bytes.len() + ENTRY);
         bytes.extend_from_slice(&self.bytes);
@@ -133,7 +134,7 @@ impl Clone for Chunk {
 }
 
 impl Ordered for Arc<Chunk> {
-    /// Each has a counter of its own to be changed when a run is copied.
+    /// Short, because copying a run updates each chunk's reference count.
     const MAX_RUN: usize = 32;
 
     fn id(&self) -> Id {
@@ -158,7 +159,7 @@ impl Chunk {
         chunk
     }
 
-    /// What stands for the chunks of a slice; `head` sums theirs up.
+    /// A placeholder for the chunks of a slice; `head` summarises their heads.
     pub(super) fn in_page(head: Head, slice: Slice) -> Chunk {
         Chunk { head, bytes: Vec::new(), page: Some(Box::new(slice)) }
     }
@@ -168,7 +169,7 @@ impl Chunk {
         Chunk { head: view.head, bytes: view.bytes.to_vec(), page: None }
     }
 
-    /// Where its chunks are, if it stands for some in a page.
+    /// The slice, if this is a placeholder for chunks in a page.
     #[inline]
     pub(super) fn slice(&self) -> Option<&Slice> {
         self.page.as_deref()
@@ -179,7 +180,7 @@ impl Chunk {
         self.view().first_entry()
     }
 
-    /// What is known without looking at the entries.
+    /// The chunk's metadata.
     pub fn head(&self) -> Head {
         self.head
     }
@@ -209,12 +210,12 @@ impl Chunk {
         (head.last, head.tail) = (item.id, item.id);
     }
 
-    /// Gives back the memory kept for further entries.
+    /// Releases the spare capacity for further entries.
     pub fn close(&mut self) {
         self.bytes.shrink_to_fit();
     }
 
-    /// Removes the entries from `low` to `high`; how many those were.
+    /// Removes the entries from `low` to `high` and returns their number.
     pub fn remove(&mut self, low: Id, high: Id) -> u32 {
         let mut entries = self.view().entries();
         let (mut base, mut start) = (entries.previous, entries.offset());
@@ -255,13 +256,13 @@ impl Chunk {
         removed
     }
 
-    /// Makes a chunk of what may be one.
+    /// Validates an untrusted chunk and copies it.
     ///
     /// # Errors
-    /// Its entries are not what its head says, or not in order.
+    /// The entries do not match the head or are out of order.
     pub fn check(view: View<'_>) -> Result<Chunk, Malformed> {
         let View { head, bytes, .. } = view;
-        // Names begin with their count, so no real chunk is without any.
+        // No names marks a slice: a real chunk's names take at least the byte of their count.
         if head.names_len == 0 {
             return Ok(Chunk::in_page(head, Slice::read(bytes, head)?));
         }
@@ -290,7 +291,7 @@ impl Chunk {
 }
 
 impl Head {
-    /// Changes the counts of entries, and with them the node's length: they are elements of it.
+    /// Changes the entry counts, and the node's length, which includes their encoding.
     fn recount(&mut self, live: u32, dead: u32) {
         let len =
             |live, dead| (listpack_int(i64::from(live)) + listpack_int(i64::from(dead))) as u64;
@@ -314,11 +315,11 @@ fn put_head(out: &mut Vec<u8>, previous: Id, id: Id, same_names: bool) {
 /// Read access to a chunk.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
-    /// What is known without looking at the entries.
+    /// The chunk's metadata.
     pub head: Head,
     /// The entries.
     pub bytes: &'a [u8],
-    /// Where the chunks are that it stands for, if it has no entries of its own.
+    /// The slice, if this is a placeholder without entries of its own.
     pub(super) page: Option<&'a Slice>,
 }
 
@@ -350,7 +351,7 @@ pub struct Entry<'a> {
     pub id: Id,
     /// The chunk's names.
     names: &'a [u8],
-    /// Its own names, when they are others.
+    /// The entry's own names, if they differ from the chunk's.
     own_names: Option<&'a [u8]>,
     values: &'a [u8],
 }
@@ -390,7 +391,7 @@ pub struct Entries<'a> {
     names: &'a [u8],
     reader: Reader<'a>,
     previous: Id,
-    /// Where the part of the last entry behind its head begins.
+    /// Offset of the body (the part after the head) of the entry read last.
     body: usize,
 }
 
@@ -438,7 +439,7 @@ fn take_names<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], Malformed> {
 impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 
-    /// Chunks have been checked when they were made, so that nothing is malformed here.
+    /// Chunks are validated on creation, so decoding cannot fail here.
     #[inline]
     fn next(&mut self) -> Option<Entry<'a>> {
         self.read().ok().flatten()

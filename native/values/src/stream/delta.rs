@@ -1,21 +1,20 @@
-//! Changes as they are logged: what is different now, with the identifiers and times it was decided
-//! to have.
+//! The logged encoding of stream changes: their effects, with all IDs and times resolved.
 //!
 //! ```text
 //! delta = change*
-//! change = APPEND byte id names values      the byte is 1: in a chunk of its own
-//!        | TRIM chunks id                   so many chunks, and then entries up to this one
+//! change = APPEND byte id names values      the byte is 1: start a new chunk
+//!        | TRIM chunks id                   this many chunks, then entries up to this ID
 //!        | DELETE ids
 //!        | STATE id added id                last identifier, entries added, greatest deleted
-//!        | GROUP text                       what follows is about this group
+//!        | GROUP text                       selects the group for the following changes
 //!        | PLACE id read                    creates the group if need be
 //!        | DESTROY
 //!        | CONSUMER text seen active        creates the consumer if need be; deliveries are to it
 //!        | DROP text
 //!        | DELIVER time count ids
 //!        | ACKNOWLEDGE ids
-//!        | REPLACE id count count chunk*    so many chunks from this one on, by as many others
-//!        | RELEASE count ids                pending with nobody; this and the rest need format 5
+//!        | REPLACE id count count chunk*    chunks to remove from this ID on, and to insert
+//!        | RELEASE count ids                pending with no owner; this and the rest need format 5
 //!        | RETAIN duration max              settings of idempotence; removes all records
 //!        | RECORD text text id              a producer's name for an entry
 //!        | COUNT added duplicates
@@ -61,17 +60,17 @@ impl Delta {
         self.bytes.is_empty()
     }
 
-    /// As it is logged.
+    /// The encoded changes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Adds what `other` changes after this. Both name the groups they are about.
+    /// Appends the changes of `other`. Each delta must select its own groups.
     pub fn extend(&mut self, other: &Delta) {
         self.bytes.extend_from_slice(&other.bytes);
     }
 
-    /// An entry is added: names and values that alternate.
+    /// Appends an entry. `fields` alternates names and values.
     pub fn append(&mut self, id: Id, new_chunk: bool, fields: &[&[u8]]) {
         let size: usize = fields.iter().map(|word| word.len() + 4).sum();
         self.bytes.reserve(size + 32);
@@ -86,14 +85,14 @@ impl Delta {
         }
     }
 
-    /// The first `chunks` chunks go, and of the one after them the entries up to `through`.
+    /// Removes the first `chunks` chunks, and the next chunk's entries up to `through`.
     pub fn trim(&mut self, chunks: u64, through: Id) {
         self.bytes.push(TRIM);
         put_number(&mut self.bytes, chunks);
         self.put_id(Id::MIN, through);
     }
 
-    /// `count` chunks or slices, from the one that begins with `first` on, give way to `pieces`.
+    /// Replaces `count` chunks or slices, starting with the one at `first`, with `pieces`.
     pub(super) fn replace(&mut self, first: Id, count: usize, pieces: &[Chunk]) {
         self.bytes.push(REPLACE);
         self.put_id(Id::MIN, first);
@@ -102,13 +101,13 @@ impl Delta {
         pieces.iter().for_each(|piece| image::put_chunk(&mut self.bytes, piece.view()));
     }
 
-    /// Entries that are not in pages go.
+    /// Deletes entries, which must not be in pages.
     pub fn delete(&mut self, ids: &[Id]) {
         self.bytes.push(DELETE);
         self.put_ids(ids);
     }
 
-    /// The counters are these.
+    /// Sets the stream's last ID, number of added entries and greatest deleted ID.
     pub fn set_state(&mut self, last: Id, added: u64, max_deleted: Id) {
         self.bytes.push(STATE);
         self.put_id(Id::MIN, last);
@@ -116,26 +115,26 @@ impl Delta {
         self.put_id(Id::MIN, max_deleted);
     }
 
-    /// What follows is about this group.
+    /// Selects the group for the following changes.
     pub fn group(&mut self, name: &[u8]) {
         self.bytes.push(GROUP);
         put_bytes(&mut self.bytes, name);
     }
 
-    /// The group, which is created if need be, has got as far as this.
+    /// Sets the group's last delivered ID and read counter, creating the group if needed.
     pub fn place_group(&mut self, last: Id, read: i64) {
         self.bytes.push(PLACE);
         self.put_id(Id::MIN, last);
         put_signed(&mut self.bytes, read);
     }
 
-    /// The group goes.
+    /// Removes the group.
     pub fn destroy_group(&mut self) {
         self.bytes.push(DESTROY);
     }
 
-    /// The consumer, who is created if need be, was seen and active at these times. What is delivered
-    /// after this is delivered to it.
+    /// Sets a consumer's seen and active times, creating it if needed, and selects it for the
+    /// following deliveries.
     pub fn consumer(&mut self, name: &[u8], seen_ms: u64, active_ms: u64) {
         self.bytes.push(CONSUMER);
         put_bytes(&mut self.bytes, name);
@@ -143,13 +142,13 @@ impl Delta {
         put_number(&mut self.bytes, active_ms);
     }
 
-    /// The consumer goes, with its pending entries.
+    /// Removes a consumer and its pending entries.
     pub fn drop_consumer(&mut self, name: &[u8]) {
         self.bytes.push(DROP);
         put_bytes(&mut self.bytes, name);
     }
 
-    /// Entries are pending, delivered at this time for the so manieth time.
+    /// Makes entries pending, with this delivery time and delivery count.
     pub fn deliver(&mut self, time_ms: u64, deliveries: u64, ids: &[Id]) {
         self.bytes.push(DELIVER);
         put_number(&mut self.bytes, time_ms);
@@ -163,22 +162,22 @@ impl Delta {
         self.put_ids(ids);
     }
 
-    /// Entries are pending with nobody, in this order, and have been delivered so many times.
+    /// Makes entries pending without an owner, in this order and with this delivery count.
     pub fn release(&mut self, deliveries: u64, ids: &[Id]) {
         self.bytes.push(RELEASE);
         put_number(&mut self.bytes, deliveries);
         self.put_ids(ids);
     }
 
-    /// The stream keeps idempotence records by these settings, and starts without any. The other
-    /// changes of idempotence need this one to have been made.
+    /// Sets the idempotence settings and removes all records. The other idempotence changes require
+    /// an earlier one of these.
     pub fn retain(&mut self, Retention { duration_s, max_size }: Retention) {
         self.bytes.push(RETAIN);
         put_number(&mut self.bytes, duration_s);
         put_number(&mut self.bytes, max_size);
     }
 
-    /// A producer has added an entry under this name. It is counted.
+    /// Records the name under which a producer added an entry, and counts the record.
     pub fn record(&mut self, producer: &[u8], name: &[u8], id: Id) {
         self.bytes.push(RECORD);
         put_bytes(&mut self.bytes, producer);
@@ -186,14 +185,14 @@ impl Delta {
         self.put_id(Id::MIN, id);
     }
 
-    /// So many records were ever made, and so many retries recognised.
+    /// Sets the totals of records made and of retries recognised.
     pub fn count_records(&mut self, added: u64, duplicates: u64) {
         self.bytes.push(COUNT);
         put_number(&mut self.bytes, added);
         put_number(&mut self.bytes, duplicates);
     }
 
-    /// A bounded number of the records of entries up to this time go.
+    /// Removes a bounded number of the records of entries up to this time.
     pub fn forget(&mut self, horizon_ms: u64) {
         self.bytes.push(FORGET);
         put_number(&mut self.bytes, horizon_ms);
@@ -229,7 +228,7 @@ pub(super) fn read_id(reader: &mut Reader<'_>, previous: Id) -> Result<Id, Malfo
     Ok(Id::new(previous.ms.wrapping_add(ms), base.wrapping_add(seq)))
 }
 
-/// Has `each` look at a list of identifiers.
+/// Reads a list of IDs and passes each to `each`.
 fn read_ids(
     reader: &mut Reader<'_>,
     mut each: impl FnMut(Id) -> Result<(), Malformed>,
@@ -243,14 +242,14 @@ fn read_ids(
     Ok(())
 }
 
-/// What a delta's changes are about.
+/// The group and consumer that a delta has selected.
 #[derive(Default)]
 struct Scope<'d> {
     group: Option<&'d [u8]>,
     consumer: Option<u32>,
 }
 
-/// Makes the changes that `delta` is.
+/// Applies a delta.
 pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> {
     let mut reader = Reader::new(delta);
     let mut scope = Scope::default();
@@ -275,7 +274,7 @@ fn replace(stream: &mut Stream, reader: &mut Reader<'_>) -> Result<(), Malformed
     if old.len() != count || old.first().is_none_or(|head| head.first != first) {
         return Err(Malformed);
     }
-    // The new pieces lie where the old ones were, in order.
+    // The new chunks must be in order and within the ID range of the old ones.
     let (mut least, top) = (first, old.iter().map(|head| head.tail).max().unwrap_or(first));
     old.iter().for_each(|head| stream.take_chunk(head.first));
     for _ in 0..reader.number()? {

@@ -17,12 +17,11 @@ pub type Name = Arc<[u8]>;
 pub struct Pending {
     /// The entry, which may have been deleted since.
     pub id: Id,
-    /// When it was delivered last, Unix milliseconds. Of a released entry: its place in the order in
-    /// which they were released.
+    /// Last delivery time, Unix milliseconds. For a released entry: its position in release order.
     pub delivered_ms: u64,
     /// How often it was delivered.
     pub deliveries: u64,
-    /// Whose it is.
+    /// The number of the consumer that owns it.
     pub owner: u32,
 }
 
@@ -52,7 +51,7 @@ impl Ordered for Pending {
 pub struct Consumer {
     /// Its name.
     pub name: Name,
-    /// When it was mentioned last, Unix milliseconds.
+    /// When the consumer was last seen, Unix milliseconds.
     pub seen_ms: u64,
     /// When it was given an entry last, Unix milliseconds; 0 = never.
     pub active_ms: u64,
@@ -70,11 +69,11 @@ pub struct Group {
     pub read: i64,
     pending: Runs<Pending>,
     names: BTreeMap<Name, u32>,
-    /// The consumers; a place is kept until another consumer takes it.
+    /// The consumers by number. A vacated slot stays until another consumer takes it.
     consumers: Vec<Option<Arc<Consumer>>>,
-    /// Places that have been given up; some may be taken again, or gone.
+    /// Vacated slots. Some may since have been reused or truncated.
     free: Vec<u32>,
-    /// How many pending entries are released, and the place of the next in their order.
+    /// The number of released entries, and the next position in release order.
     released: usize,
     next_release: u64,
     /// See [`Group::earliest_delivery_ms`].
@@ -90,10 +89,10 @@ impl Clone for CachedTime {
     }
 }
 
-/// The counter of a group that does not know it.
+/// The value of `Group::read` when it is not known.
 pub const UNKNOWN: i64 = -1;
 
-/// Looking one entry up costs as much as passing so many by.
+/// Cost of looking up one entry, in scanned entries.
 const FEW: usize = 8;
 
 impl Group {
@@ -167,10 +166,10 @@ impl Group {
         self.consumer(self.number(name)?)
     }
 
-    /// Sets the times of a consumer, which is created if it is not there; its number.
+    /// Sets a consumer's times, creating it if needed, and returns its number.
     ///
     /// # Errors
-    /// There are more than can be numbered.
+    /// The number does not fit in 32 bits.
     pub fn set_consumer(
         &mut self,
         name: &[u8],
@@ -196,7 +195,7 @@ impl Group {
         Ok(number32)
     }
 
-    /// A place without a consumer, or the one behind the last.
+    /// A vacant slot, or the one after the last.
     fn free_place(&mut self) -> usize {
         while let Some(place) = self.free.pop() {
             if matches!(self.consumers.get(place as usize), Some(None)) {
@@ -223,7 +222,7 @@ impl Group {
         while self.consumers.pop_if(|place| place.is_none()).is_some() {}
     }
 
-    /// Notes that an entry was delivered, to whomever it belonged before.
+    /// Records a delivery, taking the entry from its previous owner.
     ///
     /// # Errors
     /// There is no such consumer.
@@ -244,7 +243,7 @@ impl Group {
         Ok(())
     }
 
-    /// Makes an entry pending with nobody, behind those that already are.
+    /// Makes an entry pending without an owner, last in release order.
     pub(super) fn release(&mut self, id: Id, deliveries: u64) -> Result<(), Malformed> {
         let (delivered_ms, owner) = (self.next_release, Pending::NO_OWNER);
         self.deliver(Pending { id, delivered_ms, deliveries, owner })
@@ -265,15 +264,15 @@ impl Group {
         }
     }
 
-    /// About how much memory it takes, in bytes.
+    /// Approximate memory use, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        /// A consumer with a short name, its place and its entry in the index.
+        /// A consumer with a short name, its slot and its entry in the index.
         const CONSUMER: usize = size_of::<Consumer>() + 80;
         let pending = size_of::<Pending>() + size_of::<Id>();
         size_of::<Group>() + self.names.len() * CONSUMER + self.pending.len() * (pending + 4)
     }
 
-    /// About how long it is in an image, in bytes.
+    /// Approximate length in an image, in bytes.
     pub fn image_len(&self) -> usize {
         32 + self.names.len() * 32 + self.pending.len() * 14
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::{Group, Name};
 
-/// Groups by name, and what they take together: that is asked for with each change of the stream, whose cost must not
-/// grow with the number of its groups.
+/// Groups by name, with running totals of their sizes. Every change of the stream reads the totals,
+/// and its cost must not grow with the number of groups.
 #[derive(Clone, Default)]
 pub(super) struct Groups {
     by_name: BTreeMap<Name, Arc<Group>>,
@@ -25,12 +25,12 @@ impl Groups {
         self.by_name.get(name).map(|group| &**group)
     }
 
-    /// About how much memory they take, in bytes.
+    /// Approximate memory use, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         self.heap_bytes
     }
 
-    /// About how long they are in an image, in bytes.
+    /// Approximate length in an image, in bytes.
     pub(super) fn image_len(&self) -> usize {
         self.image_len
     }
@@ -49,7 +49,7 @@ impl Groups {
         self.count_out(old.as_deref());
     }
 
-    /// Has `change` change a group, and returns what that does; `None` if there is none of the name.
+    /// Runs `change` on a group and returns its result; `None` if there is no such group.
     pub(super) fn change<R>(
         &mut self,
         name: &[u8],

@@ -6,7 +6,7 @@ const MAX_TEXT: usize = 41;
 /// Identifies an entry of a stream, and orders the entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id {
-    /// Mostly when the entry was added, in Unix milliseconds.
+    /// Usually the time at which the entry was added, in Unix milliseconds.
     pub ms: u64,
     /// Orders entries of the same millisecond.
     pub seq: u64,
@@ -39,7 +39,7 @@ impl Id {
         }
     }
 
-    /// The identifier as its 16 bytes in the order of identifiers.
+    /// The ID as a 128-bit number with the same order.
     pub fn to_number(self) -> u128 {
         u128::from(self.ms) << 64 | u128::from(self.seq)
     }

@@ -1,4 +1,4 @@
-//! What a stream remembers of recent entries, so that a producer's retry is not added again.
+//! Records of a stream's recent entries, so that a producer's retry is not added again.
 //!
 //! ```text
 //! idempotence = duration max added duplicates count producer{count}
@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A record is valid until its entry's ID is older than the duration. Readers check that against
-//! their clock. Records only leave memory through deltas, so all replicas hold the same.
+//! their clock. Only deltas remove records from memory, so all replicas hold the same ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -18,7 +18,7 @@ use super::delta::{put_id, read_id};
 use super::{Id, Name};
 use crate::wire::{Reader, put_bytes, put_number};
 
-/// Records that one delta removes because of their age. An entry adds only one.
+/// Maximum expired records that one delta removes. An entry adds only one record.
 const FORGOTTEN_AT_ONCE: usize = 64;
 
 /// How long and how many records are kept.
@@ -26,7 +26,7 @@ const FORGOTTEN_AT_ONCE: usize = 64;
 pub struct Retention {
     /// In seconds, from the time in the entry's ID.
     pub duration_s: u64,
-    /// Records of each producer.
+    /// Maximum records per producer.
     pub max_size: u64,
 }
 
@@ -57,7 +57,7 @@ impl Producer {
         self.order.front().map(|(_, id)| id.ms)
     }
 
-    /// Returns the length of the record's name.
+    /// Removes a record and returns the length of its name.
     fn remove(&mut self, at: usize) -> usize {
         let Some((name, _)) = self.order.remove(at) else { return 0 };
         self.by_name.remove(&name);
@@ -78,7 +78,7 @@ pub struct Idempotence {
     /// The producers by the time of their oldest record.
     by_age: BTreeSet<(u64, Name)>,
     records: usize,
-    /// Of the names of all producers and records.
+    /// Total length of the names of all producers and records.
     name_bytes: usize,
 }
 
@@ -117,7 +117,7 @@ impl Idempotence {
         self.by_age.first().is_some_and(|(oldest_ms, _)| *oldest_ms <= horizon_ms)
     }
 
-    /// About how much memory it takes, in bytes.
+    /// Approximate memory use, in bytes.
     pub fn heap_bytes(&self) -> usize {
         const PRODUCER: usize = 640;
         const RECORD: usize = 112;
@@ -131,7 +131,7 @@ impl Idempotence {
         24 + self.producers.len() * 4 + self.records * 6 + self.name_bytes
     }
 
-    /// Other settings, without any records.
+    /// Changes the settings and removes all records.
     pub(super) fn reset(&mut self, retention: Retention) {
         let (added, duplicates) = (self.added, self.duplicates);
         *self = Idempotence { added, duplicates, ..Idempotence::new(retention) };
@@ -166,7 +166,8 @@ impl Idempotence {
         }
     }
 
-    /// Keeps the index and the sums right. `change` returns the bytes of the names that it removes.
+    /// Changes a producer and maintains the index and totals. `change` returns the length of the
+    /// names that it removes.
     fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Producer) -> usize) {
         let (name, mut shared) = self.producers.remove_entry(name).unwrap_or_else(|| {
             self.name_bytes += name.len();

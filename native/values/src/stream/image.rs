@@ -40,7 +40,7 @@ fn put_header(out: &mut Vec<u8>, state: State, chunks: usize) {
     put_number(out, chunks as u64);
 }
 
-/// Reads a chunk; what its entries are is not looked at.
+/// Reads a chunk without validating its entries.
 pub(super) fn read_chunk<'a>(reader: &mut Reader<'a>) -> Result<chunk::View<'a>, Malformed> {
     let first = read_id(reader, Id::MIN)?;
     let last = read_id(reader, first)?;
@@ -67,7 +67,7 @@ pub(super) fn put_chunk(out: &mut Vec<u8>, chunk: chunk::View<'_>) {
     put_bytes(out, &bytes);
 }
 
-/// Makes a stream of its image.
+/// Decodes a stream's image.
 pub(super) fn decode(image: &[u8]) -> Result<Stream, Malformed> {
     let mut reader = Reader::new(image);
     let (state, chunks) = read_header(&mut reader)?;
@@ -133,7 +133,7 @@ fn put_group(out: &mut Vec<u8>, name: &[u8], group: &Group) {
     put_number(out, group.pending().len() as u64);
 }
 
-/// The numbers that consumers have in an image, where none are left out.
+/// The consumers' numbers in an image, which has no gaps for vacant slots.
 fn numbers(group: &Group) -> Vec<u64> {
     let mut next = 0;
     let number = |present: bool| {
@@ -147,19 +147,18 @@ fn numbers(group: &Group) -> Vec<u64> {
 /// How far an image has been written.
 enum Stage {
     Header,
-    /// The runs of chunks before this one, and so many chunks of it.
+    /// The next run of chunks, and the next chunk in it.
     Chunks(usize, usize),
-    /// The groups before this one.
+    /// The next group.
     Group(usize),
-    /// Of a group, the runs of pending entries before this one; the last entry written; and the
-    /// numbers of consumers.
+    /// The group, its next run of pending entries, the last ID written and the consumers' numbers.
     Pending(usize, usize, Id, Vec<u64>),
-    /// The producers up to this one.
+    /// The last producer written.
     Producers(Option<Name>),
     Done,
 }
 
-/// A stream as it was, for writing its image.
+/// A snapshot of a stream, for writing its image.
 pub(super) struct Frozen {
     state: State,
     chunks: Runs<Arc<Chunk>>,
@@ -246,7 +245,7 @@ impl Image for Frozen {
             match self.step(out) {
                 Some(stage) => self.stage = stage,
                 None => {
-                    // Asked again, there is nothing more.
+                    // Later calls write nothing.
                     self.stage = Stage::Done;
                     return false;
                 }

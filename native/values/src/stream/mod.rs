@@ -41,12 +41,12 @@ pub use trim::{Bound, Plan, Trim};
 pub use view::View;
 pub use word::Word;
 
-/// What is known of a stream beside its entries and groups.
+/// A stream's counters and boundary IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// Number of entries.
     pub length: u64,
-    /// The greatest identifier that was ever given out; the next one is greater.
+    /// The greatest ID ever assigned; the next one is greater.
     pub last: Id,
     /// The greatest identifier that was deleted, not counting trimming.
     pub max_deleted: Id,
@@ -61,8 +61,8 @@ pub struct Stream {
     chunks: Runs<Arc<Chunk>>,
     /// Bytes in the resident chunks.
     packed: usize,
-    /// Nodes that Redis's radix tree of these chunks would have, beside the one that it has without any.
-    /// Not kept up to date once there has been a slice.
+    /// Nodes that Redis's radix tree of these chunks would have, beside the one that it has without
+    /// any. Not kept up to date once there has been a slice.
     radix_nodes: usize,
     groups: Groups,
     paged: InPages,
@@ -75,7 +75,7 @@ struct InPages {
     /// The family of the pages, if there have ever been any since the stream was decoded.
     family: u64,
     slices: usize,
-    /// The chunks that they stand for, and their bytes.
+    /// The number of chunks that the slices represent, and their bytes.
     chunks: usize,
     bytes: u64,
 }
@@ -91,17 +91,18 @@ impl Stream {
         self.groups.get(name)
     }
 
-    /// What it remembers to recognise retries, if it has ever been used or configured for that.
+    /// The idempotence state, if the stream has ever used or configured it.
     pub fn idempotence(&self) -> Option<&Idempotence> {
         self.idempotence.as_deref()
     }
 
-    /// Whether it has idempotence records or released entries, which Redis 7 and Valkey cannot hold.
+    /// Whether it has idempotence records or released entries, which Redis 7 and Valkey cannot
+    /// hold.
     pub fn has_redis_8_state(&self) -> bool {
         self.idempotence.is_some() || self.groups().any(|(_, group)| group.released_count() > 0)
     }
 
-    /// How many nodes Redis's radix tree has. With pages, that takes a look at each slice.
+    /// The number of nodes in Redis's radix tree. With pages, this visits every slice.
     pub fn radix_nodes(&self) -> usize {
         if self.chunks.is_empty() {
             return 1;
@@ -118,12 +119,12 @@ impl Stream {
         }))
     }
 
-    /// Whether a piece can be added: all pages of a stream are of one family.
+    /// Whether a chunk or slice can be added: all pages of a stream must be of one family.
     fn accepts(&self, piece: &Chunk) -> bool {
         self.paged.slices == 0 || piece.slice().is_none_or(|it| it.page.family == self.paged.family)
     }
 
-    /// By how many nodes the radix tree of the other chunks grows with one that begins so.
+    /// The number of nodes that a chunk starting at `first` adds to the radix tree of the others.
     fn radix_growth(&self, first: Id) -> usize {
         if self.paged.family != 0 {
             return 0;
@@ -151,7 +152,7 @@ impl Stream {
     fn push(&mut self, item: &chunk::Item<'_>, id: Id, new_chunk: bool) {
         match self.chunks.last() {
             Some(last) if !new_chunk && last.head().first <= id => self.push_to_last(item),
-            // Only without entries, and after XSETID, can a chunk be later than what is added to it.
+            // The last chunk can start after the new ID only if it is empty and XSETID was used.
             Some(last) if !new_chunk => {
                 let first = last.head().first;
                 self.take_chunk(first);
@@ -238,7 +239,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Removes the entries between two identifiers from the chunk that begins with `first`; how many.
+    /// Removes the entries from `low` to `high` in the chunk that starts at `first`, and returns
+    /// their number.
     fn remove_from(&mut self, first: Id, low: Id, high: Id) -> Result<u32, Malformed> {
         if high < first {
             return Ok(0);
@@ -262,7 +264,7 @@ impl Object for Stream {
     }
 
     fn heap_bytes(&self) -> usize {
-        /// A chunk, its place in a run, and what allocators add.
+        /// A chunk, its slot in a run, and allocator overhead.
         const CHUNK: usize = size_of::<Chunk>() + 48;
         let pieces = self.chunks.len() * CHUNK + self.paged.slices * size_of::<slice::Slice>();
         let idempotence = self.idempotence().map_or(0, Idempotence::heap_bytes);
@@ -272,7 +274,7 @@ impl Object for Stream {
     fn image_len(&self) -> usize {
         /// A chunk's head.
         const HEAD: usize = 40;
-        /// What a slice has beside that.
+        /// Additional bytes for a slice.
         const SLICE: usize = 16;
         let pieces = self.chunks.len() * HEAD + self.paged.slices * SLICE;
         let idempotence = self.idempotence().map_or(0, Idempotence::image_len);

@@ -1,7 +1,7 @@
-//! Streams with pages: reading through them, changing what is in them, and making them.
+//! Streams with pages: reading through pages, changing paged entries, and creating pages.
 //!
-//! A change of a chunk that is in a page splits its slice, and brings that one chunk back into the
-//! root. The delta carries the chunk, so applying it needs no page.
+//! A change to a chunk in a page splits its slice, and brings that one chunk back into the root.
+//! The delta carries the chunk, so applying it needs no page.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use super::slice::{Slice, paged_len};
 use super::{Delta, Id, Stream, View, image};
 use crate::page::{PageFault, PageWriter, next_page, short_run};
 
-/// Resident chunks that are not at the end are spilled once there are so many pages of them.
+/// Resident chunks that are not at the end are spilled once they fill this many pages.
 const SCATTERED_PAGES: usize = 4;
-/// A resident run at the end is looked for within so many bytes of it.
+/// Maximum distance from the end that is searched for the start of a resident run.
 const NEAR_BYTES: usize = 4 << 20;
 /// The last chunk, which is still growing, is only spilled to pages that are shorter than this.
 const TINY_PAGE: usize = 1 << 10;
@@ -23,7 +23,7 @@ const TINY_PAGE: usize = 1 << 10;
 /// Which end of a range is visited first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// The least ID.
+    /// The smallest ID.
     Ascending,
     /// The greatest ID.
     Descending,
@@ -32,10 +32,10 @@ pub enum Order {
 type EachChunk<'f> = dyn FnMut(chunk::View<'_>) -> bool + 'f;
 
 impl View<'_> {
-    /// Hands the entries from one ID to another to `each`.
+    /// Passes the entries in an ID range to `each`.
     ///
     /// # Errors
-    /// A page cannot be read, or what `each` returns.
+    /// A page cannot be read, or `each` fails.
     #[inline]
     pub fn visit<E: From<PageFault>>(
         &self,
@@ -65,10 +65,10 @@ impl View<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// What `read` returns for the entry with this ID, if there is one.
+    /// Calls `read` with the entry `id`, if it exists.
     ///
     /// # Errors
-    /// Its page cannot be read.
+    /// The entry's page cannot be read.
     pub fn with_entry<R>(
         &self,
         id: Id,
@@ -83,8 +83,7 @@ impl View<'_> {
         Ok(result)
     }
 
-    /// Hands the chunks that may have entries from one ID to another to `each`, for as long as that
-    /// returns true.
+    /// Passes the chunks that may have entries in an ID range to `each`, until it returns false.
     ///
     /// # Errors
     /// A page cannot be read.
@@ -136,7 +135,7 @@ impl View<'_> {
         outcome.map(drop)
     }
 
-    /// The change that deletes those of these sorted IDs that exist, and how many they are.
+    /// The delta that deletes the existing entries among the sorted `ids`, and their number.
     ///
     /// # Errors
     /// A page cannot be read.
@@ -211,7 +210,7 @@ impl View<'_> {
     }
 }
 
-/// Has the pages of the first of these pieces read.
+/// Requests read-ahead of the pages of the first few slices in `pieces`.
 pub(super) fn read_ahead<'a>(
     pieces: impl Iterator<Item = chunk::View<'a>>,
     pages: &mut dyn PageSource,
@@ -220,12 +219,12 @@ pub(super) fn read_ahead<'a>(
     pages.read_ahead(&mut pieces.take(64).filter_map(|piece| Some(piece.page?.page)));
 }
 
-/// Whether a piece is a chunk that can go into a page.
+/// Whether this is a resident, non-empty chunk, which can go into a page.
 fn is_spillable(piece: &chunk::View<'_>) -> bool {
     piece.page.is_none() && piece.head.live > 0
 }
 
-/// The page with these chunks, which replaces `count` pieces of the stream.
+/// The page with these chunks, which replaces `count` chunks or slices of the stream.
 fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewPage> {
     let mut page = PageWriter::new(chunks.iter().map(paged_len).sum());
     chunks.iter().for_each(|chunk| page.push(|out| image::put_chunk(out, *chunk)));
@@ -235,7 +234,7 @@ fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewP
 }
 
 impl Stream {
-    /// The pieces from the one with this ID on that pages of `len` bytes may take.
+    /// The chunks and slices from ID `from` on that may go into pages of `len` bytes.
     fn closed_pieces(&self, from: Id, len: usize) -> impl Iterator<Item = chunk::View<'_>> {
         let open = self.chunks.last().filter(|it| len >= TINY_PAGE && it.slice().is_none());
         let is_closed =

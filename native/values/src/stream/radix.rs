@@ -1,15 +1,15 @@
 //! How many nodes Redis's radix tree would have, for XINFO STREAM.
 //!
-//! A node holds one byte for each of its children; a chain of nodes with one child each is one node; the end of a key is
-//! a node. Source: "Rax", the README of the radix tree's author.
+//! A node holds one byte for each of its children; a chain of nodes with one child each is one
+//! node; the end of a key is a node. Source: "Rax", the README of the radix tree's author.
 
 /// Bytes of a key.
 const KEY: u32 = u128::BITS / 8;
 
-/// By how many nodes a radix tree grows with `key`, which it does not have. `between` says what the least and the greatest
-/// of its keys within two bounds are, both included. A tree without keys is one node.
+/// The number of nodes that a new `key` adds to a radix tree. `between` returns the smallest and
+/// greatest existing keys within two inclusive bounds. An empty tree has one node.
 pub(super) fn growth(key: u128, between: impl Fn(u128, u128) -> Option<(u128, u128)>) -> usize {
-    // The last branch on the way, by the bytes in front of it.
+    // The depth, in bytes, of the last branch on the path.
     let mut parent: Option<u32> = None;
     loop {
         let known = parent.map_or(0, |branch| branch + 1);
@@ -18,7 +18,7 @@ pub(super) fn growth(key: u128, between: impl Fn(u128, u128) -> Option<(u128, u1
             // Another child of the branch, or the first key of all.
             return below(parent, KEY) - usize::from(parent.is_none());
         };
-        // All keys that begin like this one go on alike up to here.
+        // All keys with this prefix are equal up to depth `next`.
         let next = shared(least, greatest);
         let branch = shared(key, least);
         if branch == KEY {
@@ -32,8 +32,8 @@ pub(super) fn growth(key: u128, between: impl Fn(u128, u128) -> Option<(u128, u1
     }
 }
 
-/// What has to be known of a run of keys, beside its first and last one, to count the nodes of a
-/// tree that has it among others. The rest of the tree only meets the branches along its edges.
+/// A summary of a run of keys that, with its first and last key, suffices to count the nodes of a
+/// tree that contains the run. The rest of the tree only meets the branches along its edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shape {
     /// A bit for the depth of each branch on the way to the first key, and to the last.
@@ -75,7 +75,7 @@ pub(super) fn nodes_of_runs(runs: impl Iterator<Item = (u128, Shape, u128)>) -> 
     shown.saturating_add_signed(hidden as isize)
 }
 
-/// The nodes of a tree whose keys, in order, have so many bytes in common with the next one.
+/// The node count of a tree, given the common prefix length of each pair of adjacent keys.
 fn nodes(depths: impl Iterator<Item = u32>) -> usize {
     // The branches on the way to the current key.
     let (mut open, mut total) = (Vec::new(), 0);
@@ -98,7 +98,8 @@ fn shared(a: u128, b: u128) -> u32 {
     (a ^ b).leading_zeros() / 8
 }
 
-/// Nodes of what is at `depth` below the branch at `parent`: itself and the chain that leads to it.
+/// The nodes for an item at `depth` below the branch at `parent`: its own, and the chain that leads
+/// to it.
 fn below(parent: Option<u32>, depth: u32) -> usize {
     let chain = depth - parent.map_or(0, |parent| parent + 1);
     1 + usize::from(chain > 0)

@@ -1,4 +1,4 @@
-//! Trimming that takes account of what consumer groups still refer to: DELREF and ACKED.
+//! Trimming that considers the references of consumer groups: DELREF and ACKED.
 
 use ferric_engine::{Malformed, PageSource};
 
@@ -26,11 +26,11 @@ impl Stream {
 }
 
 impl Trim {
-    /// DELREF: trims, and removes the trimmed entries from all groups. Returns how many they are.
-    /// `check` is told how much work there is, and may refuse it.
+    /// DELREF: trims, and removes the trimmed entries from all groups. Returns their number.
+    /// `check` is called with the amount of work and may reject it.
     ///
     /// # Errors
-    /// A page cannot be read, or what `check` returns.
+    /// A page cannot be read, or `check` fails.
     pub fn with_references<E: From<PageFault>>(
         &self,
         (stream, pages): (&Stream, &mut dyn PageSource),
@@ -60,11 +60,11 @@ impl Trim {
         Ok(plan.removed)
     }
 
-    /// ACKED: trims only entries that no group refers to, and of those behind the first one that
-    /// stays about `max_scattered`. Otherwise as [`Trim::with_references`].
+    /// ACKED: trims only entries that no group references. Past the first entry that stays, it
+    /// removes up to about `max_scattered` more. Otherwise like [`Trim::with_references`].
     ///
     /// # Errors
-    /// As there.
+    /// The same as for DELREF.
     pub fn acknowledged<E: From<PageFault> + From<Malformed>>(
         &self,
         (stream, pages): (&Stream, &mut dyn PageSource),
@@ -76,7 +76,7 @@ impl Trim {
             group.pending().first().map(|it| it.id).into_iter().chain(group.last.next())
         });
         let first_referenced = first_referenced.min();
-        // Up to there whole chunks and pages go without being read.
+        // Before the first referenced entry, whole chunks and pages are removed without being read.
         let mut plan = self.exact_plan(stream, pages)?;
         let blocked = first_referenced.filter(|id| *id <= plan.last);
         if let Some(id) = blocked {
@@ -102,13 +102,13 @@ impl Trim {
         Ok(plan.removed + ids.len() as u64)
     }
 
-    /// With DELREF and ACKED, Redis opens a chunk also if trimming is approximate.
+    /// With DELREF and ACKED, Redis trims within a chunk even if trimming is approximate.
     fn exact_plan(&self, stream: &Stream, pages: &mut dyn PageSource) -> Result<Plan, PageFault> {
         Trim { approximate: false, ..*self }.plan(stream.view(), None, pages)
     }
 
-    /// The entries that go one by one, after `removed` others. Like Redis, it ends with the first
-    /// chunk that would not go as a whole.
+    /// The entries to delete individually, after `removed` others. As in Redis, the search ends
+    /// with the first chunk that is not entirely within the trim's bound.
     fn unreferenced<E: From<PageFault>>(
         &self,
         (stream, pages): (&Stream, &mut dyn PageSource),

@@ -1,16 +1,16 @@
-//! A sorted sequence in runs that are shared with its copies until one of them changes.
+//! A sorted sequence, stored in copy-on-write runs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::Id;
 
-/// What a sequence is sorted by; no two elements have the same.
+/// An element with a unique sort key.
 pub trait Ordered: Clone {
-    /// Most elements of a run, which is copied as a whole before one of them changes.
+    /// Maximum elements per run. A shared run is copied as a whole before it changes.
     const MAX_RUN: usize = 128;
 
-    /// The element's place in the order.
+    /// The element's sort key.
     fn id(&self) -> Id;
 }
 
@@ -34,7 +34,7 @@ impl<T> Default for Runs<T> {
     }
 }
 
-/// The place of an element: its run, and its number in it.
+/// The position of an element: its run, and its index in the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     run: usize,
@@ -52,7 +52,7 @@ impl<T: Ordered> Runs<T> {
         self.len == 0
     }
 
-    /// The least element.
+    /// The smallest element.
     pub fn first(&self) -> Option<&T> {
         self.runs.front()?.first()
     }
@@ -62,18 +62,18 @@ impl<T: Ordered> Runs<T> {
         self.runs.back()?.last()
     }
 
-    /// The greatest element, to be changed in anything but its place.
+    /// Mutable access to the greatest element. Its ID must not change.
     pub fn last_mut(&mut self) -> Option<&mut T> {
         Arc::make_mut(self.runs.back_mut()?).last_mut()
     }
 
-    /// The element with this place in the order.
+    /// The element with this ID.
     pub fn get(&self, id: Id) -> Option<&T> {
         let Place { run, at } = self.find(id).ok()?;
         self.runs[run].get(at)
     }
 
-    /// [`Runs::get`], to be changed in anything but its place.
+    /// Mutable [`Runs::get`]. The element's ID must not change.
     pub fn get_mut(&mut self, id: Id) -> Option<&mut T> {
         let Place { run, at } = self.find(id).ok()?;
         Arc::make_mut(&mut self.runs[run]).get_mut(at)
@@ -86,7 +86,7 @@ impl<T: Ordered> Runs<T> {
         self.runs[run].get(end.checked_sub(1)?)
     }
 
-    /// Adds an element; returns the one that it takes the place of.
+    /// Inserts an element and returns the one that it replaces.
     pub fn insert(&mut self, item: T) -> Option<T> {
         match self.find(item.id()) {
             Ok(Place { run, at }) => {
@@ -111,7 +111,7 @@ impl<T: Ordered> Runs<T> {
             return;
         }
         let items = Arc::make_mut(shared);
-        // What only ever grows at its end gets full runs.
+        // Appending leaves full runs.
         let split = if at == items.len() { at } else { items.len() / 2 };
         let mut rest = items.split_off(split);
         items.shrink_to_fit();
@@ -123,7 +123,7 @@ impl<T: Ordered> Runs<T> {
         self.runs.insert(run + 1, Arc::new(rest));
     }
 
-    /// Removes the element with this place in the order.
+    /// Removes the element with this ID.
     pub fn remove(&mut self, id: Id) -> Option<T> {
         let Place { run, at } = self.find(id).ok()?;
         let items = Arc::make_mut(&mut self.runs[run]);
@@ -137,7 +137,7 @@ impl<T: Ordered> Runs<T> {
         Some(item)
     }
 
-    /// Keeps the elements that `keep` says; the others' runs are made anew.
+    /// Keeps the elements that `keep` accepts. Only runs that lose elements are rebuilt.
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         for run in &mut self.runs {
             if !run.iter().all(&mut keep) {
@@ -148,8 +148,8 @@ impl<T: Ordered> Runs<T> {
         self.len = self.runs.iter().map(|run| run.len()).sum();
     }
 
-    /// Moves what is left of a run to the one before it when that has plenty of room, so that there
-    /// are never many small runs.
+    /// Joins a run with the previous one if the result is at most half full, so that small runs do
+    /// not accumulate.
     fn join(&mut self, run: usize) {
         let Some(before) = run.checked_sub(1) else { return };
         if self.runs[before].len() + self.runs[run].len() > T::MAX_RUN / 2 {
@@ -195,13 +195,12 @@ impl<T: Ordered> Runs<T> {
         part.iter().rev().chain(self.runs.range(..whole).rev().flat_map(|items| items.iter().rev()))
     }
 
-    /// The elements from the `run`-th run on that make up about one run, for whoever takes all of
-    /// them a piece at a time.
+    /// The elements of run number `run`, for callers that read the sequence incrementally.
     pub fn run(&self, run: usize) -> Option<&[T]> {
         self.runs.get(run).map(|items| items.as_slice())
     }
 
-    /// Number of the run in which an element with this place is, or would be.
+    /// The index of the run that holds `id`, or would hold it.
     fn run_of(&self, id: Id) -> Option<usize> {
         // Most often it is the last.
         let last = self.runs.len().checked_sub(1)?;
@@ -211,7 +210,7 @@ impl<T: Ordered> Runs<T> {
         self.runs.partition_point(|items| starts_by(items, id)).checked_sub(1)
     }
 
-    /// Where the element with this place is, or else would be.
+    /// The position of the element `id`, or else its insertion point.
     fn find(&self, id: Id) -> Result<Place, Place> {
         let Some(run) = self.run_of(id) else { return Err(Place { run: 0, at: 0 }) };
         let items = &self.runs[run];
@@ -260,7 +259,7 @@ mod tests {
 
     const MAX_RUN: usize = Id::MAX_RUN;
 
-    /// Few places, so that elements meet; runs are full from 128 on.
+    /// Few distinct IDs, so that they collide. A run is full at 128.
     const SPAN: u64 = 700;
 
     fn check(runs: &Runs<Id>, model: &BTreeSet<Id>, probe: Id) {

@@ -1,7 +1,7 @@
 //! Consecutive chunks of a stream that are in a page.
 //!
-//! In the stream's sequence of chunks, a slice takes the place of them all. Its head sums theirs
-//! up, so lengths, the first and last ID and whole-slice trims need no page.
+//! One slice replaces them all in the stream's sequence of chunks. Its head summarises theirs, so
+//! lengths, the first and last ID and whole-slice trims need no page.
 //!
 //! ```text
 //! slice = family page from chunks bytes id id left right hidden
@@ -24,7 +24,7 @@ pub struct Slice {
     /// The first chunk's number in the page, and how many there are.
     pub(super) from: u32,
     pub(super) chunks: u32,
-    /// About their length in the page.
+    /// Their approximate size in the page.
     pub(super) bytes: u32,
     /// The ID of the first entry.
     pub(super) first_entry: Id,
@@ -33,15 +33,16 @@ pub struct Slice {
     pub(super) shape: Shape,
 }
 
-/// About how long a chunk is in a page.
+/// The approximate size of a chunk in a page.
 pub(super) fn paged_len(chunk: &chunk::View<'_>) -> usize {
-    /// Its head, usually.
+    /// Typical encoded size of a head.
     const HEAD: usize = 20;
     chunk.page.map_or(HEAD + WORD + chunk.bytes.len(), |slice| slice.bytes as usize)
 }
 
 impl Slice {
-    /// What stands for `chunks`, which are in a page from number `from` on. `None` without any.
+    /// The placeholder for `chunks`, which are in a page from index `from` on. `None` if there are
+    /// none.
     pub(super) fn of(page: PageId, from: u32, chunks: &[chunk::View<'_>]) -> Option<Chunk> {
         let (first, last) = (chunks.first()?, chunks.last()?);
         let head = Head {
@@ -65,7 +66,7 @@ impl Slice {
         Some(Chunk::in_page(head, slice))
     }
 
-    /// Its page. `head` is the slice's own.
+    /// Reads the slice's page. `head` is the slice's own head.
     pub(super) fn open<'p>(
         &self,
         head: Head,
@@ -153,7 +154,7 @@ impl<'p> Chunks<'p> {
         Ok(low)
     }
 
-    /// What stands for those of `all` its chunks that have these numbers.
+    /// The placeholder for the chunks `range` of `all`, the chunks of this slice.
     pub(super) fn part(
         &self,
         all: &[chunk::View<'_>],

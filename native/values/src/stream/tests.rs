@@ -1,5 +1,5 @@
-//! The structure against a naive model: a map of entries beside Redis's nodes, and maps of what is
-//! pending. Every change is made by a delta; images and replay have to lead to the same.
+//! Tests against a naive model: a map of entries with Redis's nodes, and maps of pending entries.
+//! Every change is a delta; images and replay must give the same state.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::page::{NoPages, PageFault};
 /// A change as a command would make it.
 #[derive(Clone, Debug)]
 enum Step {
-    /// An entry this much later than the last, with one of a few shapes; in a chunk of its own?
+    /// Adds an entry this much later than the last, in one of a few shapes; `alone` starts a chunk.
     Add {
         ms: u64,
         seq: u64,
@@ -54,7 +54,7 @@ enum Step {
         group: u8,
         ms: u64,
     },
-    /// What follows is done to a copy, while this one has to stay as it is.
+    /// Takes a snapshot, which later steps must not change.
     Freeze,
 }
 
@@ -83,7 +83,7 @@ type Fields = Vec<Vec<u8>>;
 struct ModelGroup {
     last: Id,
     consumers: BTreeMap<Vec<u8>, u64>,
-    /// Who has it, when it was delivered, and how often.
+    /// Owner, delivery time and delivery count.
     pending: BTreeMap<Id, (Vec<u8>, u64, u64)>,
 }
 
@@ -304,7 +304,7 @@ fn text_of(entry: &Entry<'_>) -> (Id, Fields) {
 
 fn entries(view: View<'_>, range: (Id, Id), order: Order) -> Vec<(Id, Fields)> {
     let mut all = Vec::new();
-    // A damaged image may claim to have pages.
+    // A corrupt image may claim to have pages.
     let _ = view.visit::<PageFault>(range, order, &mut NoPages, |entry| {
         all.push(text_of(&entry));
         Ok(std::ops::ControlFlow::Continue(()))
@@ -406,7 +406,7 @@ proptest! {
         }
         let mut stream = Stream::decode(&image).unwrap_or_default();
         let _ = stream.apply(&delta);
-        // Whatever came of it can be read, and written again.
+        // The result must be readable and encodable.
         let entries = entries(stream.view(), (Id::MIN, Id::MAX), Order::Ascending).len() as u64;
         prop_assert_eq!(entries, stream.state.length);
         prop_assert!(Stream::decode(&stream.encode()).is_ok());

@@ -1,7 +1,7 @@
-//! What trimming removes.
+//! Plans the trimming of a stream.
 //!
-//! Approximate trimming removes whole chunks only and stops where it would have to open one; exact
-//! trimming goes on in that one. Which entries go is decided before anything is changed.
+//! Approximate trimming removes only whole chunks; exact trimming continues into the next chunk.
+//! The entries to remove are decided before anything changes.
 
 use ferric_engine::{PageError, PageSource};
 
@@ -10,10 +10,10 @@ use super::paged::read_ahead;
 use super::{Delta, Id, View};
 use crate::page::PageFault;
 
-/// What is to be left.
+/// The entries to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// At most so many entries.
+    /// At most this many entries.
     Length(u64),
     /// The entries from this identifier on.
     From(Id),
@@ -22,26 +22,26 @@ pub enum Bound {
 /// How to trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// What is to be left.
+    /// The entries to keep.
     pub bound: Bound,
-    /// Only whole chunks go.
+    /// Remove only whole chunks.
     pub approximate: bool,
-    /// Most entries that go, 0 for any number; decides before each chunk.
+    /// Maximum entries to remove, checked before each chunk; 0 for no limit.
     pub limit: u64,
 }
 
-/// What goes.
+/// The entries that a trim removes.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// So many chunks or whole slices, the first ones.
+    /// Number of leading chunks or whole slices to remove.
     pub chunks: u64,
-    /// The entries up to this one of the chunk after them.
+    /// The last entry to remove from the chunk after them.
     pub through: Id,
-    /// The entries up to this ID go, and none after it.
+    /// The entries up to this ID are removed, and no later ones.
     pub last: Id,
-    /// Number of entries that go.
+    /// Number of entries removed.
     pub removed: u64,
-    /// If a slice follows these, the change that takes chunks from its beginning.
+    /// If a slice follows the removed chunks, the delta that removes chunks from its start.
     cut: Delta,
 }
 
@@ -72,8 +72,8 @@ impl<'a> Candidate<'a> {
 }
 
 impl Trim {
-    /// What goes from a stream; with `added` after an entry with that identifier has been added, in a
-    /// chunk of its own or in the last one.
+    /// Plans a trim. With `added`, plans as if an entry with that ID had been appended, in a new
+    /// chunk (true) or in the last one.
     ///
     /// # Errors
     /// The page in which trimming ends cannot be read.
@@ -104,8 +104,8 @@ impl Trim {
         Ok(plan)
     }
 
-    /// Takes what goes of the next candidate; true if that is all of it. The stream had `length`
-    /// entries before the plan.
+    /// Adds the removable entries of the next candidate to the plan; true if that is all of them.
+    /// `length` is the stream's length before the plan.
     fn take(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) -> bool {
         let length = length - plan.removed;
         if self.is_done(length) || self.is_too_much(plan.removed + candidate.live) {
@@ -122,7 +122,7 @@ impl Trim {
         false
     }
 
-    /// Goes on with the chunks of a slice that does not go as a whole.
+    /// Continues with the chunks of a slice that cannot be removed as a whole.
     fn cut(
         &self,
         piece: chunk::View<'_>,
@@ -158,7 +158,7 @@ impl Trim {
         self.limit != 0 && removed > self.limit
     }
 
-    /// Whether a chunk of `live` entries that ends with `last` goes as a whole.
+    /// Whether a chunk of `live` entries that ends with `last` is removed as a whole.
     pub(super) fn takes_all(&self, live: u64, last: Id, length: u64) -> bool {
         match self.bound {
             Bound::Length(max) => length - live >= max,
@@ -166,8 +166,8 @@ impl Trim {
         }
     }
 
-    /// Takes entries from the beginning of a chunk. An entry that is only about to be added is never
-    /// among them: were it to go, all before it would, and so the whole chunk.
+    /// Plans removing entries from the start of a chunk. An entry that is about to be added is
+    /// never among them: removing it would remove all earlier ones, and so the whole chunk.
     fn open(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) {
         let Some(chunk) = candidate.entries.filter(|it| it.page.is_none()) else { return };
         let (mut through, mut count) = (Id::MIN, 0);

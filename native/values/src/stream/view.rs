@@ -1,4 +1,4 @@
-//! Reading a stream: a structure, or its image in place.
+//! Reading a stream, in memory or directly from its image.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,20 +33,20 @@ impl<'a> View<'a> {
         View { state: stream.state, source: Source::Stream(stream) }
     }
 
-    /// Of an image, which is well formed; what is not is an empty stream.
+    /// A view of a trusted image. A malformed one reads as an empty stream.
     pub(super) fn of_image(whole: &'a [u8]) -> View<'a> {
         let mut chunks = Reader::new(whole);
         let (state, count) = image::read_header(&mut chunks).unwrap_or_default();
         View { state, source: Source::Image { whole, count, chunks } }
     }
 
-    /// What is known beside entries and groups.
+    /// The stream's counters and boundary IDs.
     #[inline]
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// The whole as a structure.
+    /// The stream in memory, decoded if necessary.
     ///
     /// # Errors
     /// The image is malformed.
@@ -82,7 +82,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The last piece, if it is a slice.
+    /// The stream's last slice, if no resident chunk follows it.
     #[inline]
     pub(super) fn last_slice(&self) -> Option<(Head, &'a Slice)> {
         let Source::Stream(stream) = self.source else { return None };
@@ -137,9 +137,9 @@ impl<'a> View<'a> {
 
 /// Chunks in order.
 pub enum Chunks<'a> {
-    /// Of a structure.
+    /// Of a stream in memory.
     Stream(runs::Iter<'a, Arc<Chunk>>),
-    /// Of an image: what is left of it, and how many chunks of that.
+    /// Of an image: the remaining bytes and the number of remaining chunks.
     Image(Reader<'a>, usize),
 }
 

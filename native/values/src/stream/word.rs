@@ -1,8 +1,8 @@
-//! Field names and values as they are kept: integers as numbers, everything else as it is.
+//! The encoding of field names and values (words): integers as numbers, anything else verbatim.
 //!
-//! A word begins with a number. Even: twice the length of the text that follows. Odd: the word is an
-//! integer in its canonical spelling, and this is twice its zigzag form plus one. Integers of more
-//! than 63 bits are kept as text.
+//! A word begins with a number. Even: twice the length of the text that follows. Odd: the word is
+//! an integer in its canonical spelling, and this is twice its zigzag form plus one. Integers of
+//! more than 63 bits are kept as text.
 
 use ferric_engine::Malformed;
 
@@ -17,12 +17,12 @@ const WIDE: std::ops::RangeInclusive<usize> = 19..=20;
 pub enum Word<'a> {
     /// Any bytes.
     Text(&'a [u8]),
-    /// What is spelled as this integer.
+    /// The canonical spelling of this integer.
     Int(i64),
 }
 
 impl<'a> Word<'a> {
-    /// How `bytes` are kept.
+    /// Chooses the representation of `bytes`.
     #[inline]
     pub fn of(bytes: &'a [u8]) -> Word<'a> {
         match parse_i64(bytes) {
@@ -46,7 +46,7 @@ impl<'a> Word<'a> {
     /// Reads a word.
     ///
     /// # Errors
-    /// It is cut short.
+    /// The word is truncated.
     #[inline]
     pub fn read(reader: &mut Reader<'a>) -> Result<Word<'a>, Malformed> {
         let number = reader.number()?;
@@ -58,7 +58,7 @@ impl<'a> Word<'a> {
         Ok(Word::Int((half >> 1) as i64 ^ -((half & 1) as i64)))
     }
 
-    /// Has `use_text` look at the word's text.
+    /// Calls `use_text` with the word's text.
     #[inline]
     pub fn with<R>(self, use_text: impl FnOnce(&[u8]) -> R) -> R {
         match self {
@@ -92,8 +92,8 @@ fn narrow(number: i64) -> Option<u64> {
     (folded >> 63 == 0).then_some(folded)
 }
 
-/// Bytes of an integer in a listpack: 7, 13, 16, 24, 32 or 64 bits behind an encoding byte of which
-/// the first two forms use the rest, and the entry's length. Source: the public specification
+/// Size of an integer in a listpack: an encoding byte, 7, 13, 16, 24, 32 or 64 bits (the first two
+/// forms share the encoding byte), and the entry's length. Source: the public specification
 /// "Listpack, a lists of strings serialization format".
 #[inline]
 pub fn listpack_int(number: i64) -> usize {
@@ -120,10 +120,10 @@ fn listpack_text(len: usize) -> usize {
     encoded + bits.div_ceil(7)
 }
 
-/// Reads `count` words; the bytes that they are, and how many they take in a listpack.
+/// Reads `count` words. Returns their encoded bytes and their size in a listpack.
 ///
 /// # Errors
-/// They are cut short.
+/// The words are truncated.
 #[inline]
 pub fn take_words<'a>(
     reader: &mut Reader<'a>,
@@ -138,10 +138,10 @@ pub fn take_words<'a>(
     Ok((&start.rest()[..taken], len))
 }
 
-/// Leaves out `count` words.
+/// Skips `count` words.
 ///
 /// # Errors
-/// They are cut short.
+/// The words are truncated.
 #[inline]
 pub fn skip_words(reader: &mut Reader<'_>, count: usize) -> Result<(), Malformed> {
     for _ in 0..count {

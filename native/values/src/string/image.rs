@@ -10,7 +10,7 @@ use super::long::{LongString, put_overwrite, read_overwrite};
 use super::pages::{Pages, is_zero};
 use crate::wire::take_elements;
 
-/// A sparse image leaves out aligned blocks of so many zeros.
+/// A sparse image omits aligned all-zero blocks of this many bytes.
 const BLOCK: usize = 32;
 
 /// How far an image has been written.
@@ -26,7 +26,7 @@ impl Cursor {
         Cursor { len, is_sparse, at: 0 }
     }
 
-    /// Appends the part that about `budget` bytes of the string make; false if it was the last.
+    /// Appends the image of about `budget` more bytes of the string; false after the last part.
     fn write_part(&mut self, pages: &Pages, out: &mut Vec<u8>, mut budget: usize) -> bool {
         let bytes = &pages.bytes()[..self.len];
         if !self.is_sparse {
@@ -64,7 +64,7 @@ fn put_runs(out: &mut Vec<u8>, offset: usize, page: &[u8]) {
     }
 }
 
-/// Deltas overwrite bytes whatever they were, and a string never shrinks, so parts may be read at
+/// Deltas overwrite bytes unconditionally, and a string never shrinks, so parts may be read at
 /// different times.
 impl LiveImage for Cursor {
     fn write(
@@ -79,7 +79,7 @@ impl LiveImage for Cursor {
     }
 }
 
-/// A string as it was.
+/// A snapshot of a string.
 pub(super) struct Frozen {
     pub pages: Arc<Pages>,
     pub cursor: Cursor,
@@ -91,7 +91,7 @@ impl Image for Frozen {
     }
 }
 
-/// Makes a string of the parts of its image.
+/// Decodes a string incrementally from parts of its image.
 pub struct StringDecoder {
     pages: Pages,
     is_sparse: bool,

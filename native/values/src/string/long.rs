@@ -1,18 +1,18 @@
-//! Long strings that are changed in place, such as bitmaps and logs that are appended to: objects, so
-//! that a change costs what it changes and not what the string is long.
+//! Long strings that are changed in place, such as bitmaps and append-only logs. They are objects,
+//! so that the cost of a change depends on its size and not on the string's length.
 //!
-//! A delta is one or more overwrites, one behind the other:
+//! A delta is a sequence of one or more overwrites:
 //!
 //! ```text
 //! offset (number) · bytes (with their length)
 //! ```
 //!
-//! The string grows as far as one reaches. Since format 5 one may begin behind its end, and zeros
+//! An overwrite extends the string as needed. Since format 5 it may begin past the end, and zeros
 //! fill the gap.
 //!
-//! The image is the string. In a record with the flag [`SPARSE`] it is a delta that makes the string
-//! of an empty one. A string has such an image once it has had a gap of a page or more, so only in a
-//! store of format 5.
+//! The image is the string. In a record with the flag [`SPARSE`] it is a delta that builds the
+//! string from an empty one. A string has such an image once it has had a gap of a page or more, so
+//! only in a store of format 5.
 
 use std::sync::Arc;
 
@@ -23,15 +23,15 @@ use super::pages::{PAGE, Pages};
 use super::{MAX_LEN, SPARSE};
 use crate::wire::{MAX_NUMBER, Reader, put_number};
 
-/// Its bytes are in one piece, as every reader wants them. Whoever keeps them for longer than their key is
-/// locked shares them, and the next change copies them once.
+/// A long string. Its bytes are contiguous, as all readers require. A reader that holds them beyond
+/// the key's lock shares them, and the next change copies them once.
 pub struct LongString {
     pages: Arc<Pages>,
     is_sparse: bool,
     trial: Option<Box<Trial>>,
 }
 
-/// What the string was before a transaction changed it.
+/// The state needed to undo a transaction's changes to the string.
 struct Trial {
     len: usize,
     is_sparse: bool,
@@ -55,7 +55,7 @@ impl LongString {
         &self.pages
     }
 
-    /// How many bytes the next change copies, because somebody else has the string as it is.
+    /// The number of bytes that the next change copies because the string is shared.
     pub fn shared_bytes(&self) -> usize {
         if Arc::strong_count(&self.pages) > 1 { self.pages.written_bytes() } else { 0 }
     }
@@ -65,7 +65,7 @@ impl LongString {
     }
 }
 
-/// Appends an overwrite to a delta: so many zeros, and `bytes`.
+/// Appends an overwrite to a delta: `zeros` zero bytes, then `bytes`.
 pub fn put_overwrite(delta: &mut Vec<u8>, offset: usize, zeros: usize, bytes: &[u8]) {
     delta.reserve(2 * MAX_NUMBER + zeros + bytes.len());
     put_number(delta, offset as u64);
@@ -152,7 +152,7 @@ mod tests {
 
     type Overwrite = (usize, usize, Vec<u8>);
 
-    /// Overwrites of a string of some pages, which often begin behind its end.
+    /// Overwrites of a string of a few pages, which often begin past its end.
     fn overwrites() -> impl Strategy<Value = Vec<Overwrite>> {
         prop::collection::vec((0..5 * PAGE, 0usize..9, any::<Vec<u8>>()), 0..8)
     }

@@ -1,8 +1,8 @@
-//! Strings: which encoding Redis would report for one, and how they are changed in place.
+//! Strings: the encoding that Redis would report, and changes in place.
 //!
-//! FerricStore keeps the bytes as they were given. Redis keeps a short string beside its header
-//! (`embstr`), an integer as a number (`int`), and everything that was changed in place or is long
-//! on its own (`raw`). What cannot be told from the bytes is remembered in the entry's flags.
+//! FerricStore keeps the bytes as given. Redis stores a short string with its header (`embstr`), an
+//! integer as a number (`int`), and a long or modified string in a separate allocation (`raw`). The
+//! entry's flags record what cannot be derived from the bytes.
 
 use ferric_engine::{Entry, MAX_REWRITTEN, Meta};
 
@@ -30,7 +30,8 @@ pub const UNSHARED: u8 = 4;
 /// record without an image, so a key may have it or not.
 pub const SPARSE: u8 = 8;
 
-/// Longest that a string may grow by being changed in place, in bytes, whatever clients may send.
+/// Maximum length in bytes to which in-place changes may grow a string, regardless of the limit on
+/// what clients may send.
 pub const MAX_LEN: usize = 512 << 20;
 
 /// Longest string that is `embstr`.
@@ -42,20 +43,20 @@ const SHARED: i64 = 10_000;
 /// The reference count of a shared object.
 const SHARED_REFERENCES: i64 = i32::MAX as i64;
 
-/// The description of a string that was given as a whole.
+/// The metadata of a string that was set as a whole.
 pub fn meta(expiry_ms: u64) -> Meta {
     Meta { expiry_ms, kind: Kind::String as u8, ..Meta::default() }
 }
 
-/// The description of a string with some of the flags [`RAW`], [`TEXT`] and [`UNSHARED`].
+/// The metadata of a string with some of the flags [`RAW`], [`TEXT`] and [`UNSHARED`].
 pub fn meta_with(flags: u8, expiry_ms: u64) -> Meta {
     Meta { flags, ..meta(expiry_ms) }
 }
 
-/// Passes a string, or nothing, on.
+/// Checks that an entry, if there is one, is a string.
 ///
 /// # Errors
-/// It is another kind of value.
+/// The entry has another type.
 #[inline]
 pub fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, ValueError> {
     match entry {
@@ -81,8 +82,8 @@ pub fn encoding(flags: u8, value: &[u8]) -> &'static str {
     }
 }
 
-/// Whether Redis keeps the string on its own already, as it does with one that it changes in place.
-/// If not, a command that would change it in place makes it [`RAW`] even when no byte differs.
+/// Whether Redis would already store the string as `raw`. If not, a command that would change it in
+/// place makes it [`RAW`] even when no byte differs.
 pub fn is_raw(entry: &Entry<'_>) -> bool {
     encoding(entry.meta.flags, entry.value) == "raw"
 }

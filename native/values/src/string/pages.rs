@@ -1,5 +1,5 @@
-//! The bytes of a long string: one piece of memory, of which pages that were never written are
-//! neither touched nor counted.
+//! The bytes of a long string: one contiguous buffer, whose unwritten pages are neither touched nor
+//! counted.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use ferric_engine::ZeroedBuffer;
 /// The unit in which memory is written and counted.
 pub const PAGE: usize = 4096;
 
-/// A buffer grows by one in so many of its bytes at least, so that appending seldom moves it.
+/// A buffer grows by at least its length divided by this, so that appending seldom moves it.
 const GROWTH: usize = 8;
 /// Reading a page that was never written still takes an entry of the page table.
 const TABLE_ENTRY: usize = 8;
@@ -81,12 +81,12 @@ impl Pages {
         self.len = self.len.max(len);
     }
 
-    /// Cuts off bytes that are all zero.
+    /// Truncates the string. The removed bytes must all be zero.
     pub(super) fn shorten(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
 
-    /// Writes `bytes` at `offset`. Zeros fill what lies between the string's end and that.
+    /// Writes `bytes` at `offset`. Zeros fill any gap after the string's end.
     pub(super) fn write(&mut self, mut offset: usize, mut bytes: &[u8]) {
         self.lengthen(offset + bytes.len());
         while !bytes.is_empty() {

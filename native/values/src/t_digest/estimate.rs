@@ -1,16 +1,16 @@
-//! What a t-digest says about its numbers.
+//! Estimates from a t-digest.
 
 use std::borrow::Cow;
 
 use super::{Node, TDigest};
 
-/// A digest with all its nodes joined, for questions.
+/// A fully compressed digest, ready for queries.
 pub struct Estimates<'t> {
     digest: Cow<'t, TDigest>,
 }
 
 impl TDigest {
-    /// Prepares for questions.
+    /// Prepares the digest for queries.
     pub fn estimates(&self) -> Estimates<'_> {
         Estimates { digest: self.compressed() }
     }
@@ -25,7 +25,7 @@ impl Estimates<'_> {
         self.digest.merged_weight as f64
     }
 
-    /// The number below which a part `quantile` (0 to 1) of all numbers is; `None` without numbers.
+    /// The value at `quantile` (0 to 1); `None` for an empty digest.
     pub fn quantile(&self, quantile: f64) -> Option<f64> {
         let nodes = self.nodes();
         let (first, last) = (nodes.first()?, nodes.last()?);
@@ -33,7 +33,7 @@ impl Estimates<'_> {
             return Some(first.mean);
         }
         let (min, max, total) = (self.digest.min, self.digest.max, self.total());
-        // Where the number would be if all were in order.
+        // The value's index in the sorted input.
         let index = quantile * total;
         if index < 1.0 {
             return Some(min);
@@ -53,8 +53,8 @@ impl Estimates<'_> {
         Some(between(nodes, index, left).unwrap_or(max))
     }
 
-    /// The part of all numbers that is less than `value`, with half of those that are equal; `None`
-    /// without numbers.
+    /// The fraction of values less than `value`, counting half of the equal ones; `None` for an
+    /// empty digest.
     pub fn cdf(&self, value: f64) -> Option<f64> {
         let nodes = self.nodes();
         let (first, last) = (nodes.first()?, nodes.last()?);
@@ -105,8 +105,8 @@ impl Estimates<'_> {
     }
 }
 
-/// The number at `index` between two centroids, the first of which ends at `left` of its numbers;
-/// `None` if it is behind the last one's middle.
+/// Interpolates the value at `index` between two centroids. `left` is half the first centroid's
+/// weight. `None` if `index` is past the middle of the last centroid.
 fn between(nodes: &[Node], index: f64, left: f64) -> Option<f64> {
     let mut before = left;
     for pair in nodes.windows(2) {
@@ -116,7 +116,7 @@ fn between(nodes: &[Node], index: f64, left: f64) -> Option<f64> {
             before += step;
             continue;
         }
-        // A centroid of one number is that number, and none of it is elsewhere.
+        // A centroid of weight 1 is an exact value and has no spread.
         let (mut from_a, mut to_b) = (index - before, before + step - index);
         if a.weight == 1 {
             if from_a < 0.5 {

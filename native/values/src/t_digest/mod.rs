@@ -1,9 +1,9 @@
-//! t-digests: quantiles of many numbers from few.
+//! t-digests: compact summaries that estimate quantiles.
 //!
-//! Source: Dunning and Ertl, "Computing Extremely Accurate Quantiles Using t-Digests" (2019), in the
-//! merging form: numbers gather in a buffer; when it is full, they and the centroids made before are
-//! sorted and joined again, the closer to the ends the fewer to a centroid. The rule of joining and
-//! the interpolation between centroids are those of Redis Stack.
+//! Source: Dunning and Ertl, "Computing Extremely Accurate Quantiles Using t-Digests" (2019), in
+//! the merging form. Values collect in a buffer. When it is full, they are sorted together with the
+//! existing centroids and joined again, with fewer values per centroid near the ends. The joining
+//! rule and the interpolation between centroids match Redis Stack.
 
 mod estimate;
 
@@ -19,15 +19,16 @@ use super::{Collection, Kind};
 /// Highest compression.
 pub const MAX_COMPRESSION: u64 = 100_000;
 
-/// Bytes of a node in Redis Stack, and of the rest of a digest: what TDIGEST.INFO says is used.
+/// Size in bytes of a node and of the rest of a digest in Redis Stack, as TDIGEST.INFO reports
+/// them.
 const REDIS_NODE: u64 = 16;
 const REDIS_DIGEST: u64 = 80;
 
-// Deltas.
+// Delta opcodes.
 const ADD: u8 = 0;
 const RESET: u8 = 1;
 
-/// Some numbers, or one that stands for them.
+/// A centroid, or a buffered value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Node {
     /// Their mean.
@@ -56,7 +57,7 @@ pub struct TDigest {
 pub struct Overflow;
 
 impl TDigest {
-    /// An empty one; `None` if the compression is not from 1 to [`MAX_COMPRESSION`].
+    /// An empty digest; `None` if the compression is not from 1 to [`MAX_COMPRESSION`].
     pub fn new(compression: u64) -> Option<TDigest> {
         (1..=MAX_COMPRESSION).contains(&compression).then(|| TDigest {
             compression,
@@ -70,10 +71,10 @@ impl TDigest {
         })
     }
 
-    /// One with these joined nodes, in order.
+    /// A digest with these sorted centroids.
     ///
     /// # Errors
-    /// There are too many, or one is no number.
+    /// There are too many nodes, or a node or parameter is invalid.
     pub fn of_nodes(
         compression: u64,
         (min, max): (f64, f64),
@@ -99,12 +100,12 @@ impl TDigest {
         self.compression
     }
 
-    /// Nodes that there may be.
+    /// Maximum number of nodes.
     pub fn capacity(&self) -> u64 {
         6 * self.compression + 10
     }
 
-    /// Nodes that have been joined, and that have not.
+    /// The numbers of centroids and of buffered nodes.
     pub fn nodes(&self) -> (usize, usize) {
         (self.merged.len(), self.buffer.len())
     }
@@ -114,7 +115,7 @@ impl TDigest {
         &self.merged
     }
 
-    /// How many numbers there are in joined nodes, and in others.
+    /// The total weights of the centroids and of the buffered nodes.
     pub fn weights(&self) -> (u64, u64) {
         (self.merged_weight, self.buffer_weight)
     }
@@ -144,7 +145,7 @@ impl TDigest {
     /// Adds a number, `weight` times.
     ///
     /// # Errors
-    /// There would be too many; nothing has changed then.
+    /// The total weight would overflow. The digest is unchanged.
     pub fn add(&mut self, mean: f64, weight: u64) -> Result<(), Overflow> {
         let count = self.count().checked_add(weight).filter(|count| *count <= i64::MAX as u64);
         count.ok_or(Overflow)?;
@@ -159,10 +160,10 @@ impl TDigest {
         Ok(())
     }
 
-    /// Adds all numbers of another one.
+    /// Adds the contents of another digest.
     ///
     /// # Errors
-    /// There would be too many; a part of them may have been added.
+    /// The total weight would overflow. Part of `other` may have been added.
     pub fn merge(&mut self, other: &TDigest) -> Result<(), Overflow> {
         self.compress();
         let other = other.compressed();
@@ -172,7 +173,7 @@ impl TDigest {
         Ok(())
     }
 
-    /// Joins nodes, if there are any that have not been.
+    /// Joins the buffered nodes, if any, into the centroids.
     pub fn compress(&mut self) {
         if self.buffer.is_empty() {
             return;
@@ -213,7 +214,7 @@ impl TDigest {
         joined
     }
 
-    /// The same with all nodes joined.
+    /// The digest with its buffer compressed, copied if necessary.
     fn compressed(&self) -> Cow<'_, TDigest> {
         if self.buffer.is_empty() {
             return Cow::Borrowed(self);
@@ -279,13 +280,13 @@ impl Object for TDigest {
     }
 }
 
-/// Nodes of a digest that are written at a time.
+/// Number of nodes written between checks of the budget.
 const WRITTEN: usize = 1024;
 
-/// A digest as of now.
+/// A snapshot of a digest.
 struct Frozen {
     digest: TDigest,
-    /// The next node to be written, once what comes before the nodes has been.
+    /// The next node to write; `None`: the header.
     next: Option<usize>,
 }
 
@@ -335,9 +336,9 @@ fn read_nodes(reader: &mut Reader<'_>, count: usize) -> Result<(Vec<Node>, u64),
 /// Read access to a digest: a copy when it comes from an image, which is small.
 #[derive(Clone, Copy)]
 pub enum View<'t> {
-    /// A structure.
+    /// A digest in memory.
     Object(&'t TDigest),
-    /// Its image.
+    /// A digest's image.
     Image(&'t [u8]),
 }
 

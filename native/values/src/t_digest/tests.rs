@@ -59,7 +59,8 @@ fn quantiles_are_close() {
         for q in [0.0001, 0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 0.99, 0.999, 0.9999] {
             let found = estimates.quantile(q).expect("numbers");
             let rank = numbers.partition_point(|number| *number < found) as f64 / 100_000.0;
-            // The closer to the ends, the better: a centroid in the middle may be a tenth of all.
+            // Accuracy improves towards the ends: a centroid in the middle may hold a tenth of all
+            // values.
             let tolerance = 0.2 * q * (1.0 - q) + 0.0005;
             assert!((rank - q).abs() < tolerance, "{q}: {found} has rank {rank}");
             let part = estimates.cdf(found).expect("numbers");

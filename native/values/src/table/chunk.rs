@@ -1,16 +1,16 @@
-//! Chunks: some dozens of entries, packed into one buffer.
+//! Chunks: a few dozen entries, packed into one buffer.
 //!
 //! ```text
 //! buffer:  tags (a byte each) · offsets (2 bytes each, 4 if the buffer is larger than 64 KiB)
-//!          · entries · room
+//!          · entries · free space
 //! entry:   number: 2 * (length of the key + 1) + (1 if there is a payload)
 //!          [number: length of the payload] · key · [payload]
-//!      or  0 · number: where outside of the buffer the entry is
+//!      or  0 · number: index of the entry's block outside the buffer
 //! ```
 //!
-//! Tags and offsets have room for `slots` entries; the order of entries means nothing. Numbers are
-//! those of [`wire`]. Long entries are kept outside, each in a block of its own,
-//! so that changing a chunk never moves them.
+//! Tags and offsets have capacity for `slots` entries, which are in no particular order. Numbers
+//! are encoded as in [`wire`]. Long entries are kept outside, each in a block of its own, so that
+//! changing a chunk never moves them.
 
 use std::sync::Arc;
 
@@ -23,17 +23,17 @@ use crate::wire::{self, Reader};
 /// Longest key and payload, together, that are kept in the buffer, in bytes.
 const MAX_INLINE: usize = 512;
 
-/// What an entry outside of the buffer counts for when chunks are kept of even size, in bytes.
+/// The weight of an entry outside the buffer, in bytes.
 const OUTSIDE_WEIGHT: usize = 64;
 
-/// Bytes that a chunk takes beyond its buffer: this structure, and what goes with an allocation
-/// (two counters, and the allocator's own header).
+/// Overhead of a chunk beyond its buffer, in bytes: this structure, two reference counts and the
+/// allocator's header.
 const FIXED_BYTES: usize = size_of::<Chunk>() + 24;
 
 /// The largest buffer whose offsets take 2 bytes.
 const MAX_NARROW: usize = 1 << 16;
 
-/// What an entry counts for when chunks are kept of even size: about the bytes that it takes.
+/// An entry's weight, by which chunk sizes are balanced: approximately its size in bytes.
 #[inline]
 pub(super) fn weight(key: &[u8], payload: &[u8]) -> usize {
     const SLOT: usize = 3;
@@ -43,7 +43,7 @@ pub(super) fn weight(key: &[u8], payload: &[u8]) -> usize {
     }
 }
 
-/// A chunk. Its buffer is shared with the copies that were made of it, until one of them changes.
+/// A chunk. Its buffer is shared with clones, copy on write.
 #[derive(Clone, Default)]
 pub(super) struct Chunk {
     buffer: Arc<[u8]>,
@@ -71,7 +71,7 @@ struct Block {
 
 impl Block {
     fn new(key: &[u8], payload: &[u8]) -> Block {
-        // Zeros and two copies take a small part of the time that collecting single bytes takes.
+        // Zeroing and two copies are much faster than collecting single bytes.
         let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, key.len() + payload.len()).collect();
         let (first, rest) = Arc::make_mut(&mut bytes).split_at_mut(key.len());
         first.copy_from_slice(key);
@@ -85,7 +85,7 @@ impl Block {
 }
 
 impl Outside {
-    /// Puts a block where there is none.
+    /// Stores a block in a free slot and returns its index.
     fn add(&mut self, block: Block) -> usize {
         self.bytes += block.bytes.len();
         match self.blocks.iter().position(Option::is_none) {
@@ -107,7 +107,7 @@ impl Outside {
     }
 }
 
-/// What stands before an entry's key.
+/// The header before an entry's key.
 #[derive(Default)]
 struct Head {
     bytes: [u8; 2 * wire::MAX_NUMBER],
@@ -149,14 +149,14 @@ impl Head {
     }
 }
 
-/// An entry as it stands in the buffer.
+/// An entry as it is stored in the buffer.
 enum Body<'b> {
     Inline { key: &'b [u8], payload: &'b [u8] },
     Outside(usize),
 }
 
 impl<'b> Body<'b> {
-    /// Reads the entry at the front of `bytes`, and says how long it is.
+    /// Reads the entry at the front of `bytes`, and returns it with its length.
     #[inline]
     fn read(bytes: &'b [u8]) -> Result<(Body<'b>, usize), Malformed> {
         let mut reader = Reader::new(bytes);
@@ -210,7 +210,7 @@ impl Offsets<'_> {
         }
     }
 
-    /// The first `count` entries move: `len` bytes at `gap` are gone.
+    /// Adjusts the first `count` offsets after `len` bytes were removed at `gap`.
     fn close_gap(&mut self, count: usize, gap: usize, len: usize) {
         for at in 0..count {
             let offset = self.get(at);
@@ -220,11 +220,12 @@ impl Offsets<'_> {
 }
 
 impl Chunk {
-    /// A chunk without entries, but with room for some.
+    /// An empty chunk with capacity for `slots` entries and `bytes` bytes.
     fn with_room(slots: usize, bytes: usize) -> Chunk {
         let narrow = slots * 3 + bytes;
         let len = if narrow <= MAX_NARROW { narrow } else { slots * 5 + bytes };
-        // Allocators give out multiples of 16 bytes, less 8 of their own; the counters take 16.
+        // Allocators provide multiples of 16 bytes, less 8 for their header. The reference counts
+        // take 16.
         let len = (len + 8).next_multiple_of(16) - 8;
         let end = slots * (1 + width(len));
         Chunk {
@@ -252,7 +253,7 @@ impl Chunk {
         self.buffer.len() + outside + FIXED_BYTES
     }
 
-    /// Where the key's entry is, and its payload.
+    /// The index and payload of a key's entry.
     #[inline]
     pub(super) fn find(&self, tag: u8, key: &[u8]) -> Option<(usize, &[u8])> {
         memchr::memchr_iter(tag, &self.buffer[..self.len()]).find_map(|at| {
@@ -261,13 +262,13 @@ impl Chunk {
         })
     }
 
-    /// Requests the tags and the offsets.
+    /// Prefetches the tags and the offsets.
     #[inline]
     pub(super) fn prefetch_slots(&self) {
         prefetch_all(&self.buffer[..self.slots as usize * (1 + width(self.buffer.len()))]);
     }
 
-    /// Requests the entries with this tag or, if there is none, the place of a new one.
+    /// Prefetches the entries with this tag or, if there is none, the space for a new one.
     #[inline]
     pub(super) fn prefetch_entries(&self, tag: u8) {
         let (start, mut is_new) = (self.buffer.as_ptr(), true);
@@ -336,7 +337,7 @@ impl Chunk {
         }
     }
 
-    /// Where a payload that this chunk has returned lies in its buffer; `None` if it is outside.
+    /// The buffer offset of a payload that this chunk has returned; `None` if it is outside.
     #[inline]
     pub(super) fn offset_of(&self, payload: &[u8]) -> Option<usize> {
         let offset = payload.as_ptr().addr().wrapping_sub(self.buffer.as_ptr().addr());
@@ -349,7 +350,7 @@ impl Chunk {
         Arc::make_mut(&mut self.buffer)[offset..][..payload.len()].copy_from_slice(payload);
     }
 
-    /// The payload of an entry, after copying what is shared.
+    /// Mutable access to an entry's payload. Copies the storage first if it is shared.
     pub(super) fn payload_mut(&mut self, at: usize) -> &mut [u8] {
         match self.body(at) {
             (Body::Inline { payload, .. }, len) => {
@@ -364,7 +365,7 @@ impl Chunk {
         }
     }
 
-    /// Gives an entry another payload. Where it stands may change.
+    /// Replaces an entry's payload. The entry's index may change.
     pub(super) fn set_payload(&mut self, at: usize, payload: &[u8]) {
         let tag = self.buffer[at];
         let fits = |key: &[u8]| key.len() + payload.len() <= MAX_INLINE;
@@ -406,7 +407,7 @@ impl Chunk {
         self.give_back();
     }
 
-    /// Divides the entries: those of which `goes` is true are returned.
+    /// Moves the entries for which `goes` is true into a new chunk.
     pub(super) fn divide(&mut self, goes: impl Fn(Hash) -> bool) -> Chunk {
         let moves: SmallVec<[bool; 256]> =
             self.entries().map(|(key, _)| goes(Hash::of(key))).collect();
@@ -421,7 +422,7 @@ impl Chunk {
         go
     }
 
-    /// Takes all entries of another chunk.
+    /// Adds all entries of another chunk.
     pub(super) fn absorb(&mut self, other: &Chunk) {
         self.make_room(other.len(), other.used());
         (0..other.len()).for_each(|at| self.push_from(other, at));
@@ -468,7 +469,7 @@ impl Chunk {
         self.end as usize - self.slots as usize * (1 + width(self.buffer.len()))
     }
 
-    /// Moves to a buffer with room for so many more entries of so many bytes together, and no more.
+    /// Reallocates with spare capacity for just `entries` more entries of `bytes` bytes in total.
     fn make_room(&mut self, entries: usize, bytes: usize) {
         let used = self.used();
         let mut new = Chunk::with_room(self.len() + entries, used + bytes);
@@ -485,7 +486,7 @@ impl Chunk {
         *self = new;
     }
 
-    /// Moves to a smaller buffer when much of this one is empty.
+    /// Shrinks the buffer if much of it is unused.
     fn give_back(&mut self) {
         const WORTH_IT: usize = 128;
         let needed = self.used() + self.len() * 3;

@@ -1,6 +1,6 @@
-//! Hashes of keys: where in a table an entry is.
+//! Key hashes, which locate entries in a table.
 //!
-//! XXH3 with a secret [seed], so that nobody can prepare keys which all meet in one chunk.
+//! XXH3 with a secret [seed], so that an attacker cannot prepare keys that all fall into one chunk.
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -11,7 +11,7 @@ use crate::seed;
 /// Bits of a position.
 pub(super) const POSITION_BITS: u32 = 32;
 
-/// The hash of a key. Chunks are told apart by its low bits, keys of one chunk by its top byte.
+/// The hash of a key. The low bits select the chunk, and the top byte distinguishes keys within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hash(pub(super) u64);
 
@@ -21,14 +21,14 @@ impl Hash {
         Hash(xxh3_64_with_seed(key, seed::get()))
     }
 
-    /// The byte by which most keys of a chunk can be told from another without a look at them.
+    /// The byte that distinguishes most keys of a chunk without comparing them.
     #[inline]
     pub(super) fn tag(self) -> u8 {
         (self.0 >> 56) as u8
     }
 
-    /// Place in the order of scans: the low bits come first, so that all keys of a chunk lie side by
-    /// side, however many bits choose chunks.
+    /// The position in scan order. The low bits come first, so that the keys of a chunk are
+    /// adjacent however many bits select chunks.
     pub(super) fn position(self) -> u64 {
         self.0.reverse_bits() >> (u64::BITS - POSITION_BITS)
     }
@@ -43,7 +43,7 @@ impl Hash {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Keyed;
 
-/// What has been hashed so far.
+/// The hash state.
 pub struct KeyedHasher(u64);
 
 impl BuildHasher for Keyed {
@@ -59,7 +59,7 @@ impl Hasher for KeyedHasher {
         self.0 = xxh3_64_with_seed(bytes, self.0);
     }
 
-    /// How long what follows is, which its hash depends on anyway.
+    /// Only used for length prefixes, on which the hash of the bytes depends anyway.
     fn write_usize(&mut self, number: usize) {
         self.0 ^= number as u64;
     }

@@ -1,17 +1,17 @@
-//! A compact hash table of keys with payloads: the large form of hashes, sets and sorted sets.
+//! A compact hash table of keys with payloads: the large form of hashes and sets.
 //!
-//! Linear hashing (W. Litwin: "Linear hashing: a new tool for file and table addressing", 1980) over
-//! packed [chunks](chunk) of 1 to 4 KiB. The number of chunks follows from the bytes of the entries:
-//! an insertion that needs one more divides one chunk, a removal that needs one less joins two, and
-//! nothing else ever moves. Chunks are shared by reference count, in segments that are too: a clone
-//! of a table of a million entries is a few hundred counters, and a change after it copies the one
-//! chunk and the one segment that it touches.
+//! Linear hashing (W. Litwin: "Linear hashing: a new tool for file and table addressing", 1980)
+//! over packed [chunks](chunk) of 1 to 4 KiB. The number of chunks follows from the size of the
+//! entries: an insertion that needs one more splits one chunk, a removal that needs one less joins
+//! two, and nothing else ever moves. Chunks and their segments are reference counted. Cloning a
+//! table of a million entries updates a few hundred counts, and a later change copies only the
+//! chunk and the segment that it touches.
 //!
 //! Beyond the keys' and payloads' bytes an entry takes 3 bytes for tag and offset, 1 or 2 for the
 //! lengths, and a share of its chunk: about 8 together.
 //!
-//! Which entry [`Table::random`] chooses depends on the entries, the dice and the process's hash
-//! seed, but not on the order of the changes that led to the entries.
+//! The entry that [`Table::random`] chooses depends on the entries, the generator and the process's
+//! hash seed, but not on the order of the changes that led to the entries.
 
 mod chunk;
 mod hash;
@@ -30,14 +30,14 @@ pub use hash::Keyed;
 
 use super::dice::Dice;
 
-/// Weight of a chunk's entries, on average over the table. Enough for the members of any set whose
-/// image takes a kilobyte: what is drawn from those must not depend on whether they are in a table.
+/// Average weight of a chunk's entries. One chunk holds any set whose image takes a kilobyte,
+/// because random draws from such a set must not depend on whether it is a table.
 const CHUNK_WEIGHT: usize = 2304;
 
 /// Chunks of a segment.
 const SEGMENT: usize = 128;
 
-/// The positions of a scan: all are below this.
+/// Exclusive upper bound of scan positions.
 const END: u64 = 1 << POSITION_BITS;
 
 /// A hash table. Cloning it takes a time that is proportional to a small fraction of its size.
@@ -98,8 +98,8 @@ impl Table {
         Some(self.chunk(self.index(hash)).find(hash.tag(), key)?.1)
     }
 
-    /// Requests what lookups of these keys read. Each pass needs what the one before has requested,
-    /// and its own misses overlap.
+    /// Prefetches the memory that lookups of these keys read. Each pass depends on the previous
+    /// one, and the cache misses within a pass overlap.
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         let mut wanted: SmallVec<[(&Chunk, u8); Upcoming::WINDOW]> = SmallVec::new();
         for hash in keys.map(Hash::of) {
@@ -118,7 +118,7 @@ impl Table {
         self.chunk(self.index(hash)).find(hash.tag(), key).is_some()
     }
 
-    /// Gives the key this payload. False if the key was there: then it has got another payload.
+    /// Sets a key's payload. Returns false if the key already existed.
     pub fn insert(&mut self, key: &[u8], payload: &[u8]) -> bool {
         let hash = Hash::of(key);
         let index = self.index(hash);
@@ -176,8 +176,7 @@ impl Table {
         true
     }
 
-    /// The hash of a key, by which [`Table::with_hash`] finds it again. Differs from process to
-    /// process.
+    /// The hash of a key, for [`Table::with_hash`]. It depends on the process's hash seed.
     #[inline]
     pub fn hash(key: &[u8]) -> u64 {
         Hash::of(key).0
@@ -194,12 +193,12 @@ impl Table {
         (0..self.chunks).flat_map(|index| self.chunk(index).entries())
     }
 
-    /// Number of chunks: for who goes through the entries in pieces.
+    /// Number of chunks, for callers that read the entries incrementally.
     pub fn chunks(&self) -> usize {
         self.chunks
     }
 
-    /// The entries of a chunk; of none if there are not so many chunks.
+    /// The entries of a chunk; empty if the index is out of range.
     pub fn entries_of(&self, chunk: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
         let chunk = (chunk < self.chunks).then(|| self.chunk(chunk));
         chunk.into_iter().flat_map(Chunk::entries)
@@ -212,17 +211,17 @@ impl Table {
         entries
     }
 
-    /// By what [`Table::ordered_entries_of`] and [`Table::random`] order keys.
+    /// The sort key that [`Table::ordered_entries_of`] and [`Table::random`] use.
     pub fn order(key: &[u8]) -> impl Ord {
         let hash = Hash::of(key);
         (hash.tag(), hash)
     }
 
-    /// An entry, each with the same probability; `None` when there is none.
+    /// A uniformly random entry; `None` if there is none.
     ///
-    /// A chunk is drawn until a second draw, below a bound on the entries of a chunk, is one of its
-    /// entries. The bound is four times the average: a chunk with more has a probability below
-    /// 10^-6 even where chunks have few entries.
+    /// Uses rejection sampling: draws a chunk and a rank below a bound until the chunk has that
+    /// rank. The bound is four times the average number of entries. A chunk exceeds it with a
+    /// probability below 10^-6, even where chunks have few entries.
     pub fn random(&self, dice: &mut Dice) -> Option<(&[u8], &[u8])> {
         if self.is_empty() {
             return None;
@@ -237,12 +236,12 @@ impl Table {
         }
     }
 
-    /// Hands about `count` entries to `visit`, from where `cursor` says, and returns the cursor of
-    /// those that follow, 0 at the end. The first cursor is 0; any number may be given as one.
+    /// Passes about `count` entries from `cursor` on to `visit`, and returns the next cursor, 0 at
+    /// the end. The first cursor is 0, and any number is a valid cursor.
     ///
-    /// Entries are visited in the order of their positions, which never change: whatever is inserted
-    /// and removed meanwhile, an entry that is there from the first call to the last is visited, and
-    /// none is visited twice.
+    /// Entries are visited in the order of their positions, which never change. Regardless of other
+    /// insertions and removals, an entry that is present throughout the scan is visited, and none
+    /// is visited twice.
     pub fn scan<'t>(
         &'t self,
         cursor: u64,
@@ -268,7 +267,7 @@ impl Table {
         0
     }
 
-    /// The place of a key in the order of scans.
+    /// A key's position in scan order.
     pub fn position(key: &[u8]) -> u64 {
         Hash::of(key).position()
     }
@@ -281,8 +280,8 @@ impl Table {
         (self.chunk(index), (position / span + 1) * span)
     }
 
-    /// The number of the chunk with this hash: its low bits, one more of them where the chunk has
-    /// been divided in this round already.
+    /// The index of the chunk for a hash: its low bits, with one more bit if the chunk has already
+    /// been split in this round.
     #[inline]
     fn index(&self, hash: Hash) -> usize {
         let level = self.chunks.ilog2();
@@ -308,7 +307,7 @@ impl Table {
         self.heap = self.heap - before + after;
     }
 
-    /// Has as many chunks as the entries need.
+    /// Splits or joins chunks until their number matches the entries' weight.
     fn settle(&mut self) {
         let wanted = self.weight.div_ceil(CHUNK_WEIGHT).max(1);
         while self.chunks < wanted {
@@ -319,7 +318,7 @@ impl Table {
         }
     }
 
-    /// Divides the chunk whose turn it is.
+    /// Splits the next chunk in linear hashing order.
     fn divide(&mut self) {
         let level = self.chunks.ilog2();
         let mut new = Chunk::default();
@@ -329,7 +328,7 @@ impl Table {
         self.push_chunk(new);
     }
 
-    /// Undoes the last division.
+    /// Undoes the last split.
     fn join(&mut self) {
         let Some(last) = self.segments.last_mut() else { return };
         let Some(chunk) = Arc::make_mut(last).pop() else { return };
@@ -353,8 +352,9 @@ impl Table {
     }
 }
 
-/// Visits entries, given with their positions, as [`Table::scan`] does: from `cursor` on, and `left` of them or a few
-/// more. Says where to go on if there are others; `left` are still wanted if not.
+/// Visits entries, given with their positions, as [`Table::scan`] does: from `cursor` on, `left` of
+/// them or a few more. Returns the next cursor if entries remain. Otherwise `left` is the number
+/// still wanted.
 pub fn scan_list<E: Copy>(
     entries: impl Iterator<Item = (u64, E)>,
     cursor: u64,

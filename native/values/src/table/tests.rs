@@ -14,7 +14,7 @@ fn filled(range: std::ops::Range<u32>) -> Table {
     table
 }
 
-/// What a full scan sees; `between` may change the table between two calls.
+/// The keys that a full scan returns. `between` may change the table between two calls.
 fn scanned(table: &mut Table, count: usize, mut between: impl FnMut(&mut Table)) -> Vec<Vec<u8>> {
     let (mut seen, mut cursor) = (Vec::new(), 0);
     loop {
@@ -26,7 +26,7 @@ fn scanned(table: &mut Table, count: usize, mut between: impl FnMut(&mut Table))
     }
 }
 
-/// The sums that the table keeps are what they would be if counted anew.
+/// Checks the table's running totals against a recount.
 fn check_sums(table: &Table) {
     assert_eq!(table.iter().count(), table.len());
     assert_eq!(table.iter().map(|(k, p)| k.len() + p.len()).sum::<usize>(), table.content);

@@ -1,4 +1,4 @@
-//! Items being counted.
+//! Adding items to a Top-K.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,18 +7,18 @@ use super::{CELL, Cell, Kept, Parts, Shape, fingerprint};
 use crate::cells::Draft;
 use crate::wire::{put_bytes, put_number};
 
-/// Items being counted by a Top-K.
+/// Collects additions to a Top-K into a delta.
 pub struct Addition<'t> {
     shape: Shape,
     table: Draft<'t, CELL>,
     kept: Vec<Kept>,
-    /// Places of `kept` that are different now.
+    /// Indexes in `kept` that have changed.
     changed: BTreeSet<usize>,
     dice: u64,
 }
 
 impl<'t> Addition<'t> {
-    /// Counts items with this one; the dice are seeded with `seed`.
+    /// Starts adding to a Top-K. `seed` seeds the random decay.
     pub fn new(parts: Parts<'t>, seed: u64) -> Addition<'t> {
         let Parts { shape, table, kept } = parts;
         let (table, changed) = (Draft::new(table), BTreeSet::new());
@@ -43,7 +43,7 @@ impl<'t> Addition<'t> {
         displaced.map(|displaced| displaced.item)
     }
 
-    /// Counts an item in its cells; the highest count that it has there.
+    /// Counts an item in its cells, and returns its highest count there.
     fn count(&mut self, item: &[u8], by: u32) -> u32 {
         let fingerprint = fingerprint(item);
         let mut highest = 0;
@@ -71,8 +71,8 @@ impl<'t> Addition<'t> {
         highest
     }
 
-    /// Another item's count decays, up to `by` times: what is left of `by` when the cell is free, or
-    /// of the count.
+    /// Tries up to `by` times to decay another item's count. `Ok` with the rest of `by` if the cell
+    /// becomes free, otherwise `Err` with the remaining count.
     fn attack(&mut self, mut count: u32, by: u32) -> Result<u32, u32> {
         for left in (1..=by).rev() {
             if self.roll() < self.shape.decay.powi(i32::try_from(count).unwrap_or(i32::MAX)) {
@@ -85,7 +85,7 @@ impl<'t> Addition<'t> {
         Err(count)
     }
 
-    /// A number from 0 up to 1 (splitmix64, Steele et al., 2014).
+    /// A random number in `0..1` (splitmix64, Steele et al., 2014).
     fn roll(&mut self) -> f64 {
         self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.dice;
@@ -110,14 +110,14 @@ impl<'t> Addition<'t> {
         self.put(b, at_a);
     }
 
-    /// Makes a heap of it again after a change at `place`.
+    /// Restores the heap property after a change at `place`.
     fn restore(&mut self, mut place: usize) {
         while place > 0 && self.count_at(place) < self.count_at((place - 1) / 2) {
             self.swap(place, (place - 1) / 2);
             place = (place - 1) / 2;
         }
-        // Among items of the same count the one that came last goes one place down. This decides which
-        // of them is displaced next, and clients know the answer from Redis Stack.
+        // Among items with equal counts, the newest moves down one level. This decides which is
+        // displaced next, and clients expect the same result as from Redis Stack.
         let mut may_be_equal = true;
         while let Some(child) = self.lower_child(place) {
             let (own, lower) = (self.count_at(place), self.count_at(child));

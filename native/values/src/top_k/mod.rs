@@ -1,9 +1,9 @@
-//! Top-K: the heaviest items of a stream, with estimates of how often they were seen.
+//! Top-K: the most frequent items of a stream, with estimates of their counts.
 //!
-//! Source: Yang et al., "HeavyKeeper: An Accurate Algorithm for Finding Top-k Elephant Flows" (2019).
-//! An item has a cell in each row of a table, which may belong to another item: then that one's count
-//! decays, the less likely the higher it is, until the cell is free. The items whose counts are the
-//! highest are kept in a heap, the lowest first. Hashes are those of Redis Stack.
+//! Source: Yang et al., "HeavyKeeper: An Accurate Algorithm for Finding Top-k Elephant Flows"
+//! (2019). An item has a cell in each row of a table. If the cell belongs to another item, that
+//! item's count decays until the cell is free; the higher the count, the less likely the decay. The
+//! items with the highest counts are kept in a min-heap. Hashes match Redis Stack.
 
 mod add;
 
@@ -19,19 +19,19 @@ use super::murmur::murmur2;
 use super::wire::{Reader, bytes_len, put_bytes, put_double, put_number};
 use super::{Collection, Kind};
 
-/// Most items that are kept.
+/// Maximum number of items that are kept.
 pub const MAX_KEPT: u64 = 1 << 16;
 
-/// Most cells of the table.
+/// Maximum number of cells in the table.
 pub const MAX_CELLS: u64 = 1 << 26;
 
 /// Bytes of a cell: a fingerprint and a count.
 const CELL: usize = 8;
 
-/// Seed of an item's fingerprint; those of its cells are the numbers of the rows.
+/// Seed of an item's fingerprint. Its cells are hashed with the row numbers as seeds.
 const FINGERPRINT_SEED: u32 = 1919;
 
-/// What a Top-K is like.
+/// The parameters of a Top-K.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Shape {
     /// Items that are kept.
@@ -46,7 +46,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// Whether it may be so large.
+    /// Whether the parameters are within their limits.
     pub fn is_valid(&self) -> bool {
         (1..=MAX_KEPT).contains(&self.kept)
             && self.decay > 0.0
@@ -73,7 +73,7 @@ impl Shape {
     }
 }
 
-/// What identifies an item in a cell.
+/// The hash that identifies an item in a cell.
 pub fn fingerprint(item: &[u8]) -> u32 {
     murmur2(item, FINGERPRINT_SEED)
 }
@@ -98,7 +98,7 @@ impl Cell {
     }
 }
 
-/// An item that is kept, or nobody: a free place.
+/// A heap slot: a kept item, or free.
 #[derive(Clone, Default)]
 struct Kept {
     count: u32,
@@ -115,7 +115,7 @@ impl Kept {
     }
 }
 
-/// Puts an item at a place of the heap.
+/// Stores an item in a slot of the heap.
 fn put(heap: &mut Vec<Kept>, place: usize, kept: Kept) {
     if heap.len() <= place {
         heap.resize(place + 1, Kept::default());
@@ -127,21 +127,21 @@ fn put(heap: &mut Vec<Kept>, place: usize, kept: Kept) {
 pub struct TopK {
     shape: Shape,
     table: Cells,
-    /// A heap: no count is higher than those at twice its place and one or two. Places behind the last
-    /// item are free.
+    /// A min-heap by count: the children of slot `i` are `2i + 1` and `2i + 2`. Slots after the
+    /// last item are free.
     kept: Arc<Vec<Kept>>,
 }
 
 impl TopK {
-    /// One that has seen nothing.
+    /// An empty Top-K.
     pub fn new(shape: Shape) -> TopK {
         TopK { shape, table: Cells::new(shape.bytes()), kept: Arc::default() }
     }
 
-    /// One with this table, and these items with their counts in the order of the heap.
+    /// A Top-K with this table, and these items with their counts in heap order.
     ///
     /// # Errors
-    /// They do not fit the shape.
+    /// The parts do not fit the shape.
     pub fn of_parts(
         shape: Shape,
         table: &[u8],
@@ -157,7 +157,7 @@ impl TopK {
         Ok(top)
     }
 
-    /// Makes one change of a delta.
+    /// Applies one change of a delta.
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         self.table.apply::<CELL>(reader)?;
         let most = self.shape.kept;
@@ -212,7 +212,7 @@ fn read_kept(reader: &mut Reader<'_>) -> Result<Kept, Malformed> {
     Ok(Kept { count, item: Arc::from(reader.bytes()?) })
 }
 
-/// Reads what comes before the table.
+/// Reads the part of an image before the table.
 fn read_head(reader: &mut Reader<'_>) -> Result<(Shape, Vec<Kept>), Malformed> {
     let shape = Shape::read(reader)?;
     let count = reader.size()?;
@@ -226,15 +226,15 @@ fn read_head(reader: &mut Reader<'_>) -> Result<(Shape, Vec<Kept>), Malformed> {
 /// Read access to a Top-K.
 #[derive(Clone, Copy)]
 pub enum View<'t> {
-    /// A structure.
+    /// A Top-K in memory.
     Object(&'t TopK),
-    /// Its image.
+    /// A Top-K's image.
     Image(&'t [u8]),
 }
 
 /// A Top-K for reading.
 pub struct Parts<'t> {
-    /// What it is like.
+    /// The parameters.
     pub shape: Shape,
     table: cells::View<'t>,
     kept: Arc<Vec<Kept>>,
@@ -266,7 +266,7 @@ impl Parts<'_> {
         self.table
     }
 
-    /// The item and count at each place of the heap. A free place has neither.
+    /// The item and count in each slot of the heap. A free slot has neither.
     pub fn heap(&self) -> impl Iterator<Item = (&[u8], u32)> {
         (0..self.shape.kept as usize)
             .map(|place| self.kept.get(place).map_or((&[][..], 0), |kept| (&kept.item, kept.count)))

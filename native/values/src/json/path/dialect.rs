@@ -1,18 +1,19 @@
-//! Where RedisJSON departs from RFC 9535 and from our commands. Commands that it has run must have
-//! the same effect when they are replayed here.
+//! Differences of RedisJSON from RFC 9535 and from our commands. Commands that RedisJSON executed
+//! must have the same effect when they are replayed here.
 
-/// Whose rules apply.
+/// The rules by which paths are evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// FerricStore's own.
     Standard,
-    /// Those of RedisJSON, whose version 2.8.3 has the number 20803.
+    /// RedisJSON's, with its version number (20803 for 2.8.3).
     Module(u32),
 }
 
 impl Dialect {
-    /// In every version, an index before an array's beginning selects its first element, two missing
-    /// values are not equal, and integers wrap around unless the command fails.
+    /// Whether RedisJSON's rules apply. In every version, an index before the start of an array
+    /// selects the first element, two missing values are not equal, and integers wrap around unless
+    /// the command fails.
     pub fn is_module(self) -> bool {
         self != Dialect::Standard
     }
@@ -22,8 +23,8 @@ impl Dialect {
         matches!(self, Dialect::Module(..80000))
     }
 
-    /// Whether a filter on a value without members tests that value itself. Each series of releases
-    /// has ended that with a patch of its own.
+    /// Whether a filter on a scalar tests the scalar itself. Each release series stopped doing so
+    /// in a patch release of its own.
     pub(super) fn filters_scalars(self) -> bool {
         matches!(
             self,
@@ -33,7 +34,7 @@ impl Dialect {
         )
     }
 
-    /// The place of an index, which counts from the end if it is negative.
+    /// Resolves an index, which counts from the end if it is negative.
     pub(super) fn place(self, index: i64, len: usize) -> Option<usize> {
         usize::try_from(index).ok().or_else(|| {
             let from_end = usize::try_from(index.unsigned_abs()).ok();

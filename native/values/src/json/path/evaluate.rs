@@ -1,37 +1,38 @@
-//! What a path finds in a document.
+//! Evaluates a path against a document.
 
 use super::{Dialect, Path, Segment, Selector, Slice};
 use crate::json::delta::Step;
 use crate::json::{Json, Location};
 
-/// Steps that an evaluation may take on a scheduler where it has the time.
+/// Maximum steps of an evaluation on a scheduler that allows long work.
 const MAX_STEPS: usize = 1 << 26;
 
-/// Values that the paths of a command may find together, those on the way to others included, in any document.
+/// Maximum nodes, including intermediate ones, that all paths of a command may find in any
+/// document.
 const MAX_NODES: usize = 1 << 24;
 
-/// So many they may find whatever the document is. A path that descends repeatedly finds the same values again and
-/// again, each time by another way: of a hundred nested arrays `$..*..*..*..*` finds four million.
+/// Nodes that are allowed regardless of the document's size. Repeated descent finds the same values
+/// by many routes: in a hundred nested arrays, `$..*..*..*..*` finds four million.
 const FREE_NODES: usize = 1 << 20;
 
-/// Beyond that, so many times the values that there are.
+/// Additional nodes allowed per value in the document.
 const NODES_PER_VALUE: usize = 4;
 
-/// Values that are counted in a step.
+/// Counting this many values costs one step.
 const COUNTED_PER_STEP: usize = 16;
 
 /// Why an evaluation ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It may take so long only elsewhere.
+    /// The evaluation has to run on a scheduler that allows long work.
     Long,
-    /// It would take too long anywhere.
+    /// The evaluation is too expensive for any scheduler.
     TooLong,
 }
 
-/// How many steps evaluations may still take together, and by which rules; a step is a value looked at.
+/// The steps left for a command's evaluations, and their dialect. A step is one visited value.
 pub struct Budget {
-    /// Whose rules apply.
+    /// The rules that apply.
     pub dialect: Dialect,
     left: usize,
     /// Nodes of the matches that have been found.
@@ -40,20 +41,20 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// What remains after so many steps is [`Stop::Long`].
+    /// A budget that fails with [`Stop::Long`] after `steps` steps.
     pub fn short(steps: usize) -> Budget {
         Budget { dialect: Dialect::Standard, left: steps, nodes: 0, when_spent: Stop::Long }
     }
 
-    /// As much as there is for anything.
+    /// The maximum budget.
     pub fn long() -> Budget {
         Budget { dialect: Dialect::Standard, left: MAX_STEPS, nodes: 0, when_spent: Stop::TooLong }
     }
 
-    /// Whether a value may be taken apart: where there is time, any may.
+    /// Checks that there is time to traverse a value. A long budget allows any value.
     ///
     /// # Errors
-    /// It contains more values than there are steps left.
+    /// The value contains more values than there are steps left.
     pub fn allows(&self, value: &Json) -> Result<(), Stop> {
         match self.when_spent {
             Stop::Long => value.count_up_to(self.left).map(drop).ok_or(Stop::Long),
@@ -61,10 +62,10 @@ impl Budget {
         }
     }
 
-    /// Takes steps.
+    /// Consumes steps.
     ///
     /// # Errors
-    /// There are fewer left.
+    /// Too few steps are left.
     #[inline]
     pub fn spend(&mut self, steps: usize) -> Result<(), Stop> {
         self.left = self.left.checked_sub(steps).ok_or(self.when_spent)?;
@@ -75,7 +76,7 @@ impl Budget {
 /// A value that was found, or is on the way to one.
 struct Node<'j> {
     value: &'j Json,
-    /// Where the node is that it was found in; of the root, its own place.
+    /// Index of the parent node. The root refers to itself.
     parent: usize,
     step: Step<'j>,
 }
@@ -120,17 +121,17 @@ impl<'j> Matches<'j> {
 }
 
 impl Path {
-    /// Finds what it matches in a document.
+    /// Finds the path's matches in a document.
     ///
     /// # Errors
-    /// The budget does not suffice.
+    /// The budget is exhausted.
     pub fn find<'j>(&self, root: &'j Json, budget: &mut Budget) -> Result<Matches<'j>, Stop> {
         let matches = search(&self.segments, (root, root), budget.nodes, budget)?;
         budget.nodes += matches.nodes.len();
         Ok(matches)
     }
 
-    /// Finds what it matches without its last part.
+    /// Finds the matches of the path without its last segment.
     ///
     /// # Errors
     /// As for [`Path::find`].
@@ -144,7 +145,8 @@ impl Path {
     }
 }
 
-/// What segments lead to from `start`, in the document `root`, for who does not keep it.
+/// Evaluates `segments` from `start` in the document `root`, for callers that do not retain the
+/// result: its nodes are not charged to the command.
 pub(super) fn find<'j>(
     segments: &[Segment],
     start: &'j Json,
@@ -154,7 +156,7 @@ pub(super) fn find<'j>(
     search(segments, (start, root), 0, budget)
 }
 
-/// The same beside so many nodes that are kept.
+/// Like `find`, but counts `kept` retained nodes against the node limit.
 fn search<'j>(
     segments: &[Segment],
     (start, root): (&'j Json, &'j Json),
@@ -180,19 +182,19 @@ struct Search<'j, 'b> {
     root: &'j Json,
     budget: &'b mut Budget,
     nodes: Vec<Node<'j>>,
-    /// Those of other paths of the command.
+    /// Nodes retained by the command's other paths.
     kept: usize,
-    /// So many there may be before they are compared with the document.
+    /// Node count above which the limit is recomputed from the document's size.
     most: usize,
-    /// What the current segment has found so far.
+    /// The current segment's matches so far.
     found: Vec<usize>,
 }
 
-/// A value below the one where a segment began, on the way down.
+/// A value on the descent from the value where a segment began.
 struct Link<'j> {
     value: &'j Json,
     step: Step<'j>,
-    /// Its place among the nodes; most are none.
+    /// Its index in `nodes`. Most links have no node.
     node: Option<usize>,
 }
 
@@ -203,8 +205,8 @@ impl<'j> Search<'j, '_> {
         self.visit(segment, &mut trail)
     }
 
-    /// Applies a segment to the only value of the trail, and to all below it if it descends: each
-    /// before what is in it.
+    /// Applies a segment to the trail's only value and, if it descends, to all descendants in
+    /// pre-order.
     fn visit(&mut self, segment: &Segment, trail: &mut Vec<Link<'j>>) -> Result<(), Stop> {
         let mut open: Vec<Children<'j>> = self.apply(segment, trail)?.into_iter().collect();
         if !segment.descends {
@@ -225,7 +227,7 @@ impl<'j> Search<'j, '_> {
         Ok(())
     }
 
-    /// Applies the selectors of a segment to the last value of the trail; returns what is in that.
+    /// Applies a segment's selectors to the trail's last value, and returns that value's children.
     fn apply(
         &mut self,
         segment: &Segment,
@@ -315,10 +317,10 @@ impl<'j> Search<'j, '_> {
         Ok(self.nodes.len() - 1)
     }
 
-    /// Lets a large document have more nodes than a small one.
+    /// Raises the node limit according to the document's size.
     ///
     /// # Errors
-    /// It has as many already.
+    /// The raised limit has been reached too.
     #[cold]
     fn allow_more(&mut self) -> Result<(), Stop> {
         let values = self.root.count_up_to(MAX_NODES).unwrap_or(MAX_NODES);
@@ -356,7 +358,7 @@ impl<'j> Iterator for Children<'j> {
 }
 
 impl Slice {
-    /// The places in an array of so many elements (RFC 9535, §2.3.4.2.2).
+    /// The selected indexes in an array of `len` elements (RFC 9535, §2.3.4.2.2).
     fn places(&self, len: usize) -> impl Iterator<Item = usize> + use<> {
         let (len, step) = (len as i64, self.step);
         let bound = |index: Option<i64>, default: i64, low: i64, high: i64| {
@@ -367,7 +369,7 @@ impl Slice {
         let (from, to) = if step >= 0 {
             (bound(self.from, 0, 0, len), bound(self.to, len, 0, len))
         } else {
-            // A default lies beyond the ends; an index that is given is counted from the end first.
+            // The default end is before the first element. An explicit -1 would count from the end.
             let to = self.to.map_or(-1, |to| bound(Some(to), 0, -1, len - 1));
             (bound(self.from, len - 1, -1, len - 1), to)
         };

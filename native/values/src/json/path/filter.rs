@@ -1,4 +1,4 @@
-//! Filters: which elements or members of a value a path goes on with.
+//! Filters: conditions that select elements or members of a value.
 
 use std::cmp::Ordering;
 
@@ -14,7 +14,7 @@ const MAX_EXPRESSION: usize = 256 << 10;
 /// How deep a regular expression may be nested.
 const MAX_EXPRESSION_NESTING: u32 = 50;
 
-/// Steps that making a regular expression counts for, and bytes of text that count as one.
+/// Steps charged for compiling a regular expression, and bytes of text that count as one step.
 const EXPRESSION_STEPS: usize = 20_000;
 const BYTES_PER_STEP: usize = 8;
 
@@ -25,10 +25,10 @@ pub(super) enum Filter {
     Not(Box<Filter>),
     /// The query finds something.
     Exists(Query),
-    /// The function says so.
+    /// The function returns true.
     Holds(Call),
     Compare(Operand, Comparison, Operand),
-    /// The text matches the expression; none if that is no expression.
+    /// The text matches the regular expression; `None` if the pattern is invalid.
     Matches(Operand, Option<Regex>),
 }
 
@@ -53,7 +53,7 @@ pub(super) enum Operand {
 
 /// A path in a filter.
 pub(super) struct Query {
-    /// Whether it begins at the document itself, and not at the value in question.
+    /// Whether the path starts at the document's root instead of the current value.
     pub(super) from_root: bool,
     pub(super) segments: Vec<Segment>,
 }
@@ -72,7 +72,7 @@ pub(super) enum Function {
 pub(super) struct Call {
     function: Function,
     arguments: Vec<Operand>,
-    /// The expression, if it is known from the beginning.
+    /// The compiled regular expression, if the pattern is a literal.
     expression: Option<Regex>,
 }
 
@@ -93,7 +93,7 @@ impl Function {
         matches!(self, Function::Match | Function::Search)
     }
 
-    /// A call with these arguments, if it may have them.
+    /// A call with these arguments; `None` if they are invalid for the function.
     pub(super) fn call(self, arguments: Vec<Operand>) -> Option<Call> {
         let wanted = if self.needs_expression() { 2 } else { 1 };
         let is_query = matches!(arguments.first(), Some(Operand::Query(_)));
@@ -129,14 +129,14 @@ fn is_match(expression: &Regex, text: &str, budget: &mut Budget) -> Result<bool,
     Ok(expression.is_match(text))
 }
 
-/// What a filter is applied to.
+/// The value that a filter tests, and its document.
 #[derive(Clone, Copy)]
 struct Place<'j> {
     value: &'j Json,
     root: &'j Json,
 }
 
-/// What an operand is: any of these values.
+/// The values of an operand. A test succeeds if it holds for any of them.
 enum Values<'v> {
     One(&'v Json),
     Many(Vec<&'v Json>),
@@ -165,7 +165,7 @@ impl Values<'_> {
 }
 
 impl Filter {
-    /// A comparison; expressions that do not depend on the document are made here.
+    /// Builds a comparison. A literal regular expression is compiled here.
     pub(super) fn compare(left: Operand, comparison: Comparison, right: Operand) -> Filter {
         match (comparison, &right) {
             (Comparison::Matches, Operand::Literal(Json::String(pattern))) => {
@@ -266,7 +266,7 @@ impl Operand {
 }
 
 impl Call {
-    /// Whether it is a condition by itself, and no value.
+    /// Whether the call is a condition rather than a value.
     pub(super) fn is_condition(&self) -> bool {
         self.function.needs_expression()
     }
@@ -355,7 +355,7 @@ fn matches_any(
     })
 }
 
-/// Whether two values are the same, numbers by what they are worth.
+/// Deep equality, with numbers compared by value.
 fn equal(left: &Json, right: &Json, budget: &mut Budget) -> Result<bool, Stop> {
     budget.spend(1)?;
     match (left, right) {

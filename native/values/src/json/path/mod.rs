@@ -1,25 +1,24 @@
-//! Paths: which values of a document a command is about.
+//! Paths, which select the values of a document that a command works on.
 //!
-//! Two notations exist. A JSONPath begins with `$` and matches any number of values. A *legacy* path
-//! (`.`, `.a.b`, `a.b`, `["a"]`, `[0]`) is the same without the `$`, and commands reply to it with one
-//! value or an error.
+//! Two notations exist. A JSONPath begins with `$` and matches any number of values. A *legacy*
+//! path (`.`, `.a.b`, `a.b`, `["a"]`, `[0]`) is the same without the `$`, and commands reply to it
+//! with one value or an error.
 //!
-//! The notation is RFC 9535 with RedisJSON's differences, which is why no crate for the RFC serves:
+//! The syntax is RFC 9535 with RedisJSON's differences, which rule out the crates for the RFC:
 //!
-//! - names behind a dot may have any characters but whitespace, control characters and those that
-//!   mean something (`.` `[` `]` `(` `)` `,` `'` `"`, in filters also comparisons and `&` `|`);
+//! - a name after a dot may contain any character except whitespace, control characters and syntax
+//!   characters (`.` `[` `]` `(` `)` `,` `'` `"`, in filters also comparisons and `&` `|`);
 //! - a dot may come before a bracket: `$.[0]`, `$.["a"]`;
-//! - filters may be in parentheses or not, compare with arrays and objects too, and know `=~`: the
-//!   text on the left matches the regular expression on the right (a string, or what a path
-//!   finds), in the syntax of the crate `regex`; what is no expression matches nothing;
-//! - a path in a filter that finds several values compares as any of them;
-//! - of the functions, `length`, `count`, `value`, `match` and `search` are there.
+//! - filters have optional parentheses, also compare with arrays and objects, and support `=~`: the
+//!   text on the left matches the regular expression on the right (a string, or the result of a
+//!   path), in the syntax of the crate `regex`; an invalid expression matches nothing;
+//! - if a path in a filter finds several values, a comparison may hold for any of them;
+//! - the functions are `length`, `count`, `value`, `match` and `search`.
 //!
-//! Not supported are RedisJSON 8's arithmetic, set operators and further functions in filters, and
-//! expressions outside of filters (`$.a + 1`, `$.a.length()`).
+//! RedisJSON 8's arithmetic, set operators and further functions in filters are not supported, nor
+//! are expressions outside of filters (`$.a + 1`, `$.a.length()`).
 //!
-//! Whatever the path and the document, an evaluation ends: it has a [`Budget`], and nesting in a path
-//! is bounded.
+//! Every evaluation terminates: it has a [`Budget`], and nesting in a path is bounded.
 
 mod dialect;
 mod evaluate;
@@ -34,7 +33,7 @@ pub use parse::PathError;
 
 use filter::Filter;
 
-/// A path that has been understood.
+/// A parsed path.
 pub struct Path {
     legacy: bool,
     segments: Vec<Segment>,
@@ -42,7 +41,7 @@ pub struct Path {
 
 /// A part of a path that leads from some values to others.
 struct Segment {
-    /// Whether it is about all that the values contain, too (`..`).
+    /// Whether the segment also applies to all descendants (`..`).
     descends: bool,
     selectors: Vec<Selector>,
 }
@@ -57,7 +56,7 @@ enum Selector {
     Where(Filter),
 }
 
-/// Every `step`-th element from one on, up to another one.
+/// Every `step`-th element between `from` and `to`.
 struct Slice {
     from: Option<i64>,
     to: Option<i64>,
@@ -65,10 +64,10 @@ struct Slice {
 }
 
 impl Path {
-    /// Understands a path.
+    /// Parses a path.
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not a valid path.
     pub fn parse(text: &str) -> Result<Path, PathError> {
         parse::path(text)
     }
@@ -93,7 +92,7 @@ impl Path {
         self.segments.iter().all(|segment| !segment.descends && segment.is_disjoint())
     }
 
-    /// Whether it leads to one place only, step by step.
+    /// Whether the path consists of single steps, and so names one location.
     pub fn is_static(&self) -> bool {
         self.segments.iter().all(Segment::is_step)
     }

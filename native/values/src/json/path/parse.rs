@@ -1,4 +1,4 @@
-//! From the text of a path to what it means.
+//! The path parser.
 
 use std::fmt;
 
@@ -12,12 +12,12 @@ const MAX_LEN: usize = 64 << 10;
 /// How deep parentheses, negations, filters and calls may be nested in a path.
 const MAX_NESTING: usize = 24;
 
-/// Why a text is no path.
+/// A syntax error in a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PathError {
-    /// Where, in bytes from the beginning.
+    /// Byte offset of the error.
     position: usize,
-    /// What could have been there.
+    /// The tokens that would have been valid.
     expected: &'static str,
 }
 
@@ -31,12 +31,12 @@ impl fmt::Display for PathError {
     }
 }
 
-/// Most regular expressions in a path: each may take some memory, and time to be made.
+/// Maximum regular expressions in a path: each costs memory and compile time.
 const MAX_EXPRESSIONS: usize = 8;
 
 type Parsed<T> = Result<T, PathError>;
 
-/// Understands a path in either notation.
+/// Parses a path in either notation.
 pub(super) fn path(text: &str) -> Parsed<Path> {
     if text.len() > MAX_LEN {
         return Err(PathError { position: MAX_LEN, expected: "a shorter path" });
@@ -82,7 +82,7 @@ impl<'t> Parser<'t> {
         self.rest().chars().next()
     }
 
-    /// Goes beyond these characters if they come next.
+    /// Consumes `token` if it comes next.
     fn take(&mut self, token: &str) -> bool {
         let found = self.rest().starts_with(token);
         if found {
@@ -99,13 +99,13 @@ impl<'t> Parser<'t> {
         self.at = self.text.len() - self.rest().trim_ascii_start().len();
     }
 
-    /// [`Parser::take`] of what may have space before it.
+    /// [`Parser::take`] after optional whitespace.
     fn take_word(&mut self, token: &str) -> bool {
         self.skip_space();
         self.take(token)
     }
 
-    /// Counts what needs a regular expression.
+    /// Counts a regular expression against the limit.
     fn count_expression(&mut self) -> Parsed<()> {
         self.expressions += 1;
         if self.expressions > MAX_EXPRESSIONS {
@@ -114,7 +114,7 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// Parses what is one level deeper.
+    /// Runs `parse` one nesting level deeper.
     fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
         if self.nesting == MAX_NESTING {
             return Err(self.expected("less nesting"));
@@ -125,7 +125,7 @@ impl<'t> Parser<'t> {
         parsed
     }
 
-    /// Segments up to what is none.
+    /// Parses segments until the input is no longer a segment.
     fn segments(&mut self, segments: &mut Vec<Segment>) -> Parsed<()> {
         loop {
             let descends = self.take("..");
@@ -138,7 +138,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// A name as it is, or `*`.
+    /// An unquoted name, or `*`.
     fn named(&mut self) -> Parsed<Segment> {
         let selector = if self.take("*") {
             Selector::All
@@ -206,7 +206,7 @@ impl<'t> Parser<'t> {
         Ok(Selector::Slice(Slice { from, to, step }))
     }
 
-    /// A whole number; one that does not fit is as large as can be.
+    /// An integer, which saturates on overflow.
     fn integer(&mut self) -> Option<i64> {
         let rest = self.rest();
         let digits = rest.strip_prefix('-').unwrap_or(rest);
@@ -220,8 +220,8 @@ impl<'t> Parser<'t> {
         Some(text.parse().unwrap_or(limit))
     }
 
-    /// A string in single or double quotes, with JSON's escapes; any other character behind a
-    /// backslash stays as it is, with the backslash.
+    /// A string in single or double quotes, with JSON's escapes. An unknown escape is kept
+    /// verbatim, with its backslash.
     fn quoted(&mut self) -> Parsed<String> {
         let quote = self.peek().ok_or(self.expected("a string"))?;
         self.at += 1;
@@ -253,7 +253,7 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// What follows `\u`: four hexadecimal digits, or a pair of surrogates.
+    /// The rest of a `\u` escape: four hexadecimal digits, or a surrogate pair.
     fn code_point(&mut self) -> Parsed<char> {
         let wrong = self.expected("a character's number");
         let mut units = vec![self.code_unit()?];
@@ -410,7 +410,7 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// The only filter, or what joins several.
+/// The only filter, or several combined by `join`.
 fn one_or(mut filters: Vec<Filter>, join: fn(Vec<Filter>) -> Filter) -> Filter {
     match (filters.pop(), filters.is_empty()) {
         (Some(only), true) => only,

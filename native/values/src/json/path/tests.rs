@@ -173,7 +173,7 @@ fn nesting_is_bounded() {
         assert!(Path::parse(&nested(100)).is_err(), "{open}");
         assert!(Path::parse(&nested(10_000)).is_err(), "{open}");
     }
-    // What is only long is not nested.
+    // Length alone does not count as nesting.
     Path::parse(&format!("$[?{}@.a]", "@.a && ".repeat(5000))).expect("a path");
     Path::parse(&format!("${}", ".a".repeat(5000))).expect("a path");
     assert!(Path::parse(&format!("$.{}", "a".repeat(1 << 17))).is_err());
@@ -196,7 +196,8 @@ fn a_small_stack_suffices() {
     assert_eq!(stop, Some(Stop::Long));
 }
 
-/// What other paths of a command have found is no reason to count the document for each value that a filter looks at.
+/// Nodes retained by a command's other paths must not cause the document to be counted again for
+/// each value that a filter tests.
 #[test]
 fn a_filter_costs_the_same_behind_other_paths() {
     let document = parse(&format!("[{}0]", "{\"a\":1},".repeat(20_000))).expect("JSON");
@@ -216,9 +217,9 @@ fn evaluations_end() {
     let wide = parse(&format!("[{}0]", "1,".repeat(50_000))).expect("JSON");
     let path = Path::parse("$[?$[?$[?@==2]]]").expect("a path");
     assert_eq!(path.find(&wide, &mut Budget::short(1 << 19)).err(), Some(Stop::Long));
-    // Where there is more time, there is an end as well.
+    // The long budget is finite too.
     assert_eq!(Budget::long().spend(1 << 30), Err(Stop::TooLong));
-    // One step does not look at anything else.
+    // A single step visits no other element.
     let one = Path::parse("$[40000]").expect("a path");
     assert_eq!(one.find(&wide, &mut Budget::short(10)).expect("short").len(), 1);
 }

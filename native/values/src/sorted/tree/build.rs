@@ -1,4 +1,4 @@
-//! Making a tree of all its entries at once.
+//! Bulk loading of a tree.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::sorted::leaf::Leaf;
 use crate::sorted::nodes::Nodes;
 use crate::sorted::packed::{Entry, entry_len};
 
-/// Children of a branch that is filled in order: room is left for others.
+/// Children per branch in a bulk load, which leaves space for later insertions.
 const CHILDREN: usize = 56;
 
 impl Tree {
@@ -33,7 +33,7 @@ impl Tree {
 }
 
 impl Tree {
-    /// Whether no member is there twice: only members with equal tags can be equal.
+    /// Whether all members are distinct. Only members with equal tags can be equal.
     fn is_distinct(&self) -> bool {
         self.index.ambiguous().all(|(tag, ids)| {
             let leaves = ids.iter().map(|&id| self.leaf(id));
@@ -45,7 +45,7 @@ impl Tree {
     }
 }
 
-/// A tree that is being made of entries in order.
+/// Builds a tree from sorted entries.
 pub struct Builder {
     tree: Tree,
     last: Leaf,

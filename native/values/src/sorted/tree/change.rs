@@ -20,12 +20,12 @@ struct New<'m> {
     known: Option<u32>,
 }
 
-/// What is to be removed.
+/// The entries to remove.
 #[derive(Clone, Copy)]
 enum Removed<'m> {
     /// Up to `most` entries from a rank on, also from the index.
     Ranks { from: usize, most: usize },
-    /// An entry that is there, at this place of its leaf; the index keeps it.
+    /// An existing entry, at position `at` of its leaf. The index keeps it.
     Entry { score: f64, member: &'m [u8], at: usize },
 }
 
@@ -69,7 +69,7 @@ impl Tree {
         count
     }
 
-    /// Adds an entry below a node. Returns the new node behind it if it had to be split.
+    /// Adds an entry below a node. Returns the new right sibling if the node was split.
     fn insert_below(&mut self, id: u32, level: usize, new: New<'_>) -> Option<u32> {
         let bound = Bound::Entry { score: new.score, member: new.member, behind: false };
         if level == 0 {
@@ -144,7 +144,7 @@ impl Tree {
         id
     }
 
-    /// What a branch has to know about this node, which has entries.
+    /// The parent's summary of this node, which must not be empty.
     fn describe(&self, id: u32, level: usize) -> Child {
         if level == 0 {
             let leaf = self.leaf(id);
@@ -158,7 +158,8 @@ impl Tree {
         if level == 0 { self.leaf(id).score(0) } else { self.children(id)[0].first }
     }
 
-    /// Removes entries below a node, to which ranks are relative, all in one leaf. Returns how many.
+    /// Removes entries below a node, to which ranks are relative, all in one leaf. Returns how
+    /// many.
     fn remove_below(&mut self, id: u32, level: usize, removed: Removed<'_>) -> usize {
         if level == 0 {
             return self.remove_from_leaf(id, removed);
@@ -257,7 +258,7 @@ impl Tree {
         }
     }
 
-    /// Takes branches with a single child from the top; an empty tree is an empty leaf.
+    /// Removes root branches that have a single child. An empty tree is an empty leaf.
     fn lower(&mut self) {
         while self.height > 0 {
             let (only, height) = match *self.children(self.root) {
@@ -273,7 +274,7 @@ impl Tree {
 
 #[cfg(test)]
 impl Tree {
-    /// Checks what must hold of every tree.
+    /// Checks the tree's invariants.
     pub fn check(&self) {
         let mut count = 0;
         let mut pending = vec![(self.root, self.height)];
