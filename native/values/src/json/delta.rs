@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 0 put | a value | stores the value; the last step may name a new member |
 //! | 1 remove | | removes the element or member |
-//! | 2 splice | index, count, number of values, values | replaces these array elements with the values |
+//! | 2 splice | index, count, number of values, values | replaces these array elements |
 //! | 3 append | a string | appends to the string |
 
 use std::collections::VecDeque;
