@@ -1,4 +1,4 @@
-//! What a command function gets: the store, the clock, where its reply goes, and who calls.
+//! The execution context of a command: the store, the clock, the reply encoder and the caller.
 
 use std::ops::Range;
 
@@ -13,13 +13,13 @@ use crate::notifications::Events;
 use crate::slot;
 use crate::tally::Tally;
 
-/// The words of one command, its name first.
+/// The arguments of one command, starting with its name.
 pub type Args<'a> = &'a [&'a [u8]];
 
-/// What a command has to know of whoever calls it.
+/// The interface from a command to its caller.
 pub trait Caller {
-    /// Which of the keys that a command tries in turn are to be tried: all; but for a client that has
-    /// waited, as in Redis, only the one that has changed.
+    /// Which of a blocking command's keys to try. Normally all; for a client that was blocked, only
+    /// the key that changed, as in Redis.
     fn to_try(&self, keys: Args<'_>) -> Range<usize>;
 
     /// Whether the command has waited for a key.
@@ -28,7 +28,7 @@ pub trait Caller {
     /// Whether the open transaction holds only this command, which may therefore wait for a key.
     fn is_alone_in_transaction(&self) -> bool;
 
-    /// Has the client wait, if [`Context::may_wait`]. To be called while the keys' shards are
+    /// Blocks the client, if [`Context::may_wait`]. Must be called while the keys' shards are
     /// locked. The command returns the fault.
     fn wait(&mut self, request: BlockRequest<'_>) -> Fault;
 
@@ -36,74 +36,75 @@ pub trait Caller {
     /// send.
     fn is_replaying(&self) -> bool;
 
-    /// Whether the commands are those that the source of a live migration has sent.
+    /// Whether the commands come from the source of a live migration.
     fn is_source(&self) -> bool {
         false
     }
 
-    /// By whose rules JSON commands work.
+    /// The dialect that JSON commands follow.
     fn json_dialect(&self) -> ferric_values::json::path::Dialect {
         ferric_values::json::path::Dialect::Standard
     }
 
-    /// Whether the user may run a command with these words and read any key besides.
+    /// Whether the user may run a command with these arguments and also read every key.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;
 }
 
-/// What a command waits for.
+/// A command's request to block until a key changes.
 pub struct BlockRequest<'a> {
-    /// Its words, as it is to be run when a key has changed.
+    /// The command to run when a key has changed.
     pub words: Args<'a>,
-    /// The keys.
+    /// The keys to wait for.
     pub keys: Args<'a>,
-    /// The kind of value.
+    /// The kind of value to wait for.
     pub kind: Kind,
-    /// How long, in milliseconds; 0 = without end.
+    /// Timeout in milliseconds; 0 for none.
     pub timeout_ms: u64,
-    /// It waits for new entries for a group of a stream, whose end ends the wait.
+    /// The command waits for new entries for a consumer group. The wait ends if the group is
+    /// deleted.
     pub of_group: bool,
-    /// Milliseconds after which the command is run again: that group goes by itself, or one of its
-    /// pending entries may be claimed.
+    /// Milliseconds after which the command is rerun, because the group expires or one of its
+    /// pending entries becomes claimable.
     pub expires_in_ms: Option<u64>,
-    /// The reply when the time has passed.
+    /// The reply on timeout.
     pub in_vain: InVain,
 }
 
 impl<'a> BlockRequest<'a> {
-    /// A wait for any of these keys to hold such a value.
+    /// A request to wait until any of `keys` holds a value of `kind`.
     pub fn new(words: Args<'a>, keys: Args<'a>, kind: Kind, timeout_ms: u64) -> BlockRequest<'a> {
         let (of_group, expires_in_ms, in_vain) = (false, None, InVain::Nil);
         BlockRequest { words, keys, kind, timeout_ms, of_group, expires_in_ms, in_vain }
     }
 }
 
-/// What a command that has waited in vain replies with.
+/// The reply of a blocking command that timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InVain {
-    /// That there is nothing.
+    /// A null reply.
     Nil,
     /// How many replicas have the log up to this position.
     Replicas(u64),
-    /// The same, and that everything is on disk here, once it is.
+    /// The replica count, and that everything is on the local disk. Sent once that is true.
     LocalAndReplicas(u64),
-    /// The cursor that is its first argument, and no events.
+    /// The cursor from the command's first argument, and no events.
     NoChanges,
 }
 
-/// Everything a command may use. `'e` is the engine's lifetime, `'c` that of the running batch; `C` is what the command
-/// knows of its caller.
+/// Everything a command may use. `'e` is the engine's lifetime, `'c` that of the running batch, and
+/// `C` the interface to the caller.
 pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
     /// The engine, entered for this batch: one epoch, one clock.
     pub access: &'c mut Access<'e>,
-    /// Where the reply goes.
+    /// Encoder for the reply.
     pub reply: &'c mut Encoder,
-    /// The command's name; of a subcommand only its own part.
+    /// The command's name. For a subcommand, without the parent's name.
     pub name: &'static str,
-    /// Where lookups of keys are counted; see [`crate::stored::Lookup`].
+    /// Counters of key lookups; see [`crate::stored::Lookup`].
     pub tally: &'c Tally,
-    /// Where the command notes what it has done to keys.
+    /// Collects the command's keyspace events.
     pub events: &'c Events<'c>,
-    /// Sizes that matter to values.
+    /// Size limits and encoding thresholds of values.
     pub limits: &'c Limits,
     /// The hashes with fields that expire.
     pub field_expiry: &'c FieldExpiry,
@@ -115,13 +116,13 @@ pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
     pub touches: bool,
     /// True on a dirty scheduler, where a command may take long.
     pub long: bool,
-    /// A script runs the command.
+    /// Whether the command runs in a script.
     pub in_script: bool,
     /// Wall clock of the batch, microseconds since 1970.
     pub now_us: u64,
-    /// A random number for this command; all its dice come from here.
+    /// Seed for all random choices of this command.
     pub seed: u64,
-    /// Whoever calls.
+    /// The command's caller.
     pub caller: &'c mut C,
 }
 
@@ -147,7 +148,8 @@ impl<C: ?Sized> Context<'_, '_, C> {
         self.access.key(db, slot::shard_of(bytes, self.shards), bytes)
     }
 
-    /// Whether the command may wait for a key. Within a transaction it has to answer at once that there is nothing.
+    /// Whether the command may block on a key. Within a transaction it must return an empty reply
+    /// at once.
     pub fn may_wait(&self) -> bool
     where
         C: Caller,
@@ -158,8 +160,8 @@ impl<C: ?Sized> Context<'_, '_, C> {
     /// Waits for the keys that were found to be on disk, for the `attempt`th time.
     ///
     /// # Errors
-    /// [`Rerun::Cold`] where waiting would be in the way of others: on a normal scheduler, and in a transaction that
-    /// has not been allowed to wait.
+    /// [`Rerun::Cold`] where waiting would delay other clients: on a normal scheduler, and in a
+    /// transaction that has not been allowed to wait.
     pub fn wait_for_disk(&mut self, attempt: u32) -> Outcome {
         if !self.long || !self.access.may_block() {
             return Err(Fault::Rerun(Rerun::Cold));
@@ -168,8 +170,8 @@ impl<C: ?Sized> Context<'_, '_, C> {
         Ok(())
     }
 
-    /// Asks to be run on a dirty scheduler when `work` (bytes touched or elements visited) is more
-    /// than a normal one may do in one go.
+    /// Requests a rerun on a dirty scheduler if `work` (bytes touched or elements visited) exceeds
+    /// `limit`, the maximum for a normal scheduler.
     ///
     /// # Errors
     /// [`Rerun::Long`].

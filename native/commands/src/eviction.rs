@@ -1,7 +1,7 @@
-//! `maxmemory`: keys are given up when the data have come to take more, for those who want a cache.
+//! Eviction of keys when the data exceeds `maxmemory`, for use as a cache.
 //!
-//! As in Redis a few keys are looked at for each one that goes, and the command that finds too much data
-//! makes room before it runs, for a bounded time; a thread of the engine does the rest.
+//! As in Redis, a few keys are sampled for each eviction. A command that finds the limit exceeded
+//! evicts for a bounded time before it runs, and an engine thread does the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,26 +14,28 @@ use smallvec::SmallVec;
 use crate::fault::{Fault, Rerun};
 use crate::notifications::{Class, Events};
 
-/// Keys that one command gives up at most: some 0.1 ms.
+/// Maximum number of evictions per command, which take about 0.1 ms.
 const AT_ONCE: usize = 32;
-/// Keys whose names are read from disk together.
+/// Number of key names read from disk in one batch.
 const NAMES: usize = 32;
-/// How long the thread of the engine works in each of its rounds, of which there are ten in a second.
+/// Time budget of each background round. The engine thread runs ten rounds per second.
 const ROUND: Duration = Duration::from_millis(50);
-/// Index entries looked at for each of `maxmemory-samples`. They lie side by side and cost less than one of
-/// Redis's samples; so many come as near to the true order as Redis does by remembering good candidates.
+/// Index entries examined per unit of `maxmemory-samples`. They are adjacent, so each costs less
+/// than a Redis sample. This many approximate the true order as well as Redis's pool of candidates
+/// does.
 const ENTRIES_A_SAMPLE: usize = 16;
-/// Below this limit there is no room even for nothing: redis-server takes more without any data.
+/// A limit below this many bytes always counts as exceeded, because an empty redis-server uses
+/// more.
 const LEAST: u64 = 1 << 10;
 
-/// Which keys may go, and which of them first.
+/// An eviction policy: which keys may be evicted, and in what order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Redis's name of it.
+    /// The policy's name in Redis.
     pub name: &'static str,
-    /// `None`: no key may go.
+    /// `None` disables eviction.
     order: Option<Order>,
-    /// Only keys that expire may go.
+    /// Only keys with an expiry may be evicted.
     volatile: bool,
 }
 
@@ -57,33 +59,33 @@ pub const POLICIES: [Policy; 8] = [
 
 const NO_EVICTION: Policy = Policy::new("noeviction", None, false);
 
-/// What came of making room.
+/// The result of an eviction pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// The data are within their limit.
+    /// The data is within the limit.
     Enough,
-    /// Not yet, but there is more that can go.
+    /// The limit is still exceeded, but more keys can be evicted.
     Soon,
     /// The names of the next keys are on disk only.
     Cold,
-    /// There is nothing that may go.
+    /// No key may be evicted.
     Nothing,
 }
 
-/// The limit, and what is done about it.
+/// Eviction settings, state and statistics.
 pub struct Eviction {
-    /// Bytes; 0: none.
+    /// In bytes; 0 for no limit.
     limit: AtomicU64,
     /// Index in [`POLICIES`].
     policy: AtomicUsize,
     samples: AtomicUsize,
     usage: Arc<Usage>,
-    /// There was nothing left to give up when room was last needed.
+    /// The last eviction pass found no key to evict.
     exhausted: AtomicBool,
     evicted: AtomicU64,
-    /// Unix milliseconds since which the data exceed the limit, 0 while they do not.
+    /// Unix milliseconds since when the limit has been exceeded; 0 while it is not.
     exceeded_since: AtomicU64,
-    /// Milliseconds in which they did before.
+    /// Total milliseconds of earlier periods over the limit.
     exceeded: AtomicU64,
 }
 
@@ -103,7 +105,7 @@ impl Default for Eviction {
 }
 
 impl Eviction {
-    /// What the engine remembers of the use of keys.
+    /// The engine's tracking of key accesses.
     pub fn usage(&self) -> &Arc<Usage> {
         &self.usage
     }
@@ -113,7 +115,7 @@ impl Eviction {
         self.limit.load(Relaxed)
     }
 
-    /// Changes that.
+    /// Sets `maxmemory`.
     pub fn set_limit(&self, bytes: u64) {
         self.limit.store(bytes, Relaxed);
         self.exhausted.store(false, Relaxed);
@@ -131,7 +133,7 @@ impl Eviction {
         self.exhausted.store(false, Relaxed);
     }
 
-    /// Whether Redis would give each key a value of its own, to keep its use with it.
+    /// Whether Redis would stop sharing values between keys, to track accesses per key.
     pub fn keeps_use(&self) -> bool {
         self.limit() != 0 && matches!(self.policy().order, Some(Order::Idle | Order::Rare))
     }
@@ -141,7 +143,7 @@ impl Eviction {
         self.samples.load(Relaxed)
     }
 
-    /// Changes that.
+    /// Sets `maxmemory-samples`.
     pub fn set_samples(&self, count: usize) {
         self.samples.store(count, Relaxed);
     }
@@ -154,29 +156,29 @@ impl Eviction {
 
     fn is_exceeded(&self, access: &Access<'_>) -> bool {
         let limit = self.limit();
-        // A copy of another server keeps all keys, as a replica of Redis does.
+        // A store that replicates another server keeps all keys, as a Redis replica does.
         limit != 0 && (limit < LEAST || access.exceeds(limit)) && !access.has_source()
     }
 
-    /// Keys given up since the start.
+    /// Number of keys evicted since startup.
     pub fn evicted(&self) -> u64 {
         self.evicted.load(Relaxed)
     }
 
-    /// For how long, in milliseconds, the data have exceeded the limit: in all, and without a break until now.
+    /// Milliseconds for which the limit has been exceeded: in total, and in the current period.
     pub fn exceeded_ms(&self, now_ms: u64) -> (u64, u64) {
         let since = self.exceeded_since.load(Relaxed);
         let current = if since == 0 { 0 } else { now_ms.saturating_sub(since) };
         (self.exceeded.load(Relaxed) + current, current)
     }
 
-    /// Whether the limit is exceeded, or was when that was last looked at.
+    /// Whether the limit is exceeded now, or was at the last check.
     #[inline]
     pub fn is_pressed(&self, access: &Access<'_>) -> bool {
         self.exceeded_since.load(Relaxed) != 0 || self.is_exceeded(access)
     }
 
-    /// Makes room on a thread that may wait.
+    /// Runs one round of eviction on a thread that may block.
     pub fn in_background(&self, access: &mut Access<'_>, events: &Events<'_>) {
         let began = Instant::now();
         while self.is_pressed(access)
@@ -185,7 +187,7 @@ impl Eviction {
         {}
     }
 
-    /// Gives up some keys, if that is necessary; `may_wait` where names may be read from disk.
+    /// Evicts some keys if the limit is exceeded. `may_wait` allows reading their names from disk.
     pub fn make_room(&self, access: &mut Access<'_>, events: &Events<'_>, may_wait: bool) -> Room {
         let mut room = Room::Soon;
         for _ in 0..AT_ONCE {
@@ -197,7 +199,7 @@ impl Eviction {
                 Ok(true) => {}
                 Ok(false) => room = Room::Nothing,
                 Err(Fault::Rerun(Rerun::Cold)) => room = Room::Cold,
-                // The log is full, or somebody else is busy with the keys: later.
+                // The log is full, or another thread holds the keys. Try again later.
                 Err(_) => break,
             }
             if room != Room::Soon {
@@ -208,7 +210,8 @@ impl Eviction {
         room
     }
 
-    /// Gives up one key, or several if their names have to be read from disk; false if there is none.
+    /// Evicts one key, or several if their names must be read from disk. Returns false if there is
+    /// no candidate.
     fn give_up(
         &self,
         access: &mut Access<'_>,
@@ -244,7 +247,7 @@ impl Eviction {
         access.wait_for_missing(0);
         for victim in &victims {
             match self.remove(access, events, victim) {
-                // Others have driven it out again.
+                // Other reads have pushed the key out of memory again.
                 Ok(()) | Err(Fault::Rerun(Rerun::Cold)) => {}
                 Err(fault) => return Err(fault),
             }
@@ -266,7 +269,8 @@ impl Eviction {
     ) -> Result<(), Fault> {
         let name = match access.name_of(victim) {
             Ok(Some(name)) => name,
-            // It has changed; or its name cannot be read, and it is no victim again before that is known.
+            // The key has changed, or its name is unreadable. An unreadable key is not chosen again
+            // until its name is known.
             Ok(None) | Err(ReadError::Damaged) => return Ok(()),
             Err(error) => return Err(error.into()),
         };

@@ -1,4 +1,4 @@
-//! Why a command did not reply by itself: an error, or something that has to happen before it is run again.
+//! Why a command ended without a reply: an error, or a condition to meet before it is rerun.
 
 use std::borrow::Cow;
 
@@ -14,27 +14,29 @@ const DAMAGED: &str = "ERR the key's record on disk is damaged; FERRICSTORE.DAMA
 const UNAVAILABLE: Fault =
     Fault::Ended("TRYAGAIN the value is in the cloud tier, which is unavailable");
 
-/// The reply to a command for one kind of value that meets another.
+/// The error for a key that holds another kind of value.
 pub const WRONG_TYPE: Fault =
     Fault::error("WRONGTYPE Operation against a key holding the wrong kind of value");
 
-/// What a command function returns: its reply has been written to `Context::reply`, or a fault.
+/// The result of a command function: `Ok` once its reply is in `Context::reply`, or a fault.
 pub type Outcome = Result<(), Fault>;
 
-/// Why a command did not reply by itself.
+/// Why a command ended without writing a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The error line for the client, without the leading `-`: `ERR syntax error`.
     Error(Cow<'static, str>),
-    /// The same, quoting bytes of the client's that need not be UTF-8.
+    /// An error line that quotes client bytes, which need not be UTF-8.
     Bytes(Vec<u8>),
-    /// The same, of an error that has been counted already.
+    /// An error line that the statistics have already counted.
     Counted(Vec<u8>),
-    /// Nothing was done, since it was ended from outside: the error line. What runs the command within itself ends too.
+    /// The command was aborted and had no effect; holds the error line. An enclosing transaction or
+    /// script is aborted too.
     Ended(&'static str),
-    /// Nothing was done: the command is to be run again.
+    /// The command had no effect and must be rerun.
     Rerun(Rerun),
-    /// The client waits for a key from now on, so many milliseconds, or without end. There is no reply yet.
+    /// The client is now blocked on a key, for this many milliseconds or without a timeout. There
+    /// is no reply yet.
     Blocked(Option<u64>),
     /// Nothing was done: the disk is full.
     Full,
@@ -42,20 +44,21 @@ pub enum Fault {
     Failed,
 }
 
-/// What has to happen before a command is run again.
+/// The condition to meet before a command is rerun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rerun {
-    /// Too much data waits for the disk: there has to be room.
+    /// Too much data is waiting for the disk. Rerun when there is space.
     Busy,
-    /// It is too long for a normal scheduler: a dirty one has to run it.
+    /// The command is too long for a normal scheduler. Rerun on a dirty one.
     Long,
-    /// Somebody else has had a lock for long: it runs where waiting hurts nobody if need be.
+    /// Another thread has held a lock for long. If necessary, rerun where waiting delays no other
+    /// client.
     Contended,
-    /// Whoever serves the connection has to act.
+    /// The connection's owner must act first.
     Paused,
     /// A key has to be fetched from disk (see `Access::take_missing`).
     Cold,
-    /// The job that it has started has to end.
+    /// The job that the command started must finish.
     Waiting,
 }
 

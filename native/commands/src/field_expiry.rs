@@ -1,15 +1,15 @@
-//! Hashes with fields that expire: which of them have fields to be removed.
+//! Active removal of expired hash fields.
 //!
-//! Nobody sees a field that is over, but it takes memory until a change of its hash removes it, and a
-//! hash whose fields are all over is still counted as a key. So each hash whose fields get an expiry
-//! is noted here with its earliest one, and the next call of the executor after that time removes
-//! what is over: before its commands, so that what they are told is true.
+//! An expired field is invisible, but takes memory until a change of its hash removes it, and a
+//! hash whose fields have all expired still counts as a key. So each hash with field expiries is
+//! registered here with its earliest one. The executor's next call after that time removes the
+//! expired fields before it runs its commands, so that their replies are accurate.
 //!
-//! A hash all of whose fields expire goes by itself: its description says when the last of them does, and the engine
-//! looks after it as after a key that expires (see `Meta::contents_expiry_ms`).
+//! If all fields of a hash have an expiry, its metadata holds the latest one, and the engine
+//! expires the hash like any key (see `Meta::contents_expiry_ms`).
 //!
-//! The notes are in memory only. After a restart, and in another database after SWAPDB, a hash is
-//! noted again by its next change, or by a read that meets fields that are over.
+//! The registry is in memory only. After a restart, and in another database after SWAPDB, a hash is
+//! registered again by its next change, or by a read that finds expired fields.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -25,21 +25,21 @@ use crate::notifications::{Class, Events};
 use crate::slot;
 use crate::stored::commit_as;
 
-/// Hashes that are noted at most, so that the notes stay within about 100 MB.
+/// Maximum number of registered hashes, which keeps the registry within about 100 MB.
 const MAX_NOTED: usize = 1 << 20;
 
-/// Hashes looked at by one call: each has at most some tens of fields removed at a time.
+/// Maximum number of hashes per call. Each loses at most a few tens of fields at a time.
 const AT_ONCE: usize = 32;
 
-/// When what could not be done now is tried again, in milliseconds.
+/// Delay before a removal that could not run is retried, in milliseconds.
 const RETRY_MS: u64 = 500;
 
 /// A key: its database and its name.
 type Name = (u16, Arc<[u8]>);
 
-/// The notes.
+/// The registry of hashes with expiring fields.
 pub struct FieldExpiry {
-    /// No noted time is earlier.
+    /// A lower bound on all registered times.
     earliest_ms: AtomicU64,
     notes: Mutex<Notes>,
 }
@@ -57,8 +57,7 @@ impl Default for FieldExpiry {
 }
 
 impl FieldExpiry {
-    /// Notes a hash that may have a field to be removed once the clock has passed `at_ms`, Unix
-    /// milliseconds.
+    /// Registers a hash that may have an expired field after `at_ms`, in Unix milliseconds.
     pub fn note(&self, database: u16, key: &[u8], at_ms: u64) {
         let mut notes = self.notes.lock();
         let name: Name = (database, Arc::from(key));
@@ -75,7 +74,7 @@ impl FieldExpiry {
         self.publish(&notes);
     }
 
-    /// Notes the value that a key has got as a whole, if it may be such a hash.
+    /// Registers a key whose whole value was replaced, if it may be a hash with field expiries.
     pub fn note_value(&self, key: &Key<'_>, meta: Meta) {
         if has_field_expiry(meta) {
             self.note(key.space, key.bytes, 0);
@@ -100,7 +99,7 @@ impl FieldExpiry {
         self.earliest_ms.store(earliest, Ordering::Relaxed);
     }
 
-    /// Removes fields that are over, of some hashes that are due.
+    /// Removes the expired fields of some of the hashes that are due.
     #[inline]
     pub fn remove_due(&self, access: &mut Access<'_>, shards: u16, events: &Events<'_>) {
         if self.earliest_ms.load(Ordering::Relaxed) < access.now_ms() && !access.is_expiry_held() {
@@ -119,7 +118,8 @@ impl FieldExpiry {
             match tidy(access, (database, &key), shards, events) {
                 Ok(Some(next_ms)) => self.note(database, &key, next_ms),
                 Ok(None) => {}
-                // What is on disk only takes no memory, and is noted again when it is used.
+                // A hash that is on disk only takes no memory, and is registered again when it is
+                // used.
                 Err(Fault::Rerun(Rerun::Cold)) => drop(access.take_missing()),
                 Err(
                     Fault::Rerun(Rerun::Busy)
@@ -130,7 +130,7 @@ impl FieldExpiry {
                 ) => {
                     return self.note(database, &key, now_ms + RETRY_MS);
                 }
-                // The value is damaged: who reads it is told.
+                // The value is corrupt. A client that reads it gets the error.
                 Err(_) => {}
             }
         }
@@ -142,8 +142,8 @@ pub(crate) fn has_field_expiry(meta: Meta) -> bool {
     meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0
 }
 
-/// Removes fields of a hash that are over, and the key with the last of them; returns the earliest
-/// expiry that is left.
+/// Removes a hash's expired fields, and the key with the last of them. Returns the earliest
+/// remaining expiry.
 fn tidy(
     access: &mut Access<'_>,
     (database, key): (u16, &[u8]),
@@ -186,7 +186,7 @@ mod tests {
         let input = encode(&words);
         let mut progress = server.execute_at(session, &input, &mut out, false, now_ms * 1000);
         if progress.next == Next::Long {
-            // The hash's shard is locked by a thread that does not get to run at the moment.
+            // The hash's shard is locked by a thread that is currently descheduled.
             progress = server.execute_at(session, &[], &mut out, true, now_ms * 1000);
         }
         assert_eq!(progress.next, Next::Read, "{command}");
@@ -294,8 +294,8 @@ mod tests {
             read.expect("in memory")
         };
         let before = stored(&mut fixture);
-        // A call looks at the hash until it has nothing left that is over. If the shard is locked just then, a later one
-        // does.
+        // One call processes the hash until no expired field is left. If the shard is locked at
+        // that moment, a later call does.
         let mut after = before;
         for later in (501..60_000).step_by(600) {
             assert_eq!(at(&mut fixture, NOW + later, "PING"), "+PONG\r\n");

@@ -1,7 +1,7 @@
-//! The commands on data: functions from a [`Context`] and the words of a command to a reply.
+//! The data commands: functions from a [`Context`] and a command's arguments to a reply.
 //!
-//! Each family has its rows of the command table, with what runs them. Nothing here knows of servers, connections or
-//! users: what a command has to ask of its caller is the trait [`Caller`].
+//! Each family has its rows of the command table and their handlers. This crate knows nothing about
+//! servers, connections or users. A command reaches its caller only through the trait [`Caller`].
 
 pub mod arguments;
 pub mod context;

@@ -1,4 +1,4 @@
-//! The configuration's sizes that matter to values.
+//! Configured size limits of values.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -8,13 +8,13 @@ use ferric_values::thresholds::{Limit, Thresholds};
 
 use crate::eviction::Eviction;
 
-/// Sizes and limits; those that can change do so while commands run.
+/// Sizes and limits. Some can be changed while commands run.
 pub struct Limits {
     /// Number of databases.
     pub databases: u16,
     /// Sizes at which encodings change.
     pub thresholds: Thresholds,
-    /// What `maxmemory` and its relatives say.
+    /// `maxmemory` and the related settings.
     pub eviction: Arc<Eviction>,
     /// 1 if the server reports itself as Redis 8, whose clients expect more fields in some replies.
     pub reports_redis_8: Limit,
@@ -22,7 +22,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Redis's defaults, for so many databases.
+    /// Redis's defaults, with the given number of databases.
     pub fn new(databases: u16) -> Limits {
         Limits {
             databases,
@@ -39,12 +39,12 @@ impl Limits {
         usize::try_from(self.max_bulk.load(Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// Changes that.
+    /// Sets `proto-max-bulk-len`.
     pub fn set_max_bulk(&self, bytes: u64) {
         self.max_bulk.store(bytes, Relaxed);
     }
 
-    /// Longest that a string may grow, in bytes.
+    /// Maximum length to which a string may grow, in bytes.
     pub fn max_string(&self) -> usize {
         self.max_bulk().min(string::MAX_LEN)
     }

@@ -1,8 +1,8 @@
-//! Keyspace notifications: what happens to keys, as messages to those who subscribe to that.
+//! Keyspace notifications: messages to subscribers about changes to keys.
 //!
-//! A command notes its events once it has written, and the executor sends them when the command is
-//! done: after a transaction's commit, after all locks are gone, and not at all if the command has to be
-//! run again. That a key is new or has expired is the engine's to tell.
+//! A command records its events after it has written. The executor sends them when the command is
+//! done: after a transaction's commit and after all locks are released, and not at all if the
+//! command must be rerun. The engine reports which keys are new or have expired.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
@@ -14,7 +14,7 @@ use ferric_engine::{Change, Changed, Key};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Class {
-    /// What can be done to any key: `del`, `expire`, `rename_from` …
+    /// Changes that apply to any type: `del`, `expire`, `rename_from` …
     Generic = 1,
     /// Changes of strings.
     String = 1 << 1,
@@ -28,7 +28,7 @@ pub enum Class {
     SortedSet = 1 << 5,
     /// A key has expired.
     Expired = 1 << 6,
-    /// A key had to make room.
+    /// A key was evicted.
     Evicted = 1 << 7,
     /// Changes of streams.
     Stream = 1 << 8,
@@ -36,7 +36,7 @@ pub enum Class {
     Module = 1 << 9,
     /// A key has been created.
     New = 1 << 10,
-    /// A command has read a key that is not there.
+    /// A command has read a key that does not exist.
     Missed = 1 << 11,
 }
 
@@ -63,7 +63,7 @@ const LETTERS: [(char, u16); 14] = [
     ('m', Class::Missed as u16),
 ];
 
-/// What the letter `A` stands for: the first ten.
+/// The classes that the letter `A` stands for: the first ten.
 const ALL: u16 = (1 << 10) - 1;
 
 /// Which events are sent, and to which channels: `notify-keyspace-events`.
@@ -84,12 +84,12 @@ impl Wanted {
         self.0.load(Relaxed) & (BY_KEY | BY_EVENT) != 0
     }
 
-    /// Changes them, to what [`Wanted::parse`] has read.
+    /// Sets the flags to a result of [`Wanted::parse`].
     pub fn set(&self, wanted: u16) {
         self.0.store(wanted, Relaxed);
     }
 
-    /// Reads a value of the parameter.
+    /// Parses a value of `notify-keyspace-events`.
     pub fn parse(value: &[u8]) -> Option<u16> {
         value.iter().try_fold(0, |wanted, &letter| {
             let found = LETTERS.iter().find(|(other, _)| *other == char::from(letter));
@@ -120,24 +120,24 @@ pub struct Post<'a> {
     pub message: &'a [u8],
 }
 
-/// Something that is to be sent.
+/// A queued event or message.
 enum Note {
     Event { name: &'static str, db: u16, key: Box<[u8]> },
     Message { shard: bool, channel: Box<[u8]>, message: Box<[u8]> },
 }
 
-/// What the running command will have sent, in order.
+/// The events and messages that the running command has queued, in order.
 pub struct Events<'s> {
     wanted: &'s Wanted,
     notes: RefCell<Vec<Note>>,
     /// Any key may have been changed.
     rearranged: Cell<bool>,
-    /// Keys of which a client that tracks will know what the transaction has made of them.
+    /// Keys whose state after the transaction a tracking client already knows.
     known: RefCell<BTreeSet<Box<[u8]>>>,
 }
 
 impl<'s> Events<'s> {
-    /// None yet.
+    /// An empty queue.
     pub fn new(wanted: &'s Wanted) -> Events<'s> {
         Events {
             wanted,
@@ -147,7 +147,7 @@ impl<'s> Events<'s> {
         }
     }
 
-    /// Something has been done to a key. To be called when it is written.
+    /// Records an event for a key. Call it once the change is written.
     #[inline]
     pub fn note(&self, class: Class, name: &'static str, key: &Key<'_>) {
         if self.wanted.has(class) {
@@ -161,7 +161,8 @@ impl<'s> Events<'s> {
         self.notes.borrow_mut().push(event);
     }
 
-    /// The same; the key may be gone now, as that of a collection with its last element.
+    /// Records an event, and also `del` if the key is `gone`, as when a collection loses its last
+    /// element.
     #[inline]
     pub fn note_change(&self, class: Class, name: &'static str, key: &Key<'_>, gone: bool) {
         self.note(class, name, key);
@@ -170,17 +171,19 @@ impl<'s> Events<'s> {
         }
     }
 
-    /// Databases have been emptied or exchanged: of that there is no event, but clients that track hear of it.
+    /// Records that databases were flushed or swapped. That has no event, but tracking clients are
+    /// notified.
     pub fn note_rearranged(&self) {
         self.rearranged.set(true);
     }
 
-    /// Whether that has been noted since this was last asked.
+    /// Whether databases were flushed or swapped since the last call.
     pub fn take_rearranged(&self) -> bool {
         self.rearranged.take()
     }
 
-    /// A command of a transaction reads a key, which its client had not been registered for (`is_new`), or writes it.
+    /// Records that a command in a transaction writes a key, or reads one that its client was not
+    /// yet tracking (`is_new`).
     pub fn note_known(&self, key: &[u8], is_new: bool, writes: bool) {
         if writes {
             self.known.borrow_mut().remove(key);
@@ -200,39 +203,39 @@ impl<'s> Events<'s> {
         self.notes.borrow_mut().push(Note::Message { shard: post.shard, channel, message });
     }
 
-    /// Whether there are none.
+    /// Whether nothing has been recorded.
     #[inline]
     pub fn is_empty(&self) -> bool {
         let known = self.known.borrow().is_empty();
         self.notes.borrow().is_empty() && !self.rearranged.get() && known
     }
 
-    /// How many there are.
+    /// The number of queued events and messages.
     pub fn len(&self) -> usize {
         self.notes.borrow().len()
     }
 
-    /// Forgets all but the first `len`: what they tell has not happened.
+    /// Discards all but the first `len` entries, because their changes did not take effect.
     pub fn truncate(&self, len: usize) {
         self.rearranged.set(false);
         self.known.borrow_mut().clear();
         self.rewind(len);
     }
 
-    /// The same for one command of a transaction that goes on: what the commands before it have
-    /// read or rearranged stays.
+    /// Discards the entries after `len` for one command of a transaction that continues. The reads,
+    /// flushes and swaps of earlier commands stay recorded.
     pub fn rewind(&self, len: usize) {
         self.notes.borrow_mut().truncate(len);
     }
 
-    /// Sends them by `publish`, with what the engine tells of keys: first those that have expired, and
-    /// that a key is new before anything else about it.
+    /// Sends the queue through `publish`, together with the changes that the engine reports.
+    /// Expirations come first, and a key's `new` event precedes its others.
     pub fn send(&self, changed: &[Changed], publish: &mut dyn FnMut(Post<'_>)) {
         let notes = std::mem::take(&mut *self.notes.borrow_mut());
         for Changed { space, key, change } in changed {
             let told: &[_] = match change {
                 Change::Expired => &[(Class::Expired, "expired")],
-                // Only hashes go with their contents.
+                // Only hashes expire with their contents.
                 Change::Emptied => &[(Class::Hash, "hexpired"), (Class::Generic, "del")],
                 _ => &[],
             };
@@ -242,7 +245,7 @@ impl<'s> Events<'s> {
         }
         let created = || of(changed, Change::Created).filter(|_| self.wanted.has(Class::New));
         let mut untold: HashSet<(u16, &[u8])> = created().collect();
-        // Within a transaction a key may go, and come again.
+        // Within a transaction a key may be deleted and created again.
         let mut gone: HashSet<(u16, &[u8])> = HashSet::new();
         let tells_new = self.wanted.has(Class::New);
         for note in &notes {
@@ -271,7 +274,7 @@ impl<'s> Events<'s> {
         }
     }
 
-    /// Publishes an event to the channels that are wanted.
+    /// Publishes an event to the enabled channels.
     fn publish(&self, name: &str, db: u16, key: &[u8], publish: &mut dyn FnMut(Post<'_>)) {
         let wanted = self.wanted.0.load(Relaxed);
         if wanted & BY_KEY != 0 {
@@ -285,7 +288,7 @@ impl<'s> Events<'s> {
     }
 }
 
-/// The keys that have become this, with their databases.
+/// The databases and names of the keys with this change.
 fn of(changed: &[Changed], change: Change) -> impl Iterator<Item = (u16, &[u8])> {
     changed.iter().filter(move |it| it.change == change).map(|it| (it.space, &*it.key))
 }
@@ -294,7 +297,7 @@ fn of(changed: &[Changed], change: Change) -> impl Iterator<Item = (u16, &[u8])>
 mod tests {
     use ferric_server::testing::{Fixture, encode, local_peer};
 
-    /// What a subscriber to all events is told of commands: each event with its key.
+    /// Runs commands and returns the events that a subscriber receives, each with its key.
     fn events(wanted: &str, lines: &[&str]) -> Vec<String> {
         let mut fixture = Fixture::asynchronous();
         let mut listener = fixture.server.connect(local_peer(7)).expect("accepted");

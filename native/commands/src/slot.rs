@@ -9,7 +9,7 @@ pub const SLOTS: u16 = 16384;
 
 const POLYNOMIAL: u16 = 0x1021;
 
-/// Bytes taken in a step.
+/// Bytes processed per step.
 const STEP: usize = 8;
 
 /// `TABLES[k][b]`: the CRC of byte `b` followed by `k` zero bytes.
@@ -41,8 +41,8 @@ const fn tables() -> [[u16; 256]; STEP] {
     tables
 }
 
-/// CRC-16/XMODEM, and whether there is a `{`. It begins with 0, so zeros in front change nothing, and fill up an
-/// incomplete first step.
+/// CRC-16/XMODEM, and whether the bytes contain a `{`. The CRC starts at 0, so leading zeros change
+/// nothing and can pad an incomplete first step.
 fn crc16(bytes: &[u8]) -> (u16, bool) {
     let (first, rest) = bytes.split_at(bytes.len() % STEP);
     let begin = match bytes.first_chunk() {
@@ -58,14 +58,16 @@ fn crc16(bytes: &[u8]) -> (u16, bool) {
     })
 }
 
-/// The CRC of eight bytes. Written out, it takes far fewer instructions than a loop over the tables.
+/// The CRC of eight bytes. Written out, it takes far fewer instructions than a loop over the
+/// tables.
 #[inline]
 fn step(bytes: u64) -> u16 {
     let crc = |depth: usize| TABLES[depth][usize::from((bytes >> (8 * depth)) as u8)];
     crc(0) ^ crc(1) ^ crc(2) ^ crc(3) ^ crc(4) ^ crc(5) ^ crc(6) ^ crc(7)
 }
 
-/// Whether one of eight bytes is a `{`: the one that becomes zero borrows from its top bit (Hacker's Delight, 6-1).
+/// Whether one of eight bytes is a `{`: the one that becomes zero borrows from its top bit
+/// (Hacker's Delight, 6-1).
 #[inline]
 fn has_brace(bytes: u64) -> bool {
     const ONES: u64 = u64::from_ne_bytes([1; STEP]);
@@ -73,7 +75,7 @@ fn has_brace(bytes: u64) -> bool {
     bytes.wrapping_sub(ONES) & !bytes & (ONES << 7) != 0
 }
 
-/// The part of a key with a `{` that is hashed.
+/// The hashed part of a key that contains a `{`.
 fn tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
@@ -86,7 +88,7 @@ fn tag(key: &[u8]) -> &[u8] {
 /// The key's slot, 0..16384.
 pub fn slot_of(key: &[u8]) -> u16 {
     let (crc, found) = crc16(key);
-    // Most keys have no part that is hashed alone.
+    // Most keys have no hash tag.
     (if found { crc16(tag(key)).0 } else { crc }) % SLOTS
 }
 

@@ -1,32 +1,32 @@
-//! Counting the keys that commands look up.
+//! Counters of keyspace hits and misses.
 
 use std::cell::Cell;
 
-/// Key lookups of the commands that run, until they are counted: a command that stops and is run
-/// again must not count twice.
+/// Buffers the key lookups of running commands, so that a command that is rerun does not count
+/// twice.
 #[derive(Debug, Default)]
 pub struct Tally {
     hits: Cell<u64>,
     misses: Cell<u64>,
-    /// Hits and misses of commands that are done.
+    /// Hits and misses of completed commands.
     settled: Cell<(u64, u64)>,
 }
 
 impl Tally {
-    /// Notes a lookup that found its key, or did not.
+    /// Records a hit or a miss.
     #[inline]
     pub fn add(&self, hit: bool) {
         let counter = if hit { &self.hits } else { &self.misses };
         counter.set(counter.get() + 1);
     }
 
-    /// The command is done: its lookups count.
+    /// Confirms the lookups of a completed command.
     #[inline]
     pub fn settle(&self) {
         self.settled.set((self.hits.get(), self.misses.get()));
     }
 
-    /// The command will be run again: its lookups were none.
+    /// Discards the lookups of a command that will be rerun.
     pub fn forget(&self) {
         self.rewind(self.settled.get());
     }
@@ -37,13 +37,13 @@ impl Tally {
         (self.hits.get(), self.misses.get())
     }
 
-    /// Forgets the lookups since a mark: one command of a transaction will be run again.
+    /// Discards the lookups since a mark, when one command of a transaction will be rerun.
     pub fn rewind(&self, (hits, misses): (u64, u64)) {
         self.hits.set(hits);
         self.misses.set(misses);
     }
 
-    /// Takes what has been settled, as hits and misses.
+    /// Returns the confirmed hits and misses, and resets the counters.
     pub fn take(&self) -> (u64, u64) {
         self.forget();
         self.hits.set(0);

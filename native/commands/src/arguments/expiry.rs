@@ -2,7 +2,7 @@
 
 use crate::fault::Fault;
 
-/// What a time given by a client counts.
+/// The unit and origin of an expiry time given by a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Seconds from now.

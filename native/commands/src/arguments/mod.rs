@@ -1,4 +1,4 @@
-//! What the words of commands say: numbers, times at which keys expire, and how long to wait.
+//! Parsing of command arguments: numbers, expiry times and timeouts.
 
 mod expiry;
 mod timeout;
@@ -10,10 +10,10 @@ use crate::fault::Fault;
 pub use expiry::{Unit, invalid_expire_time};
 pub use timeout::{check_end, parse_timeout};
 
-/// An integer, in the spelling that [`parse_i64`] takes.
+/// Parses an integer in the syntax that [`parse_i64`] accepts.
 ///
 /// # Errors
-/// The error Redis replies with when the word is not an integer.
+/// Redis's error for an argument that is not an integer.
 pub fn parse_i64_or_fault(text: &[u8]) -> Result<i64, Fault> {
     parse_i64(text).ok_or(Fault::error("ERR value is not an integer or out of range"))
 }

@@ -6,7 +6,7 @@ use crate::notifications::Wanted;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
-/// Room for some hundred small keys.
+/// Enough for a few hundred small keys.
 const LIMIT: u64 = 50_000;
 
 fn limited(policy: &str) -> Fixture {
@@ -41,7 +41,7 @@ fn data_stay_within_the_limit() {
         let mut fixture = limited(policy.name);
         for n in 0..2000 {
             assert_eq!(fixture.run(&format!("SET key:{n} value EX 1000")), "+OK\r\n");
-            // One key more than is allowed is there until the next command.
+            // The limit may be exceeded by one key until the next command.
             assert!(data_bytes(&fixture) < LIMIT + 200, "{policy:?}");
         }
         assert!(evicted(&fixture) > 1000, "{policy:?}");
@@ -60,13 +60,13 @@ fn nothing_goes_unless_it_is_allowed() {
         assert_eq!(evicted(&fixture), 0);
         assert_eq!(fixture.run("APPEND key:1 more"), OOM);
         assert_eq!(fixture.run("GET key:1"), "$5\r\nvalue\r\n");
-        // Room is made by deleting, and found at once.
+        // Deleting frees space, which is available at once.
         for n in 0..refused / 2 {
             assert_eq!(fixture.run(&format!("DEL key:{n}")), ":1\r\n");
         }
         assert_eq!(fixture.run("SET other value"), "+OK\r\n");
         if policy != "noeviction" {
-            // Those that expire make room for those that do not.
+            // Keys with an expiry are evicted in favor of those without.
             (0..2000).for_each(|n| drop(fixture.run(&format!("SET v:{n} value EX 1000"))));
             assert!(evicted(&fixture) > 0);
             for n in refused / 2..refused {
@@ -111,7 +111,8 @@ fn a_transaction_that_adds_data_is_refused_as_a_whole() {
 
 #[test]
 fn the_key_that_was_not_used_for_longest_goes() {
-    // The engine's own thread brings the times of use up to date, so its clock has to agree with those of the writes.
+    // The engine's background thread updates access times, so its clock must match the times of the
+    // writes.
     let now_ms = 1_000_000_000_000;
     let clock = Arc::new(ManualClock::new(now_ms + 300_000));
     let fixture = Fixture::with(Default::default(), |engine| engine.clock = clock);
@@ -139,7 +140,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
         let key = access.key(0, crate::slot::shard_of(&name, 3), &name);
         access.lock(&key).about(&key).expect("in memory").is_some()
     };
-    // Chance chooses the shard, and that gives up its own oldest.
+    // The shard is chosen at random, and evicts its own oldest key.
     for shard in 0..3 {
         let keys = (0..300).filter(|n| crate::slot::shard_of(&name(*n), 3) == shard);
         assert!(keys.map(&mut is_there).is_sorted(), "shard {shard}");
@@ -151,7 +152,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
 fn the_key_that_is_used_least_goes() {
     let mut fixture = limited("allkeys-lfu");
     assert_eq!(fixture.run("SET hot value"), "+OK\r\n");
-    // It is one less if a minute has just begun.
+    // The frequency is one less if a minute has just begun.
     assert!([":5\r\n", ":4\r\n"].contains(&&*fixture.run("OBJECT FREQ hot")));
     assert!(fixture.run("OBJECT IDLETIME hot").starts_with("-ERR An LFU maxmemory policy is"));
     for _ in 0..200 {
@@ -193,7 +194,7 @@ fn what_is_on_disk_only_can_go() {
     for n in 0..500 {
         assert_eq!(fixture.run(&format!("SET new:{n} {value}")), "+OK\r\n");
     }
-    // Names are read together, and then all of their keys go.
+    // Names are read in batches, and all keys of a batch are evicted.
     let spare = 2 * NAMES as u64 * 1200;
     let bytes = data_bytes(&fixture);
     assert!((limit - spare..=limit + 3000).contains(&bytes), "{bytes} of {limit}");
@@ -251,7 +252,7 @@ fn scripts_add_no_data_unless_they_say_so_or_have_begun_to_write() {
     assert_eq!(eval(&format!("redis.call('del', KEYS[1]) {set}")), "+OK\r\n");
 }
 
-/// Tests of clients set such a limit to see what they are told then.
+/// Test suites of clients set such a limit to provoke the OOM error.
 #[test]
 fn no_data_at_all_are_too_much_for_a_tiny_limit() {
     let mut fixture = Fixture::new();

@@ -1,4 +1,4 @@
-//! What HSCAN, SSCAN and ZSCAN have in common: cursors, options and the reply.
+//! Cursors, options and replies shared by HSCAN, SSCAN and ZSCAN.
 
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_strtoul;
@@ -10,7 +10,7 @@ use crate::context::Args;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS};
 
-/// Steps of matching elements with a pattern that a scan may take on a normal scheduler.
+/// Maximum pattern-matching steps per scan on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
 
 /// A cursor is a position of this many bits, below a fingerprint of the order that it refers to.
@@ -18,32 +18,32 @@ const POSITION_BITS: u32 = 32;
 /// Fingerprints are 1 to this number, so that cursors stay below 10^14: Lua prints 14 digits.
 const FINGERPRINTS: u64 = 100_000_000_000_000 / (1 << POSITION_BITS) - 1;
 
-/// What to scan.
+/// The parsed arguments of a scan.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ElementScan<'a> {
-    /// Where to go on.
+    /// Where to resume.
     pub cursor: u64,
     /// About how many elements to visit.
     pub count: usize,
-    /// Whether the elements' values are wanted, too.
+    /// Whether the reply includes the elements' values.
     pub values: bool,
     pattern: Option<&'a [u8]>,
 }
 
-/// Reads a cursor as C's `strtoul` does.
+/// Parses a cursor as C's `strtoul` does.
 ///
 /// # Errors
-/// It is none.
+/// The cursor is invalid.
 pub fn parse_cursor(word: &[u8]) -> Result<u64, Fault> {
     parse_strtoul(word).ok_or(Fault::error("ERR invalid cursor"))
 }
 
 impl<'a> ElementScan<'a> {
-    /// Reads the options `[MATCH pattern] [COUNT count]`, and `omit_values` if elements have
-    /// values: the name of the option that leaves them out.
+    /// Parses `[MATCH pattern] [COUNT count]`. If elements have values, `omit_values` names the
+    /// option that leaves them out.
     ///
     /// # Errors
-    /// There is something else, or a number that cannot be used.
+    /// An option is unknown, or a number is invalid.
     pub fn parse(
         cursor: u64,
         mut words: Args<'a>,
@@ -75,12 +75,12 @@ impl<'a> ElementScan<'a> {
         Ok(scan)
     }
 
-    /// Scans with `scan`, which visits elements from the cursor on and returns the next cursor, and
-    /// replies. `stored` is how many elements there are. An element is visited with its text, and as
-    /// what `write` writes.
+    /// Scans and replies. `scan` visits elements from the cursor on, passing each one's text and
+    /// the item that `write` encodes, and returns the next cursor. `stored` is the total number of
+    /// elements.
     ///
     /// # Errors
-    /// [`Fault::Rerun`] when that is too much for a normal scheduler.
+    /// [`Fault::Rerun`] if the scan is too much work for a normal scheduler.
     pub fn reply<E: Copy>(
         &self,
         reply: &mut Encoder,

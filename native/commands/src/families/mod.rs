@@ -1,4 +1,4 @@
-//! The commands, one file or folder a family. Each exports its rows of the command table.
+//! The commands, in one file or folder per family. Each exports its rows of the command table.
 
 pub mod bitmaps;
 pub mod dump;
@@ -22,7 +22,7 @@ use ferric_resp::Encoder;
 use crate::fault::{Fault, Outcome};
 use crate::table::Command;
 
-/// The slices that make up the data's part of the command table. A new family adds its own here and nowhere else.
+/// The data commands' part of the command table. This is the only place to register a new family.
 pub const FAMILIES: &[&[Command]] = &[
     strings::COMMANDS,
     sorted_sets::COMMANDS,
@@ -44,7 +44,7 @@ pub const FAMILIES: &[&[Command]] = &[
     dump::COMMANDS,
 ];
 
-/// Replies with a container's help: a header, what the caller says about the subcommands, and HELP
+/// Replies with a container command's help: a header, `lines` about the subcommands, and HELP
 /// itself.
 pub fn help(reply: &mut Encoder, container: &str, lines: &[&str]) -> Outcome {
     reply.array(lines.len() + 3);
@@ -57,12 +57,13 @@ pub fn help(reply: &mut Encoder, container: &str, lines: &[&str]) -> Outcome {
     Ok(())
 }
 
-/// The reply to a command with too few words or too many.
+/// The error for a wrong number of arguments.
 pub fn wrong_arity(command: &str) -> Fault {
     format!("ERR wrong number of arguments for '{command}' command").into()
 }
 
-/// A client's word as Redis quotes some of them in errors: as a C string, up to the first NUL.
+/// Truncates an argument at the first NUL, as Redis does when it quotes one as a C string in an
+/// error.
 pub fn as_c_string(word: &[u8]) -> &[u8] {
     word.split(|&byte| byte == 0).next().unwrap_or_default()
 }

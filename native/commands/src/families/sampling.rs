@@ -1,4 +1,4 @@
-//! Drawing elements at random: what HRANDFIELD, SRANDMEMBER and their like have in common.
+//! Random sampling of elements, for HRANDFIELD, SRANDMEMBER and similar commands.
 
 use std::collections::HashSet;
 
@@ -7,26 +7,26 @@ use ferric_values::dice::Dice;
 use crate::arguments::parse_i64_or_fault;
 use crate::fault::{Fault, Outcome};
 
-/// Draws one by one below this; for more, all elements are gathered first.
+/// Up to this many elements are drawn one by one. For more, all elements may be collected first.
 const FEW: usize = 8;
 
-/// Longest reply with elements that repeat, in bytes: as long as the longest string.
+/// Maximum bytes of a reply with repeated elements, equal to the maximum string length.
 const MAX_REPEATED: usize = 512 << 20;
 
 /// How many elements are wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
-    /// So many different ones, or all.
+    /// This many distinct elements, or all if there are fewer.
     Distinct(usize),
-    /// So many; the same one may come again.
+    /// This many elements, which may repeat.
     Repeated(usize),
 }
 
 impl Count {
-    /// Reads a count: negative if elements may repeat.
+    /// Parses a count. A negative count allows repeats.
     ///
     /// # Errors
-    /// It is no integer, or the smallest one.
+    /// The argument is not an integer, or is `i64::MIN`.
     pub fn parse(word: &[u8]) -> Result<Count, Fault> {
         match parse_i64_or_fault(word)? {
             i64::MIN => Err(Fault::error(
@@ -38,7 +38,7 @@ impl Count {
         }
     }
 
-    /// How many elements come of it when there are `len`.
+    /// The size of the sample from `len` elements.
     pub fn of(self, len: usize) -> usize {
         match self {
             _ if len == 0 => 0,
@@ -59,18 +59,18 @@ pub trait Urn<E> {
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
 
-    /// What tells an element from all others: its address.
+    /// A value that is unique to the element, such as its address.
     fn identity(element: &E) -> usize;
 }
 
-/// Hands as many elements as `count` says to `visit`, which returns how many bytes it has written.
+/// Passes `count` random elements to `visit`, which returns the number of bytes that it wrote.
 ///
-/// Many different ones are chosen in one pass, each with the probability that is needed to get
-/// enough of them (Knuth, The Art of Computer Programming, 3.4.2, algorithm S); few are drawn until
-/// they are different, a third of all at most.
+/// Up to a third of all elements are drawn repeatedly until they are distinct. A larger distinct
+/// sample is chosen in one pass by selection sampling (Knuth, The Art of Computer Programming,
+/// 3.4.2, algorithm S).
 ///
 /// # Errors
-/// The elements together are longer than a reply may be.
+/// The elements exceed the maximum size of a reply.
 pub fn sample<E: Copy, U: Urn<E>>(
     urn: &U,
     count: Count,
@@ -133,7 +133,7 @@ fn repeat<E: Copy, U: Urn<E>>(
 mod tests {
     use super::*;
 
-    /// The numbers below a bound, a thousandfold as their identity.
+    /// The numbers below a bound. Each is its own identity.
     struct Numbers(usize);
 
     impl Urn<usize> for Numbers {

@@ -1,4 +1,4 @@
-//! Writing what a command has made of values, with the events that tell of it.
+//! Writing a command's changes, with their keyspace events.
 
 use ferric_engine::{Key, Locked, Op};
 use ferric_values::ValueChange;
@@ -7,10 +7,10 @@ use smallvec::SmallVec;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::{Class, Events};
 
-/// Makes changes, all or none. The last thing a command does; each key at most once.
+/// Applies changes atomically. Must be a command's last step, with each key at most once.
 ///
 /// # Errors
-/// See `WriteError`; nothing has happened then.
+/// See `WriteError`. Nothing has been changed.
 pub fn commit(
     locked: &mut Locked<'_, '_>,
     changes: &[(Key<'_>, ValueChange)],
@@ -20,8 +20,8 @@ pub fn commit(
     Ok(())
 }
 
-/// [`commit`] of what is not read with the values, such as what the consumers of a stream have got: nobody who
-/// watches the keys, or has a copy of them, hears of it.
+/// Like [`commit`], for state that is not read with the value, such as a stream's consumer groups.
+/// Clients that watch or track the keys are not notified.
 ///
 /// # Errors
 /// As for [`commit`].
@@ -33,7 +33,7 @@ fn ops<'a>(changes: &'a [(Key<'a>, ValueChange)]) -> SmallVec<[Op<'a>; 2]> {
     changes.iter().map(|(key, change)| change.op(*key)).collect()
 }
 
-/// [`commit`] of one change, which is noted as this event; and so is the end of the key, if it goes.
+/// [`commit`] of one change. Records the event, and also `del` if the key is deleted.
 ///
 /// # Errors
 /// As for [`commit`].
@@ -51,7 +51,7 @@ pub fn commit_as(
     Ok(())
 }
 
-/// [`tend`] of one change, which is noted as this event.
+/// [`tend`] of one change. Records the event.
 ///
 /// # Errors
 /// As for [`commit`].
@@ -67,10 +67,10 @@ pub fn tend_as(
     Ok(())
 }
 
-/// The key goes, if it is there: a destination for which nothing is left.
+/// Deletes the key if it exists. Used for the destination of an empty result.
 ///
 /// # Errors
-/// See `WriteError`; nothing has happened then.
+/// See `WriteError`. Nothing has been changed.
 pub fn clear(locked: &mut Locked<'_, '_>, events: &Events<'_>, key: Key<'_>) -> Outcome {
     if locked.exists(&key)? {
         locked.delete(&key)?;

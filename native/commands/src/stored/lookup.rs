@@ -10,14 +10,14 @@ use crate::field_expiry::has_field_expiry;
 use crate::notifications::{Class, Events};
 use crate::tally::Tally;
 
-/// Bytes that a command may copy on a normal scheduler.
+/// Maximum bytes that a command may copy on a normal scheduler.
 pub const MAX_COPY: usize = 256 << 10;
 
-/// Keys that a command may visit on a normal scheduler.
+/// Maximum number of keys that a command may visit on a normal scheduler.
 pub const MAX_KEYS: usize = 1000;
 
-/// How a command looks keys up: whether that counts as use, and how much it may do in one go.
-/// Taken from the context before shards are locked, because the lock borrows part of it.
+/// A command's rules for key lookups: whether they count as accesses, and how much work is allowed.
+/// Copied from the context before shards are locked, because the lock borrows part of it.
 #[derive(Clone, Copy)]
 pub struct Lookup<'c> {
     tally: &'c Tally,
@@ -46,15 +46,15 @@ impl<'c> Lookup<'c> {
         self.long
     }
 
-    /// The same rules for a further look at a key, which is not another use of it.
+    /// The same rules for a repeated lookup, which does not count as another access.
     pub fn again(self) -> Lookup<'c> {
         Lookup { touch: false, ..self }
     }
 
-    /// A key's entry for a command that reads it: counts as a hit or miss and as use of the key.
+    /// A key's entry for a command that reads it. Counts as a hit or miss, and as an access.
     ///
     /// # Errors
-    /// The key is not in memory, or damaged; nothing is counted then.
+    /// The key is not in memory, or damaged. Nothing is counted then.
     #[inline]
     pub fn read<'l>(
         &self,
@@ -66,11 +66,11 @@ impl<'c> Lookup<'c> {
         Ok(entry)
     }
 
-    /// [`Lookup::read`] for a command that only reads this one key: most often without a lock, and
-    /// when a command takes long, never with it.
+    /// [`Lookup::read`] for a command that reads only this key. It usually needs no lock, and a
+    /// long command never does long work under one.
     ///
     /// # Errors
-    /// The key is not in memory, or damaged, and nothing is counted; or what `use_entry` returns.
+    /// The key is not in memory, or damaged, and nothing is counted; or the error of `use_entry`.
     #[inline]
     pub fn view<R>(
         &self,
@@ -83,7 +83,8 @@ impl<'c> Lookup<'c> {
         result.expect("the entry has been shown once")
     }
 
-    /// [`Lookup::view`] without a virtual call. Each use compiles the whole way to a key once more, which is worth it for GET.
+    /// [`Lookup::view`] without a virtual call. Each use compiles the whole lookup path again,
+    /// which is worth it for GET.
     ///
     /// # Errors
     /// As for [`Lookup::view`].
@@ -103,7 +104,8 @@ impl<'c> Lookup<'c> {
         })?
     }
 
-    /// Calls `use_entry` once, unless the key cannot be read. Not generic: a hundred commands share this code.
+    /// Calls `use_entry` once, unless the key cannot be read. Not generic: a hundred commands share
+    /// this code.
     fn show(
         &self,
         access: &mut Access<'_>,
@@ -129,8 +131,8 @@ impl<'c> Lookup<'c> {
         Ok(())
     }
 
-    /// The values of these keys for a command that only reads them: if it takes long, copies, and the
-    /// locks are given back. No use of the keys is noted.
+    /// The values of `keys` for a read-only command. A long command may get snapshots, and the
+    /// locks are then released. Records no access.
     ///
     /// # Errors
     /// A key is not in memory, or damaged.
@@ -145,8 +147,7 @@ impl<'c> Lookup<'c> {
         Ok(Values::Snapshots(snapshot))
     }
 
-    /// What is known of a key without looking at its value: counts as a hit or miss, and not as use of
-    /// the key.
+    /// A key's metadata, without reading its value. Counts as a hit or miss, but not as an access.
     ///
     /// # Errors
     /// As for [`Lookup::view`].
@@ -167,10 +168,11 @@ impl<'c> Lookup<'c> {
         Ok(exists)
     }
 
-    /// A key's entry for a command that asks about the key: counts as a hit or miss only, of which nobody is told.
+    /// A key's entry for an introspection command. Counts only as a hit or miss, without a
+    /// `keymiss` event.
     ///
     /// # Errors
-    /// The key is not in memory, or damaged; nothing is counted then.
+    /// The key is not in memory, or damaged. Nothing is counted then.
     pub fn inspect<'l>(
         &self,
         locked: &'l mut Locked<'_, '_>,
@@ -181,7 +183,7 @@ impl<'c> Lookup<'c> {
         Ok(entry)
     }
 
-    /// A key's entry for a command that changes it: counts as use of the key only.
+    /// A key's entry for a command that changes it. Counts only as an access.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
@@ -194,7 +196,7 @@ impl<'c> Lookup<'c> {
         if self.touch { locked.get(key) } else { locked.peek(key) }
     }
 
-    /// [`Lookup::modify`] for a command that only needs to know what there is, not the value.
+    /// [`Lookup::modify`] for a command that needs only the key's metadata.
     ///
     /// # Errors
     /// The key's name is not in memory, or damaged.
@@ -208,7 +210,7 @@ impl<'c> Lookup<'c> {
         Ok(Some(about.meta))
     }
 
-    /// Notes a use of a key that is there without looking at its value.
+    /// Records an access to an existing key without reading its value.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.

@@ -26,7 +26,7 @@ impl Lookup<'_> {
     /// [`Lookup::view`] with a reader for the value's pages.
     ///
     /// # Errors
-    /// As there.
+    /// As for `Lookup::view`.
     #[inline]
     pub fn view_paged<R>(
         &self,
@@ -62,11 +62,11 @@ impl Lookup<'_> {
         })
     }
 
-    /// [`Lookup::modify_as`] with a reader for the value's pages. The locked keys are as they were
-    /// when it returns, so the command can go on to write.
+    /// [`Lookup::modify_as`] with a reader for the value's pages. The locked keys are unchanged
+    /// when it returns, so the command can write afterwards.
     ///
     /// # Errors
-    /// As there, or what `use_value` returns.
+    /// As for `Lookup::modify_as`, or the error of `use_value`.
     #[inline]
     pub fn modify_paged<T: Collection, R>(
         &self,
@@ -82,7 +82,7 @@ impl Lookup<'_> {
     /// [`Lookup::modify`] with a reader for the value's pages.
     ///
     /// # Errors
-    /// As there, or what `use_entry` returns.
+    /// As for `Lookup::modify`, or the error of `use_entry`.
     #[inline]
     pub fn with_pages<R>(
         &self,

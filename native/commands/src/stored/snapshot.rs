@@ -1,17 +1,16 @@
-//! Values as they were when they were looked up: for commands that read for longer than shards may
-//! be locked.
+//! Snapshots of values, for commands that read for longer than shards may be locked.
 //!
-//! A command takes what it reads under the locks, all keys of it together, lets go of them, and
-//! takes its time. What is large is shared with the value in the keyspace: those who change that
-//! meanwhile copy the chunks that they touch.
+//! A command snapshots all its keys together under the locks, releases the locks, and then reads. A
+//! large value shares its memory with the keyspace, and a concurrent writer copies the chunks that
+//! it touches.
 
 use ferric_engine::{Entry, Key, Locked, Meta, Object, ReadError};
 
-/// Longest image of a value that is read under the lock even by commands that take long, in bytes:
-/// reading it takes less than making a snapshot and freeing it might.
+/// Maximum image size, in bytes, that even a long command reads under the lock. Reading it can be
+/// faster than making and freeing a snapshot.
 const SHORT: usize = 64 << 10;
 
-/// How much there is to read of a value: a string can be much longer than its image.
+/// The number of bytes to read of a value. A string can be much longer than its image.
 fn read_len(entry: &Entry<'_>) -> usize {
     entry.image_len().max(entry.value.len())
 }
@@ -29,13 +28,13 @@ enum Contents {
 }
 
 impl Snapshot {
-    /// The value if reading all of it takes long.
+    /// A snapshot of the value, if reading all of it takes long.
     pub fn of_large(entry: &Entry<'_>) -> Option<Snapshot> {
         let object = entry.object.filter(|_| read_len(entry) > SHORT)?;
         Some(Snapshot::new(entry, Contents::Object(object.snapshot()?)))
     }
 
-    /// The value, unless it is an object that has no snapshots.
+    /// A snapshot of the value, unless it is an object that does not support them.
     fn of(entry: &Entry<'_>) -> Option<Snapshot> {
         let contents = match entry.object {
             Some(object) => Contents::Object(object.snapshot()?),
@@ -48,7 +47,7 @@ impl Snapshot {
         Snapshot { meta: entry.meta, idle_seconds: entry.idle_seconds, contents }
     }
 
-    /// What the key had.
+    /// The key's entry at the time of the snapshot.
     pub fn entry(&self) -> Entry<'_> {
         let Snapshot { meta, idle_seconds, .. } = *self;
         match &self.contents {
@@ -58,17 +57,16 @@ impl Snapshot {
     }
 }
 
-/// The values of several keys, which a command has looked up and goes on to read.
+/// The values of several keys that a command has looked up and will read.
 pub enum Values<'l, 'a, 'e> {
-    /// Where they are: under their locks.
+    /// Read in place, under their locks.
     Locked(&'l mut Locked<'a, 'e>),
-    /// As they were, by the numbers of their keys.
+    /// Snapshots, in the order of the keys.
     Snapshots(Vec<Option<Snapshot>>),
 }
 
 impl Values<'_, '_, '_> {
-    /// What the key has or had, of which this is the number among the command's keys. Notes no use
-    /// of it.
+    /// The entry of `key`, which has index `number` among the command's keys. Records no access.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
@@ -82,7 +80,7 @@ impl Values<'_, '_, '_> {
     }
 }
 
-/// The values of `keys` for a long read, if any of them is large.
+/// Snapshots of `keys` for a long read, if the values are large in total.
 ///
 /// # Errors
 /// A key is not in memory, or damaged.

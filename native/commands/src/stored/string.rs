@@ -1,4 +1,4 @@
-//! The changes that commands make to strings in place: of a long one the bytes that differ, of a short one all.
+//! In-place changes to strings. A long string logs only the bytes that differ, a short one all.
 
 use std::any::Any;
 
@@ -9,14 +9,14 @@ use ferric_values::string::{LongString, PAGE, RAW, SPARSE, meta_with, put_overwr
 use super::{Lookup, MAX_COPY};
 use crate::fault::Fault;
 
-/// Bytes that are compared at a time, and of which those from the first that differs to the last are logged.
+/// Size of the blocks that are compared. Each logs the span from its first to its last difference.
 const BLOCK: usize = 64;
 
-/// The change that writing `bytes` at `offset` of a string is, or of none. Zeros fill what is between its end
-/// and them.
+/// The change that writes `bytes` at `offset` of a string, which may be missing. A gap after the
+/// string's end is filled with zeros.
 ///
 /// # Errors
-/// [`Fault::Rerun`] when more is to be copied than this scheduler may.
+/// [`Fault::Rerun`] if the copy exceeds this scheduler's limit.
 pub fn overwritten(
     lookup: &Lookup<'_>,
     old: Option<Entry<'_>>,
@@ -29,7 +29,7 @@ pub fn overwritten(
 /// [`overwritten`] at several offsets, in ascending order and without overlap.
 ///
 /// # Errors
-/// As there.
+/// As for `overwritten`.
 pub fn overwritten_at(
     lookup: &Lookup<'_>,
     old: Option<Entry<'_>>,
@@ -67,7 +67,7 @@ pub fn overwritten_at(
         return Ok(ValueChange::put_image(meta_with(RAW | SPARSE, expiry_ms), image));
     }
     lookup.bound(len, MAX_COPY)?;
-    // Pages of it that stay zero take no memory, and so no time.
+    // Memory pages that stay zero are never allocated, so they cost no time.
     let mut image = vec![0; len];
     for (offset, bytes) in std::iter::once((0, value)).chain(pieces()) {
         image[offset..offset + bytes.len()].copy_from_slice(bytes);
@@ -75,13 +75,13 @@ pub fn overwritten_at(
     Ok(ValueChange::put_image(meta_with(RAW, expiry_ms), image))
 }
 
-/// How many bytes changing a string copies because somebody else has it as it is.
+/// The number of bytes that a change must copy because the string is shared.
 fn shared_bytes(object: &dyn Object) -> usize {
     let object: &dyn Any = object;
     object.downcast_ref().map_or(0, LongString::shared_bytes)
 }
 
-/// The change that makes `new` of a string, or of none.
+/// The change that replaces a string, which may be missing, with `new`.
 pub fn replaced(old: Option<Entry<'_>>, new: Vec<u8>) -> ValueChange {
     let meta = meta_with(RAW, old.map_or(0, |old| old.meta.expiry_ms));
     match old {
@@ -94,12 +94,12 @@ pub fn replaced(old: Option<Entry<'_>>, new: Vec<u8>) -> ValueChange {
     }
 }
 
-/// Appends to a delta what writing `new` over `old`, which begins at `offset`, changes. `new` may reach further
-/// than `old`, which ends with the string.
+/// Appends to a delta the changes from writing `new` over `old`. `old` runs from `offset` to the
+/// string's end, and `new` may be longer.
 fn put_difference(delta: &mut Vec<u8>, offset: usize, old: &[u8], new: &[u8]) {
     let (over, behind) = new.split_at(new.len().min(old.len()));
     for (at, (old, new)) in (0..).step_by(BLOCK).zip(old.chunks(BLOCK).zip(over.chunks(BLOCK))) {
-        // Most blocks are alike, which is found out many bytes at a time.
+        // Most blocks are equal, and comparing whole slices is fast.
         if old[..new.len()] == *new {
             continue;
         }

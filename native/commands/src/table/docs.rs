@@ -1,13 +1,13 @@
-//! What COMMAND DOCS says beyond the table's rows: arguments and deprecations.
+//! The parts of COMMAND DOCS that are not in the table's rows: arguments and deprecations.
 //!
-//! The structure is Redis's, so that clients can show the hints they show for Redis; the notation is
+//! The structure is Redis's, so that clients can show the same hints as for Redis. The notation is
 //! explained in [`super::synopsis`].
 
 /// A command that has a better successor.
 pub struct Deprecation {
-    /// First version that advises against it.
+    /// The version that deprecated the command.
     pub since: &'static str,
-    /// What to use.
+    /// The replacement.
     pub replaced_by: &'static str,
 }
 
@@ -17,7 +17,7 @@ pub fn synopsis(full_name: &str) -> &'static str {
     found.map_or("", |at| SYNOPSES[at].1)
 }
 
-/// Why not to use the command, if there is a reason.
+/// The command's deprecation, if any.
 pub fn deprecation(full_name: &str) -> Option<Deprecation> {
     let (since, replaced_by) = match full_name {
         "hmset" => ("4.0.0", "`HSET` with several fields"),

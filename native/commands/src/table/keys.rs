@@ -10,7 +10,7 @@ use super::lookup::{CommandEntry, WRAPPED_AT, wrapped};
 use super::{Begin, Find, Flag, KeySpec};
 use crate::context::Args;
 
-/// Why the keys of a command cannot be told.
+/// Why the keys of a command cannot be determined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyError {
     /// The command has no keys.
@@ -24,7 +24,7 @@ pub enum KeyError {
 pub struct KeyAt {
     /// Position among the arguments.
     pub position: usize,
-    /// What the command does with it, as COMMAND GETKEYSANDFLAGS shows it.
+    /// The key's access flags, as COMMAND GETKEYSANDFLAGS shows them.
     pub flags: &'static [&'static str],
 }
 
@@ -69,8 +69,8 @@ pub fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Result<Keys, KeyError> {
             collect(entry, spec, args, &mut keys)?;
         }
         if entry.command.keys.iter().any(|spec| is_counted_oddly(spec, args)) {
-            // Redis's specifications do not understand the number: an older way finds the keys, which puts a
-            // destination last and knows nothing of flags.
+            // Redis's key specifications cannot parse this number. Its legacy method then finds the
+            // keys, puts a destination last and reports no flags.
             let destinations = keys.iter().take_while(|key| key.position == 1).count();
             keys.rotate_left(destinations);
             keys.iter_mut().for_each(|key| key.flags = &[]);
@@ -87,7 +87,7 @@ pub fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Result<Keys, KeyError> {
     Ok(keys)
 }
 
-/// Whether the number of keys is there, but not as integers are written.
+/// Whether the key count is present but is not a canonical integer.
 fn is_counted_oddly(spec: &KeySpec, args: Args<'_>) -> bool {
     let (Find::KeyNum { num, .. }, Some(begin)) = (&spec.find, begin(spec, args)) else {
         return false;
@@ -96,12 +96,12 @@ fn is_counted_oddly(spec: &KeySpec, args: Args<'_>) -> bool {
     word.is_some_and(|word| parse_i64(word).is_none())
 }
 
-/// The one that has a place of its own; or, if that is empty, those behind KEYS.
+/// MIGRATE's key argument or, if that is empty, the keys after KEYS.
 fn keys_of_migrate(args: Args<'_>) -> Keys {
     const FLAGS: &[&str] = &["RW", "access", "delete"];
     let mut at = 6;
     while args[3].is_empty() && args.get(at).is_some_and(|word| !is_option(word, "KEYS")) {
-        // What follows these may be any word.
+        // Skip the values of these options, which may be any text.
         at += match args[at] {
             word if is_option(word, "AUTH") => 2,
             word if is_option(word, "AUTH2") => 3,
@@ -138,7 +138,7 @@ fn collect(
     Ok(())
 }
 
-/// The key behind the last STORE of a SORT; what belongs to another option is none.
+/// The key after the last STORE of a SORT. Values of other options are skipped.
 fn destination_of_sort(args: Args<'_>) -> Option<usize> {
     let mut found = None;
     let mut at = 2;
@@ -169,7 +169,7 @@ fn begin(spec: &KeySpec, args: Args<'_>) -> Option<i64> {
                 let end = args.len().checked_sub(from.unsigned_abs() as usize)?;
                 args[..=end].iter().rposition(is_word)
             };
-            // Behind a keyword at the end there are no keys.
+            // A keyword at the end is followed by no keys.
             found.map(|at| at + 1).filter(|&at| at < args.len()).map(|at| at as i64)
         }
     }
@@ -244,7 +244,7 @@ fn flags_of(entry: &CommandEntry, spec: &KeySpec, args: Args<'_>) -> &'static [&
     if reads { &["RW", "access", "update"] } else { &["OW", "update"] }
 }
 
-/// Whether these words of a BITFIELD may change the key; true as well when they cannot be understood.
+/// Whether these BITFIELD arguments may change the key. Also true if they cannot be parsed.
 fn bitfield_writes(mut words: Args<'_>) -> bool {
     loop {
         words = match *words {

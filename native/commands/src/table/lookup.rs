@@ -1,7 +1,7 @@
-//! Finds a command by name, in any spelling, without allocating.
+//! Finds a command by name, case-insensitively and without allocating.
 //!
-//! An open-addressed table of fixed-size slots. A slot holds the name itself, folded to lower case
-//! in two words, so that a look-up touches one cache line and compares integers.
+//! An open-addressed table of fixed-size slots. A slot holds the lower-cased name in two 64-bit
+//! words, so that a lookup touches one cache line and compares integers.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -17,7 +17,7 @@ pub struct CommandEntry {
     pub index: usize,
     /// Name as statistics and error texts show it: `get`, `client|list`.
     pub full_name: String,
-    /// Does something short with keys, and nothing else: a run of such commands may leave a shard locked
+    /// The command only does short work on keys, so a run of such commands may keep a shard locked
     /// from one to the next.
     pub is_quick: bool,
     flags: u32,
@@ -32,7 +32,7 @@ impl CommandEntry {
         self.flags & bit(flag) != 0
     }
 
-    /// Whether the executor has to know this of it.
+    /// Whether the command has this trait.
     #[inline]
     pub fn is(&self, which: Trait) -> bool {
         self.traits & (1 << which as u8) != 0
@@ -43,12 +43,12 @@ impl CommandEntry {
         &TABLE.entries[self.subcommands.clone()]
     }
 
-    /// Finds a subcommand by its own name, in any spelling.
+    /// Finds a subcommand by its own name, case-insensitively.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static CommandEntry> {
         self.subcommands().iter().find(|e| e.command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// An entry that is in no table, counted as the first one: for tests.
+    /// For tests: an entry that is in no table and has index 0.
     #[doc(hidden)]
     pub fn of(command: &'static Command) -> CommandEntry {
         entry(command, 0, command.name.to_owned(), 0..0)
@@ -59,7 +59,7 @@ impl CommandEntry {
         self.command.handler.is_some() || self.command.of_server
     }
 
-    /// Whether a command of `words` words, its name(s) included, has the right number of them.
+    /// Whether `words` arguments, including the name(s), satisfy the arity.
     #[inline]
     pub fn accepts(&self, words: usize) -> bool {
         let arity = self.command.arity;
@@ -71,7 +71,7 @@ impl CommandEntry {
 struct Table {
     /// Each command followed by its subcommands.
     entries: Vec<CommandEntry>,
-    /// Where the commands are among them.
+    /// Indices of the top-level commands in `entries`.
     tops: Vec<usize>,
     slots: Box<[Slot]>,
     mask: usize,
@@ -86,7 +86,7 @@ struct Slot {
 
 static TABLE: LazyLock<Table> = LazyLock::new(build);
 
-/// Finds a command by name, in any spelling.
+/// Finds a command by name, case-insensitively.
 #[inline]
 pub fn lookup(name: &[u8]) -> Option<&'static CommandEntry> {
     let table = &*TABLE;
@@ -115,7 +115,7 @@ pub fn lookup_full(name: &[u8]) -> Option<&'static CommandEntry> {
     }
 }
 
-/// The command or subcommand that the words of a call name.
+/// The command or subcommand that a call's arguments name.
 pub fn named_by(words: &[&[u8]]) -> Option<&'static CommandEntry> {
     let entry = lookup(words.first()?)?;
     match words.get(1) {
@@ -124,7 +124,7 @@ pub fn named_by(words: &[&[u8]]) -> Option<&'static CommandEntry> {
     }
 }
 
-/// The position at which the command begins that `ONCE id seconds` runs.
+/// The index at which the wrapped command begins, after `ONCE id seconds`.
 pub const WRAPPED_AT: usize = 3;
 
 /// The command that a call runs in its place, with its arguments; `None` if it runs none, or an
@@ -191,8 +191,8 @@ const fn bit(flag: Flag) -> u32 {
     1 << flag as u32
 }
 
-/// A name in lower case: its length, its first and its last eight bytes. Two names of up to 16 bytes
-/// are the same but for case exactly when these are equal.
+/// A lower-cased name: its length, and its first and last eight bytes. For names of up to 16 bytes,
+/// equality is the same as case-insensitive equality of the names.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Folded {
     head: u64,
@@ -233,8 +233,8 @@ impl Folded {
     }
 }
 
-/// Eight bytes at once in lower case. Bytes of 128 and more stay; below that a byte is a capital
-/// letter when it carries into its eighth bit from `A` on and does not yet from `Z` + 1 on.
+/// Lower-cases eight bytes at once. Bytes of 128 and above are unchanged. A lower byte is a capital
+/// if the addition for `A` carries into its top bit and the one for `Z` + 1 does not.
 #[inline]
 fn lower(word: u64) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;

@@ -1,9 +1,9 @@
-//! The one command table.
+//! The single command table.
 //!
 //! Dispatch, COMMAND and its subcommands, access control, routing, the fast/long split and the
-//! embedded API all read it; [`fn@lookup`] finds an entry by any spelling of its name. The commands on data have their rows
-//! beside their functions, in [`families`](crate::families); those about the server have them in `rows`, and their functions
-//! in the server.
+//! embedded API all read it. [`fn@lookup`] finds an entry by name, case-insensitively. Data
+//! commands have their rows beside their handlers, in [`families`](crate::families). Server
+//! commands have their rows in `rows`, and their handlers in the server.
 
 pub mod docs;
 mod keys;

@@ -1,4 +1,4 @@
-//! What the command table says of a command.
+//! A row of the command table.
 
 use crate::context::{Args, Context};
 use crate::fault::Outcome;
@@ -6,11 +6,11 @@ use crate::fault::Outcome;
 /// Runs one command.
 pub type Handler = for<'c, 'e, 'a> fn(&mut Context<'c, 'e>, Args<'a>) -> Outcome;
 
-/// One command or subcommand, with what runs it.
+/// One command or subcommand, with its handler.
 pub struct Command {
-    /// Lower-case name; of a subcommand only its own part (`getname`).
+    /// Lower-case name. For a subcommand, only its own part (`getname`).
     pub name: &'static str,
-    /// Number of words with the name(s); negative: at least that many (Redis's rule).
+    /// Number of arguments, including the name(s). Negative means at least that many, as in Redis.
     pub arity: i32,
     /// Flags as COMMAND INFO shows them.
     pub flags: &'static [Flag],
@@ -28,23 +28,23 @@ pub struct Command {
     pub summary: &'static str,
     /// Cost, in our words.
     pub complexity: &'static str,
-    /// What runs it, if it is about data.
+    /// The handler of a data command.
     pub handler: Option<Handler>,
-    /// It is about the server or its clients: the server has what runs it. A container (CONFIG, CLIENT …) has
-    /// subcommands instead.
+    /// The command concerns the server or its clients, and the server has its handler. A container
+    /// (CONFIG, CLIENT …) has subcommands instead.
     pub of_server: bool,
     /// Subcommands of a container.
     pub subcommands: &'static [Command],
     /// Long by nature: always runs on a dirty scheduler (KEYS, FLUSHALL …).
     pub long: bool,
-    /// What else the executor has to know of it.
+    /// Further properties that the executor needs.
     pub traits: &'static [Trait],
     /// Which node of a cluster runs it.
     pub runs: Runs,
 }
 
 impl Command {
-    /// A row to fill others from: no flags, keys, tips or subcommands, not long.
+    /// The defaults for a row: no flags, keys, tips or subcommands, and not long.
     pub const BLANK: Command = Command {
         name: "",
         arity: 0,
@@ -68,24 +68,24 @@ impl Command {
 /// Which node runs a command that a client has sent to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs {
-    /// The leader: it is about data, or about the whole cluster.
+    /// The leader, for commands on data or on the whole cluster.
     Leader,
-    /// The node that was addressed: it is about that node or the connection.
+    /// The receiving node, for commands on that node or the connection.
     Node,
-    /// That node, which replies once the leader knows the effect, as of a subscription.
+    /// The receiving node, which replies once the leader knows the effect, such as a subscription.
     Announced,
-    /// That node, after it has asked the leader for the current users.
+    /// The receiving node, after it has fetched the current users from the leader.
     Login,
-    /// The leader for parameters that are cluster-wide, and that node for the others.
+    /// The leader for cluster-wide parameters, and the receiving node for the others.
     ByParameter,
 }
 
-/// What the executor has to know of some commands, and COMMAND INFO does not tell.
+/// Properties of a command that the executor needs and COMMAND INFO does not show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trait {
-    /// Runs at once although a transaction is open.
+    /// Runs at once, even inside an open transaction.
     Immediate,
-    /// May be run by a client that is subscribed to something, with RESP2.
+    /// Allowed for a subscribed RESP2 client.
     ForSubscribers,
     /// Runs the commands of a transaction.
     RunsTransaction,
@@ -93,11 +93,12 @@ pub enum Trait {
     RunsScript,
     /// Fails while nothing can be written, so that health checks notice.
     ChecksHealth,
-    /// Empties or exchanges databases, which auditors want to know.
+    /// Flushes or swaps databases, which is relevant for auditing.
     Wipes,
-    /// Needs no more of its keys than their names, types and expiry times.
+    /// Needs only the names, types and expiry times of its keys.
     ReadsNoValue,
-    /// Changes only its key's expiry, for which a short value is written again and a long one is not read.
+    /// Changes only its key's expiry, for which a short value is written again and a long one is
+    /// not read.
     ChangesExpiry,
     /// Runs the command that its arguments end with; see [`super::wrapped`].
     Wraps,
@@ -114,15 +115,15 @@ pub enum Flag {
     DenyOom,
     /// An administrator's command.
     Admin,
-    /// About publish/subscribe.
+    /// A publish/subscribe command.
     Pubsub,
     /// Not in scripts.
     NoScript,
     /// May block its client.
     Blocking,
-    /// While the data set loads.
+    /// Allowed while the data set loads.
     Loading,
-    /// While a replica's data are stale.
+    /// Allowed while a replica's data is stale.
     Stale,
     /// MONITOR shows it before the commands that it runs.
     SkipMonitor,
@@ -136,15 +137,15 @@ pub enum Flag {
     MayReplicate,
     /// Not inside MULTI.
     NoMulti,
-    /// Keys cannot be told from the table alone.
+    /// Key positions cannot be determined from the table alone.
     MovableKeys,
     /// Allowed while the server is busy with a script.
     AllowBusy,
-    /// In a cluster: also for a slot that is on its way here.
+    /// In a cluster, also allowed for a slot that is being imported.
     Asking,
     /// Not for asynchronous loading.
     NoAsyncLoading,
-    /// Has no keys of its own but must run.
+    /// May be called without any keys.
     NoMandatoryKeys,
 }
 
@@ -184,7 +185,7 @@ pub struct KeySpec {
     pub notes: &'static str,
     /// Where the group begins.
     pub begin: Begin,
-    /// How far it goes.
+    /// How to find the group's keys from there.
     pub find: Find,
 }
 
@@ -194,11 +195,11 @@ pub enum Begin {
     Index(i32),
     /// After this word, searched from an argument on.
     Keyword(&'static str, i32),
-    /// That cannot be told from the table alone.
+    /// The position cannot be determined from the table alone.
     Unknown,
 }
 
-/// How far a group of keys goes.
+/// How to find the keys of a group from its beginning.
 pub enum Find {
     /// To `last` (relative to the beginning; negative from the end), every `step`-th, and only the
     /// first `limit`-th part of the rest when `limit` > 1.
@@ -219,6 +220,6 @@ pub enum Find {
         /// Distance between keys.
         step: i32,
     },
-    /// The keys cannot be told from the arguments.
+    /// The keys cannot be determined from the arguments.
     Unknown,
 }

@@ -18,17 +18,17 @@
 /// An argument as COMMAND DOCS describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Argument<'t> {
-    /// Its name; of a token without a value its word in lower case.
+    /// Its name. For a token without a value, the token in lower case.
     pub name: String,
     /// `string`, `integer`, `key`, `pure-token`, `oneof`, `block` …
     pub kind: &'t str,
     /// Which key specification it belongs to, if it is a key.
     pub key_spec: Option<i64>,
-    /// The word in front of it.
+    /// The token that precedes it.
     pub token: Option<&'t str>,
     /// First version with it.
     pub since: Option<&'t str>,
-    /// First version that advises against it.
+    /// The version that deprecated it.
     pub deprecated_since: Option<&'t str>,
     /// It may be left out.
     pub optional: bool,

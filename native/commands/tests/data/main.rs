@@ -1,4 +1,4 @@
-//! Strings and keys through a real engine: what only shows when commands meet a store.
+//! Data commands on a real engine, for behavior that shows only with a store.
 
 mod conditions;
 mod json;

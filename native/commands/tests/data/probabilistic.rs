@@ -2,7 +2,7 @@
 
 use crate::store::Store;
 
-/// Runs a command on numbers from `from` to `to`, some at a time.
+/// Runs a command on the numbers from `from` to `to`, in batches.
 fn run_many(store: &mut Store, command: &str, from: u32, to: u32, words: fn(u32) -> String) {
     let numbers: Vec<u32> = (from..to).collect();
     for some in numbers.chunks(100) {

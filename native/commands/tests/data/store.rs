@@ -19,9 +19,9 @@ pub struct Store {
     engine: Arc<Engine>,
     server: Server,
     session: Session,
-    /// How often a command asked for a dirty scheduler.
+    /// How often a command requested a dirty scheduler.
     pub long_calls: usize,
-    /// How often one had to wait for something that was not in memory.
+    /// How often a command had to wait for data that was not in memory.
     pub cold_calls: usize,
     configure: Configure,
 }
@@ -84,8 +84,7 @@ impl Store {
         Store::open(disk, configure)
     }
 
-    /// Runs a command whose words are separated by spaces; returns its reply with line ends shown
-    /// as spaces.
+    /// Runs a command with space-separated arguments. Returns its reply with line ends as spaces.
     pub fn run(&mut self, command: &str) -> String {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         String::from_utf8(self.call(&words)).expect("text").replace("\r\n", " ").trim_end().into()
@@ -110,7 +109,8 @@ impl Store {
             let progress = self.server.call(&mut self.session, words, &mut reply, long);
             match progress.next {
                 Next::Read => return reply,
-                // Also a shard that is locked for a moment is better waited for elsewhere.
+                // A briefly locked shard also requests a dirty scheduler, so retry before counting
+                // it.
                 Next::Long if refusals < 3 => {
                     refusals += 1;
                     std::thread::sleep(Duration::from_millis(1));

@@ -1,8 +1,8 @@
-//! Streams, small ones and such as are objects.
+//! Streams, both small ones and those stored as objects.
 
 use crate::store::Store;
 
-/// A stream of so many entries, `n-0` with `f n`, and a group.
+/// A stream with a group and `count` entries, each with ID `n-0` and field `f n`.
 fn filled(count: u64) -> Store {
     let mut store = Store::new();
     store.run("XGROUP CREATE s g 0 MKSTREAM");
@@ -114,7 +114,7 @@ fn a_stream_is_the_same_after_a_restart() {
         let before = (contents(&mut store), store.run("XINFO STREAM s FULL COUNT 0"));
         let mut store = store.reopened();
         assert_eq!((contents(&mut store), store.run("XINFO STREAM s FULL COUNT 0")), before);
-        // And goes on where it was.
+        // The stream and its group resume where they were.
         assert_eq!(store.run("XADD s 9999-* f v"), "$6 9999-1");
         let next = store.run("XREADGROUP GROUP other eve COUNT 1 STREAMS s >");
         assert!(next.contains("3-0"), "{next}");

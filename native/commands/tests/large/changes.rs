@@ -1,4 +1,4 @@
-//! A small change to a large value costs what it changes.
+//! A small change to a large value costs in proportion to the change.
 
 use crate::meter::{self, allocated};
 use crate::store::Store;
@@ -38,7 +38,7 @@ fn the_first_change_of_a_string_that_was_set_does_not_log_it_again() {
 fn changes_and_reads_in_a_transaction_do_not_copy_a_string() {
     let _shared = meter::shared();
     let (mut store, _) = with_string();
-    // So that it has spare capacity.
+    // Give the string spare capacity.
     store.run("APPEND key a");
     let commands = [
         "SETRANGE key 0 abc",
@@ -83,7 +83,7 @@ fn a_script_that_is_run_again_changes_a_string_once() {
     let _shared = meter::shared();
     let (mut store, mut value) = with_string();
     store.run("APPEND key a");
-    // Keys of other shards, which it has not declared, make it start again.
+    // Accessing undeclared keys of other shards restarts the script.
     let script = "redis.call('APPEND', KEYS[1], 'b') redis.call('SETRANGE', KEYS[1], 0, 'c')
                   local len = redis.call('STRLEN', KEYS[1])
                   for n = 1, 9 do redis.call('GET', 'other' .. n) end return len";

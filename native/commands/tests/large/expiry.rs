@@ -66,7 +66,7 @@ fn every_way_to_change_an_expiry_logs_little() {
 fn compaction_moves_a_change_of_expiry_without_its_value() {
     let _shared = meter::shared();
     let mut store = Store::new();
-    // They fill the first segment, which therefore stays.
+    // The two values fill the first segment, so compaction keeps it.
     let value = noise(2_000_000);
     for key in [&b"key"[..], b"other"] {
         store.call(&[b"SET", key, &value]);

@@ -1,4 +1,4 @@
-//! What large values cost, in bytes logged, read and allocated.
+//! The cost of large values, in bytes logged, read and allocated.
 
 mod changes;
 mod expiry;

@@ -19,7 +19,7 @@ unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATED.set(ALLOCATED.get() + layout.size());
         PEAK.fetch_max(LIVE.fetch_add(layout.size(), Relaxed) + layout.size(), Relaxed);
-        // SAFETY: the caller's promises are those of `System`.
+        // SAFETY: the caller upholds the same contract that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -38,7 +38,7 @@ pub fn shared() -> RwLockReadGuard<'static, ()> {
     PROCESS.read()
 }
 
-/// Held by one that does.
+/// Held by a test that measures the whole process.
 pub fn alone() -> RwLockWriteGuard<'static, ()> {
     PROCESS.write()
 }
@@ -50,7 +50,7 @@ pub fn allocated(act: impl FnOnce()) -> usize {
     ALLOCATED.get() - before
 }
 
-/// How much more the process has had allocated during `act` than after it.
+/// The process's peak allocation during `act`, minus what is still allocated afterwards.
 pub fn transient(act: impl FnOnce()) -> usize {
     PEAK.store(LIVE.load(Relaxed), Relaxed);
     act();

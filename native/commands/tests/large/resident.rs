@@ -25,7 +25,7 @@ fn is_loaded_again(store: &mut Store, key: &str) -> bool {
     store.cold_calls > before
 }
 
-/// Writes and reads other objects, more than fit beside anything else.
+/// Writes and reads enough other objects to exceed the remaining memory.
 fn use_others(store: &mut Store, round: usize) {
     for n in 0..30 {
         store.fill("HSET", &format!("other:{round}:{n}"), 30, 1_000);
@@ -102,7 +102,7 @@ fn hashes_that_compete_with_other_keys_are_loaded_again_at_most_once() {
 fn loading_a_collection_takes_little_more_than_its_size() {
     let _alone = meter::alone();
     let mut store = Store::with(|options| options.spare_segments = false);
-    // Of 16 MB, first as deltas and then as a base.
+    // A 16 MB hash, first as deltas and then as a base.
     store.fill("HSET", "key", 16_000, 1_000);
     for is_compacted in [false, true] {
         if is_compacted {

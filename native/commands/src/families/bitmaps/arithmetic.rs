@@ -1,4 +1,4 @@
-//! The integers of BITFIELD: what is stored when a number does not fit its field.
+//! Integer arithmetic and overflow handling of BITFIELD.
 
 /// The type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,14 +9,14 @@ pub(super) struct Type {
     pub(super) width: u32,
 }
 
-/// What happens to a number that does not fit.
+/// How to handle a number that does not fit its field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Overflow {
-    /// Its lowest bits stay.
+    /// Keep the lowest bits.
     Wrap,
-    /// It becomes the nearest one that fits.
+    /// Store the nearest number that fits.
     Saturate,
-    /// Nothing is stored.
+    /// Store nothing.
     Fail,
 }
 
@@ -30,8 +30,8 @@ impl Type {
         (bits << unused) as i64 >> unused
     }
 
-    /// The sum of a number and an increment, as far as it fits; `None` if it does not, and is to
-    /// fail then. The number itself may not fit when nothing is added to it.
+    /// Adds `increment` to `number` under the overflow policy. Returns `None` on overflow with
+    /// `Overflow::Fail`. If `increment` is 0, `number` itself may be out of range.
     pub(super) fn add(self, number: i64, increment: i64, overflow: Overflow) -> Option<i64> {
         let limit = match self.beyond(number, increment) {
             None => return Some(number.wrapping_add(increment)),
@@ -47,11 +47,11 @@ impl Type {
         }
     }
 
-    /// The limit that a sum would pass, if it would.
+    /// The limit that the sum would exceed, if any.
     ///
-    /// A number that was given by the client counts as unsigned if the field is. Otherwise, one so
-    /// far below the lowest that its distance from the highest does not fit 64 bits counts as too
-    /// high, as it does in Redis.
+    /// For an unsigned field, a number given by the client counts as unsigned. For a signed field,
+    /// a number so low that its distance from the maximum overflows 64 bits counts as too high, as
+    /// in Redis.
     fn beyond(self, number: i64, increment: i64) -> Option<i64> {
         let (min, max) = self.limits();
         if !self.signed {

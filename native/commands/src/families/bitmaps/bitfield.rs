@@ -1,4 +1,4 @@
-//! BITFIELD: integers of any width at any place of a string.
+//! BITFIELD: integers of any width at any offset of a string.
 
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
@@ -14,7 +14,7 @@ use crate::families::as_c_string;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, overwritten_at};
 
-/// Operations that a command may have on a normal scheduler.
+/// Maximum number of operations per command on a normal scheduler.
 const MAX_OPERATIONS: usize = 4096;
 
 /// Consecutive bytes of a string; most often those of one field.
@@ -136,8 +136,8 @@ fn read(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation]) -> Outc
     })
 }
 
-/// Executes operations of which some write, up to the bit `last`. The string grows that far even if
-/// none of them stores anything.
+/// Executes operations that include writes, up to bit `last`. The string grows that far even if no
+/// operation stores anything.
 fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: u64) -> Outcome {
     let (key, lookup) = (ctx.key(key), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
@@ -149,7 +149,7 @@ fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: 
     let mut changed = end > old.len();
     for operation in operations {
         let after = pieces.partition_point(|(start, _)| *start as u64 * 8 <= operation.offset);
-        // Only a read can lie behind the end of the last piece, and it reads zeros there.
+        // Only a read can be past the end of the last chunk, and it reads zeros there.
         let (start, piece) = &mut pieces[after - 1];
         let offset = operation.offset - *start as u64 * 8;
         changed |= Operation { offset, ..*operation }.run(piece, ctx.reply);
@@ -161,9 +161,8 @@ fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: 
     store(&mut locked, ctx.events, key, change, changed)
 }
 
-/// Copies of the pieces of a string that operations touch, with their offsets, in order. The string
-/// will have `new_len` bytes: those that it does not have yet are zeros, and reads behind them need
-/// none.
+/// Copies the chunks of a string that the operations touch, with their offsets, in order. The
+/// string is padded with zeros to `new_len` bytes. Reads past that length need no chunk.
 fn touched(value: &[u8], operations: &[Operation], new_len: usize) -> Vec<(usize, Piece)> {
     let range = |it: &Operation| ((it.offset / 8) as usize, (it.last_bit() / 8) as usize + 1);
     let mut ranges: SmallVec<[_; 8]> = operations.iter().map(range).collect();
@@ -192,7 +191,7 @@ impl Operation {
         self.kind.number(bitmap::field(value, self.offset, self.kind.width))
     }
 
-    /// Executes and replies; whether anything has changed.
+    /// Executes the operation and replies. Returns whether the value changed.
     fn run(&self, value: &mut [u8], reply: &mut Encoder) -> bool {
         let old = self.current(value);
         let new = match self.action {

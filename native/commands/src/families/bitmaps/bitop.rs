@@ -51,8 +51,8 @@ impl Operation {
         }
     }
 
-    /// Takes in a source after the first. `other` collects the bits of those sources or, for ONE,
-    /// the bits that were seen twice.
+    /// Adds a source after the first. `other` collects the bits of those sources or, for ONE, the
+    /// bits that were seen twice.
     fn add(self, result: &mut Vec<u8>, other: &mut Vec<u8>, source: &[u8]) {
         match self {
             Operation::Fold(operator) => bitmap::combine(operator, result, source),

@@ -16,7 +16,7 @@ use crate::notifications::{Class, Events};
 use crate::stored::{commit_as, tend};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// Bytes that a command may look at, without copying them, on a normal scheduler.
+/// Maximum bytes that a command may scan, without copying them, on a normal scheduler.
 const MAX_SCAN: usize = 1 << 20;
 
 /// The family's part of the command table.
@@ -106,7 +106,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that only look at one key have in common.
+/// Defaults for read-only commands on one key.
 const READ: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["read", "bitmap", "slow"],
@@ -123,15 +123,15 @@ const fn key(flags: &'static [&'static str]) -> KeySpec {
     KeySpec { flags, notes: "", begin: Begin::Index(1), find }
 }
 
-/// An offset in bits from the beginning of a string that may be `limit` bytes long.
+/// Parses a bit offset into a string of at most `limit` bytes.
 fn parse_offset(word: &[u8], limit: usize) -> Result<u64, Fault> {
     parse_i64(word).and_then(|offset| checked_offset(offset, limit)).ok_or(OFFSET)
 }
 
-/// [`parse_offset`]; `#` in front of it counts fields of `width` bits instead.
+/// Like [`parse_offset`], but a `#` prefix counts fields of `width` bits.
 fn parse_field_offset(word: &[u8], width: u32, limit: usize) -> Result<u64, Fault> {
     let Some(number) = word.strip_prefix(b"#") else { return parse_offset(word, limit) };
-    // Redis multiplies with whatever falls out of 64 bits lost, and checks afterwards.
+    // Redis multiplies with 64-bit wraparound, and checks afterwards.
     let fields = parse_i64(number).ok_or(OFFSET)?;
     checked_offset(fields.wrapping_mul(i64::from(width)), limit).ok_or(OFFSET)
 }
@@ -140,7 +140,7 @@ fn checked_offset(offset: i64, limit: usize) -> Option<u64> {
     u64::try_from(offset).ok().filter(|offset| offset / 8 < limit as u64)
 }
 
-/// Makes the change of a string of bits. If none of them has `changed`, only its encoding has.
+/// Writes a change to a bitmap. If `changed` is false, only the encoding changes.
 fn store(
     locked: &mut Locked<'_, '_>,
     events: &Events<'_>,
@@ -159,7 +159,7 @@ const OFFSET: Fault = Fault::error("ERR bit offset is not an integer or out of r
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// A word that says what the positions of a range count.
+/// Parses the unit of a range: true for BIT, false for BYTE.
 fn is_bit_unit(word: &[u8]) -> Result<bool, Fault> {
     match word {
         word if is_option(word, "BIT") => Ok(true),
@@ -172,12 +172,12 @@ fn is_bit_unit(word: &[u8]) -> Result<bool, Fault> {
 struct Range {
     start: i64,
     end: i64,
-    /// They count bits instead of bytes.
+    /// The positions count bits instead of bytes.
     bits: bool,
 }
 
 impl Range {
-    /// The first and the last bit of it in a string of `len` bytes; `None` if it has none.
+    /// The first and last bit of the range in a string of `len` bytes; `None` if it is empty.
     fn bits_in(&self, len: usize) -> Option<(u64, u64)> {
         // No string has 2^60 bytes.
         let units = if self.bits { len as i64 * 8 } else { len as i64 };
@@ -207,7 +207,7 @@ mod tests {
         let mut fixture = Fixture::asynchronous();
         let mut expected = vec![b'.'; LEN];
         fixture.run(&format!("SET k {}", ".".repeat(LEN)));
-        // The first makes it a string that is changed in place.
+        // The first SETRANGE converts it to a string that is changed in place.
         fixture.run("SETRANGE k 0 x");
         expected[0] = b'x';
         let before = fixture.server.engine().stats().tail;
@@ -270,7 +270,7 @@ mod tests {
             fixture.server.execute(&mut fixture.session, input.as_bytes(), &mut out, false).next
         };
         assert_eq!(next("SETBIT k 0 1\r\n"), Next::Read);
-        // A read behind the end needs no zeros.
+        // A read past the end needs no zero padding.
         assert_eq!(next("BITFIELD k SET u8 4000000 1 GET u8 4294967000\r\n"), Next::Read);
         assert_eq!(next("MULTI\r\nSETBIT k 7 1\r\nEXEC\r\n"), Next::Read);
         // The copy shares the bytes until one of the two changes.

@@ -10,7 +10,7 @@ use crate::stored::Lookup;
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`
 ///
-/// The words after the key are only looked at when it exists, as in Redis 7.0.
+/// The arguments after the key are parsed only if the key exists, as in Redis 7.0.
 pub fn bitcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let ones = lookup.view(ctx.access, &key, |entry| {
@@ -26,8 +26,8 @@ pub fn bitcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// BITCOUNT's range; `None` if it is empty whatever it is a range of, in which case what it counts
-/// is not looked at.
+/// Parses BITCOUNT's range. Returns `None`, without parsing the unit, if the range is empty for
+/// every string.
 fn count_range(words: Args<'_>) -> Result<Option<Range>, Fault> {
     let (start, end, unit) = match *words {
         [] => return Ok(Some(Range { start: 0, end: -1, bits: false })),
@@ -52,13 +52,13 @@ pub fn bitpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let position = lookup.view(ctx.access, &key, |entry| {
-        // A key that does not exist is zeros without an end.
+        // A missing key counts as an endless run of zeros.
         let Some(entry) = string::check(entry)? else { return Ok(if bit { -1 } else { 0 }) };
         let (range, open) = search_range(&args[3..])?;
         let Some((first, last)) = range.bits_in(entry.value.len()) else { return Ok(-1) };
         lookup.bound(((last - first) / 8) as usize, MAX_SCAN)?;
         let found = bitmap::position(entry.value, bit, first, last);
-        // Without an end, zeros follow the string.
+        // If no end was given, the string counts as followed by zeros.
         let beyond = if open && !bit { last as i64 + 1 } else { -1 };
         Ok(found.map_or(beyond, |at| at as i64))
     })?;

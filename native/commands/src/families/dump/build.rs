@@ -1,4 +1,4 @@
-//! Values of payloads.
+//! Builds stored values from RESTORE payloads.
 
 use ferric_engine::{Format, Meta};
 use ferric_rdb::packed::Element;
@@ -15,7 +15,7 @@ use super::stream;
 use crate::families::sorted_sets::limits::stored;
 
 const TWICE: Error = Error::Malformed("the value has something twice");
-/// Members of a sorted set that may be kept without an index of them.
+/// Maximum size of a sorted set that may be kept without a member index.
 const FEW: usize = 1024;
 
 const EMPTY: Error = Error::Malformed("the value has nothing in it");
@@ -24,7 +24,7 @@ const EMPTY: Error = Error::Malformed("the value has nothing in it");
 pub(super) struct Builder<'t> {
     value_type: Option<ValueType>,
     thresholds: &'t Thresholds,
-    /// Streams can hold what Redis 8 has added to them from format 5 on.
+    /// From format 5 on, streams can hold the state that Redis 8 added.
     format: Format,
     value: Value,
     /// Longest element, in bytes, and number of elements.
@@ -32,11 +32,11 @@ pub(super) struct Builder<'t> {
     len: usize,
 }
 
-/// What has been built.
+/// The value under construction.
 enum Value {
     Nothing,
     String(Vec<u8>),
-    /// Its elements, as in an image.
+    /// The elements, encoded as in an image.
     List(Vec<u8>),
     Set(set::Builder),
     Hash(hash::Builder),
@@ -48,7 +48,7 @@ enum Value {
 #[derive(Default)]
 struct Members {
     bytes: Vec<u8>,
-    /// Each with its score, and where it ends among the bytes.
+    /// Each member's score and end offset in `bytes`.
     entries: Vec<(f64, usize)>,
 }
 
@@ -57,18 +57,18 @@ pub(super) struct Built {
     pub(super) kind: Kind,
     flags: u8,
     pub(super) image: Vec<u8>,
-    /// When a hash is gone whose fields all expire; 0: it is not such a hash.
+    /// Expiry time of the last field, for a hash whose fields all expire; otherwise 0.
     last_expiry: u64,
     now_ms: u64,
 }
 
 impl Built {
-    /// A value of a kind that has no flags, by its image.
+    /// Wraps the image of a value whose kind has no flags.
     pub(super) fn of_image(kind: Kind, image: Vec<u8>) -> Built {
         Built { kind, flags: 0, image, last_expiry: 0, now_ms: 0 }
     }
 
-    /// The key holds the value from now on.
+    /// The change that stores the value, or deletes the key if all its fields have expired.
     pub(super) fn change(self, expiry_ms: u64) -> ValueChange {
         if self.last_expiry != 0 && self.last_expiry < self.now_ms {
             return ValueChange::Delete;
@@ -80,7 +80,6 @@ impl Built {
 }
 
 impl<'t> Builder<'t> {
-    /// Builds the value of a payload.
     pub(super) fn new(
         value: &payload::Value<'_>,
         thresholds: &'t Thresholds,
@@ -96,10 +95,10 @@ impl<'t> Builder<'t> {
         }
     }
 
-    /// The value.
+    /// Returns the finished value.
     ///
     /// # Errors
-    /// It has nothing in it, or something twice.
+    /// The value is empty or contains a duplicate.
     pub(super) fn finish(self, now_ms: u64) -> Result<Built, Error> {
         let flags = self.flags();
         let is_empty = self.len == 0;
@@ -126,9 +125,9 @@ impl<'t> Builder<'t> {
         Ok(Built { kind, flags, image, last_expiry, now_ms })
     }
 
-    /// The flag of a collection that Redis keeps in its large encoding once it has read this
-    /// payload: if there are too many elements, or, unless they have come in the compact encoding,
-    /// if one is too long.
+    /// The flag for the large encoding, if Redis would use it after loading this payload. It does
+    /// if there are too many elements, or if one is too long and the payload is not in a compact
+    /// encoding.
     fn flags(&self) -> u8 {
         let thresholds = self.thresholds;
         let (entries, longest, flag) = match self.value {
@@ -175,7 +174,6 @@ impl Members {
         self.entries.push((score, self.bytes.len()));
     }
 
-    /// The set of these members.
     fn into_set(self, flags: u8) -> Result<SortedSet, Error> {
         let mut start = 0;
         let entries = self.entries.iter().map(|(score, end)| {
@@ -183,7 +181,7 @@ impl Members {
             (stored(*score, flags), member)
         });
         let mut entries: Vec<(f64, &[u8])> = entries.collect();
-        // Of many, the set itself finds that out.
+        // A larger set detects duplicates itself.
         if entries.len() <= FEW {
             entries.sort_unstable_by_key(|(_, member)| *member);
             if entries.windows(2).any(|two| two[0].1 == two[1].1) {

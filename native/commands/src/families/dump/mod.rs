@@ -27,11 +27,11 @@ pub use modules::{comparable, is_known as knows_module};
 pub use target::{Flavor, Loss, Target};
 pub use write::{Encoding, write_value};
 
-/// Bytes of an image, or of a payload, of collections that a normal scheduler takes on.
+/// Maximum bytes of a collection's image or payload on a normal scheduler.
 const MAX_BYTES: usize = 8 << 10;
 
-/// Bytes in pages up to which a value is dumped whatever the memory budget is. The payload is built
-/// in memory, and RESTORE takes none that is as long.
+/// Values with up to this many bytes in pages are dumped regardless of the memory budget. The
+/// payload is built in memory, and RESTORE accepts none of this size.
 const MAX_PAGED: u64 = 1 << 30;
 
 /// The family's part of the command table.
@@ -49,7 +49,7 @@ pub static COMMANDS: &[Command] = &[
         ..BOTH
     },
     RESTORE,
-    // What MIGRATE sends in a cluster.
+    // MIGRATE sends this command in a cluster.
     Command {
         name: "restore-asking",
         flags: &[Flag::Write, Flag::DenyOom, Flag::Asking],
@@ -78,14 +78,14 @@ const fn key_at_1(flags: &'static [&'static str]) -> KeySpec {
     KeySpec { flags, notes: "", begin: Begin::Index(1), find }
 }
 
-/// A value as it was when it was looked up.
+/// A snapshot of a value, taken at lookup.
 enum Contents {
     Image(Vec<u8>),
-    /// Written when the lock is no longer held.
+    /// Serialized after the lock is released.
     Frozen(Box<dyn Image>),
-    /// It would have to be made of its image again.
+    /// Cloned, because an image would have to be decoded again.
     Stream(Stream),
-    /// Written while its pages were at hand.
+    /// Already serialized, while its pages were in memory.
     Payload(Vec<u8>),
 }
 
@@ -98,10 +98,10 @@ fn dump(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The key's expiry, in Unix milliseconds, 0 for none, and the value in Redis's format.
+/// The key's expiry in Unix milliseconds (0 for none), and its value in Redis's format.
 ///
 /// # Errors
-/// The value cannot be read now, or not here.
+/// The value cannot be read now or on this scheduler.
 pub fn payload_of<C: ?Sized>(
     ctx: &mut Context<'_, '_, C>,
     key: &Key<'_>,
@@ -121,7 +121,7 @@ pub fn payload_of<C: ?Sized>(
             return Err(Fault::error("ERR the filter is too large to dump; use its SCANDUMP"));
         }
         lookup.bound(table_bytes as usize, MAX_BYTES)?;
-        // A string is its bytes, whatever its image leaves out.
+        // A string is dumped from its bytes, because its image may omit some.
         let contents = match entry.object.filter(|_| entry.value.is_empty()) {
             Some(object) => {
                 lookup.bound(object.image_len(), MAX_BYTES)?;
@@ -170,7 +170,8 @@ fn read_pages(entry: Entry<'_>, pages: &mut PageReader<'_>) -> Result<Contents, 
     Ok(Contents::Image(image))
 }
 
-/// Bytes of a value that a normal scheduler takes on: strings are copied, all else is taken apart.
+/// Maximum bytes of a value on a normal scheduler. Strings are only copied; other kinds must be
+/// decoded.
 fn limit(meta: Meta) -> usize {
     if meta.kind == Kind::String as u8 { MAX_COPY } else { MAX_BYTES }
 }

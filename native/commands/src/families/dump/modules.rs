@@ -1,7 +1,7 @@
-//! Values of the modules that Redis Stack has, in payloads: those types this store has, too.
+//! Payloads of the Redis Stack module types that this store supports.
 //!
-//! What a module saves is documented by its source: RedisBloom and RedisJSON, and valkey-json, which
-//! writes the latter's versions 0 and 3.
+//! The formats are documented by the modules' source code: RedisBloom, RedisJSON, and valkey-json,
+//! which writes RedisJSON's versions 0 and 3.
 
 mod json;
 #[cfg(test)]
@@ -24,26 +24,27 @@ pub(super) use write::{table_bytes, write};
 
 const MALFORMED: Error = Error::Malformed("a module's value is malformed");
 
-/// Filters whose sizes are powers of two, or whose hashes have 32 bits, are of versions long gone.
+/// Required option bits. Only obsolete versions wrote filters with power-of-two sizes or 32-bit
+/// hashes.
 const BLOOM_OPTIONS: u64 = 1 | 4;
-/// There is one layer only.
+/// Option bit: the filter has only one layer.
 const BLOOM_FIXED: u64 = 8;
 
 /// The error rate halves with each layer, and a double can be halved only so often.
 const BLOOM_MAX_LAYERS: u64 = 1075;
 
-/// First version of a Bloom filter that says how much larger the next layer is.
+/// First Bloom filter version that stores the growth factor.
 const BLOOM_GROWTH: u16 = 4;
-/// First version of a cuckoo filter that says what it is like.
+/// First cuckoo filter version that stores its parameters.
 const CUCKOO_SHAPE: u16 = 4;
 
-/// Bytes of an item of a Top-K, besides its text, and where in them its count is.
+/// Size of a Top-K item without its text, and the offset of its count, in bytes.
 const TOP_K_ITEM: usize = 24;
 const TOP_K_COUNT: usize = 16;
 
 type Build = fn(u16, &mut Data<'_>) -> Result<Built, Error>;
 
-/// What a module's type becomes.
+/// The builder for each module type.
 const TYPES: [(&str, Build); 6] = [
     ("MBbloom--", bloom),
     ("MBbloomCF", cuckoo),
@@ -53,7 +54,7 @@ const TYPES: [(&str, Build); 6] = [
     ("ReJSON-RL", json::build),
 ];
 
-/// Whether RESTORE makes values of this type.
+/// Whether RESTORE supports this module type.
 pub fn is_known(module_type: &ModuleType) -> bool {
     TYPES.iter().any(|(name, _)| *name == module_type.name)
 }
@@ -70,8 +71,8 @@ pub(super) fn build(value: payload::Value<'_>) -> Result<Built, Error> {
     Ok(built)
 }
 
-/// Bytes that are equal for payloads of equal sketches, whichever server has written them. `None`
-/// if it is no payload of a module's type that this store has.
+/// A canonical form that is equal for equal sketches, whichever server wrote the payload. `None`
+/// unless the payload is of a supported module type.
 pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
     let Built { kind, image, .. } = build(payload::open(payload)?).ok()?;
     if kind == Kind::TDigest {
@@ -103,7 +104,8 @@ fn bloom(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let mut layers = Vec::new();
     for _ in 0..count {
         let (capacity, error, hashes) = (data.unsigned()?, data.double()?, data.unsigned()?);
-        // Bits for each item, and for all; 0 unless that is a power of two.
+        // Skip the bits per item, the total bits, and a field that is 0 unless the total is a power
+        // of two.
         data.double()?;
         data.unsigned()?;
         data.unsigned()?;
@@ -157,7 +159,7 @@ fn top_k(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let mut items = Vec::new();
     for place in heap {
         let mut text = data.string()?;
-        // A NUL ends it.
+        // Drop the terminating NUL.
         text.pop();
         let count =
             place[TOP_K_COUNT..].first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes));
@@ -168,7 +170,7 @@ fn top_k(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
 
 fn t_digest(_version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let (compression, ends) = (data.double()?, (data.double()?, data.double()?));
-    // How many nodes there may be, those that have been joined, and the others.
+    // The node capacity, and the numbers of merged and unmerged nodes.
     let (_, count, others) = (data.signed()?, data.signed()?, data.signed()?);
     let compressions = u64::try_from(data.signed()?).map_err(|_| MALFORMED)?;
     data.double()?;

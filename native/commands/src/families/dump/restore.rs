@@ -18,14 +18,14 @@ const BUSY_KEY: Fault = Fault::error("BUSYKEY Target key name already exists.");
 const WRONG_IDLETIME: Fault = Fault::error("ERR Invalid IDLETIME value, must be >= 0");
 const WRONG_FREQ: Fault = Fault::error("ERR Invalid FREQ value, must be >= 0 and <= 255");
 
-/// What stands behind the payload.
+/// The options after the payload.
 #[derive(Default)]
 struct Options {
-    /// A key of this name is replaced.
+    /// Replace an existing key.
     replace: bool,
     /// The expiry is a time, not a number of milliseconds from now.
     absolute: bool,
-    /// How the key has been used where it comes from.
+    /// The key's idle time or access frequency on the source server.
     used: Option<Use>,
 }
 
@@ -68,8 +68,8 @@ impl Options {
 pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(&args[4..])?;
     let (key, now) = (ctx.key(args[1]), ctx.expiry_clock_ms());
-    // The value is built while no lock is held; whether the key is there decides before its errors
-    // do.
+    // Check for the key first, because BUSYKEY takes precedence over errors in the value. The value
+    // is then built without a lock.
     if !options.replace {
         let mut locked = ctx.access.acquire(&key)?;
         if locked.exists(&key)? {
@@ -94,7 +94,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let expiry = match ttl {
         0 => 0,
         _ if options.absolute => ttl,
-        // One so far away that it wraps has passed, as it has for Redis.
+        // A time that wraps around counts as past, as in Redis.
         _ => ttl.wrapping_add_unsigned(ctx.now_ms()),
     };
     let gone = expiry != 0 && u64::try_from(expiry).is_ok_and(|expiry| expiry <= now) || expiry < 0;

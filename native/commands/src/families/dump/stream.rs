@@ -1,4 +1,4 @@
-//! Streams, in both directions.
+//! DUMP and RESTORE of streams.
 
 use ferric_engine::{Object, PageSource};
 use ferric_rdb::encode::{GroupContents, NodeLimits, StreamWriter, Writer};
@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use super::target::{Flavor, Loss, Target};
 
-/// A delta cannot be applied, because it says something twice or out of order.
+/// A delta cannot be applied because it has a duplicate or is out of order.
 const MALFORMED: Error = Error::Malformed("the stream is malformed");
 
 const TOO_LARGE: Error = Error::Malformed("the stream is too large");
@@ -39,7 +39,6 @@ fn form(stream: &Stream, target: Target) -> ValueType {
     }
 }
 
-/// Writes a stream.
 pub(super) fn write(
     writer: &mut Writer,
     stream: &Stream,
@@ -49,7 +48,7 @@ pub(super) fn write(
     let (mut nodes, view) = (StreamWriter::new(NO_LIMITS), stream.view());
     let form = form(stream, target);
     if writer.is_file() {
-        // The number of nodes comes first, and they need not fit in memory.
+        // The node count comes first, and the nodes may not fit in memory.
         let mut count = 0;
         view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
             count += u64::from(chunk.entries().next().is_some());
@@ -57,7 +56,7 @@ pub(super) fn write(
         })?;
         nodes.begin(writer, form, count);
     }
-    // The words of an entry, one behind the other, and where each ends.
+    // An entry's field names and values, concatenated, and their end offsets.
     let (mut text, mut ends) = (Vec::new(), Vec::new());
     view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
         nodes.end_node();
@@ -99,7 +98,7 @@ pub(super) fn write(
     Ok(())
 }
 
-/// What is written of a stream's idempotence.
+/// Converts a stream's idempotence state to its RDB form.
 fn records(known: &Idempotence) -> rdb::Idempotence {
     let producers = known.producers().map(|(name, producer)| rdb::Producer {
         name: name.to_vec(),
@@ -110,7 +109,7 @@ fn records(known: &Idempotence) -> rdb::Idempotence {
     rdb::Idempotence { duration_s, max_size, producers: producers.collect(), added, duplicates }
 }
 
-/// What is written of a group.
+/// Converts a consumer group to its RDB form.
 fn contents(name: &[u8], group: &Group) -> GroupContents {
     let read = (group.read != UNKNOWN).then_some(group.read as u64);
     let pending = group.pending().iter().map(|pending| rdb::Pending {
@@ -129,18 +128,18 @@ fn contents(name: &[u8], group: &Group) -> GroupContents {
     GroupContents { group, pending: pending.collect(), consumers: consumers.collect(), released }
 }
 
-/// Changes are made together up to so many bytes. Each entry names its fields there, while a payload names those that the
-/// entries of a node share only once.
+/// Entries are batched into deltas of about this many bytes. A delta repeats the field names for
+/// each entry, while a payload stores shared names once per node.
 const TOGETHER: usize = 64 << 10;
 
-/// Largest stream that is built, in bytes: the engine takes no value that is as long.
+/// Maximum size of a restored stream, in bytes. The engine accepts no value this long.
 const MAX_STREAM: usize = 1 << 30;
 
 /// A stream that is being built.
 #[derive(Default)]
 pub(super) struct Builder {
     stream: Stream,
-    /// The entries of the present node: one change costs less than many.
+    /// The entries of the current node, batched because one delta is cheaper than many.
     entries: Delta,
     new_node: bool,
     group: Vec<u8>,

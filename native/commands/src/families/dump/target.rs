@@ -34,10 +34,10 @@ const NAMES: [(&str, Flavor); 4] = [
 ];
 
 impl Flavor {
-    /// The one with this name.
+    /// Looks up a flavor by name.
     ///
     /// # Errors
-    /// A message that lists the names.
+    /// A message that lists the valid names.
     pub fn named(name: &[u8]) -> Result<Flavor, String> {
         let found = NAMES.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
         found.map(|(_, flavor)| *flavor).ok_or_else(|| {
@@ -63,9 +63,9 @@ impl Flavor {
 /// The server that is to read a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Its kind.
+    /// The kind of server.
     pub flavor: Flavor,
-    /// It has RedisJSON and RedisBloom, or valkey-json.
+    /// The server has RedisJSON and RedisBloom, or valkey-json.
     pub has_modules: bool,
 }
 
@@ -76,7 +76,7 @@ pub enum Loss {
     Value(Kind),
     /// The fields stay, but never expire.
     FieldExpiry,
-    /// What a stream remembers of its idempotent producers.
+    /// A stream's records of idempotent producers.
     Producers,
     /// Pending entries that XNACK has released. They go to a consumer called `nobody`.
     Released,
@@ -103,7 +103,7 @@ impl Target {
     /// The reader of a DUMP payload, or of what `redis-cli --rdb` has saved.
     pub const ANY: Target = Target { flavor: Flavor::Any, has_modules: true };
 
-    /// Whether it can hold this.
+    /// Whether the target can hold `part`.
     pub fn holds(self, part: Loss) -> bool {
         match part {
             Loss::Value(Kind::Json) => self.has_modules,
@@ -117,7 +117,7 @@ impl Target {
         }
     }
 
-    /// What it cannot hold of a value.
+    /// The parts of a value that the target cannot hold.
     ///
     /// # Errors
     /// The value is malformed.

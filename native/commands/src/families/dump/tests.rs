@@ -5,7 +5,7 @@ use ferric_rdb::payload;
 use ferric_resp::Value;
 use ferric_server::testing::{Fixture, encode};
 
-/// The reply to a command whose words may be any bytes.
+/// Runs a command with binary arguments.
 fn call(fixture: &mut Fixture, words: &[&[u8]]) -> Value {
     let (out, progress) = fixture.feed(&encode(words));
     fixture.settle(progress.wait);
@@ -39,7 +39,7 @@ fn the_same_payloads_as_redis() {
     assert_eq!(fixture.run("DUMP nothing"), "$-1\r\n");
 }
 
-/// What each kind of value is after a round trip.
+/// Every kind of value survives a round trip.
 #[test]
 fn what_was_dumped_is_restored() {
     let mut fixture = Fixture::new();
@@ -109,7 +109,7 @@ fn expiry_is_relative_absolute_or_over() {
     }
 }
 
-/// The order in which arguments are looked at is redis-server's.
+/// Arguments are checked in the same order as in redis-server.
 #[test]
 fn arguments_that_make_no_sense() {
     let mut fixture = Fixture::new();

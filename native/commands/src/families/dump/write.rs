@@ -23,9 +23,9 @@ use crate::fault::{Fault, Outcome};
 /// How values are written.
 #[derive(Clone, Copy)]
 pub struct Encoding {
-    /// Who reads them.
+    /// The server that will read the values.
     pub target: Target,
-    /// How large the nodes of a list become.
+    /// The size of list nodes.
     pub list_node: NodeSize,
     /// Fields that have expired by this time are left out.
     pub now_ms: u64,
@@ -45,7 +45,7 @@ pub(super) fn payload(
     Ok(payload::seal(writer))
 }
 
-/// Writes a value without what [`Target::losses`] names.
+/// Writes a value, omitting the parts that [`Target::losses`] reports.
 ///
 /// # Errors
 /// The value or one of its pages cannot be read. A part of it may have been written.
@@ -129,7 +129,7 @@ fn write_hash(writer: &mut Writer, hash: hash::Live<'_>, flags: u8, target: Targ
         (None, false) => writer.small_hash(plain),
         (Some(earliest), true) => writer.expiring_hash(fields.len(), earliest, fields),
         (Some(earliest), false) => {
-            // Those that never expire are the last.
+            // Fields without an expiry sort last.
             fields.sort_by_key(|(_, _, expiry)| expiry.wrapping_sub(1));
             writer.small_expiring_hash(earliest, fields);
         }

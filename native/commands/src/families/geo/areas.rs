@@ -1,4 +1,4 @@
-//! Where members within a shape can be: cells of a grid.
+//! Finds the grid cells that can contain the members within a shape.
 
 use smallvec::SmallVec;
 
@@ -15,13 +15,13 @@ const NARROWER: f64 = 80.0;
 /// The cells of a search.
 pub type Cells = SmallVec<[Cell; 9]>;
 
-/// Columns and rows from the middle to the other cells, in the order in which they are searched. It
-/// shows in replies that are not sorted, so it is Redis's.
+/// Column and row offsets of the neighbouring cells, in search order. The order shows in unsorted
+/// replies, so it matches Redis.
 const NEIGHBOURS: [(i32, i32); 8] =
     [(0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
-/// The cells that together cover a shape around a place: of the grid whose cells are about as large as
-/// the shape, the cell with the place and those around it that the shape reaches.
+/// The cells that cover a shape around `centre`: the centre's cell and the neighbours that the
+/// shape reaches, on a grid whose cells are about as large as the shape.
 pub fn cells(shape: Shape, centre: Place) -> Cells {
     let bounds = shape.bounds(centre);
     let (west, east) = bounds.longitudes;
@@ -49,8 +49,8 @@ pub fn cells(shape: Shape, centre: Place) -> Cells {
     let mut cells = Cells::from_slice(&[middle]);
     for (columns, rows) in NEIGHBOURS.into_iter().filter(|offset| needed(*offset)) {
         let cell = middle.moved(columns, rows);
-        // A coarse grid has the same neighbour on two sides. What equals the middle is kept once more,
-        // as by Redis.
+        // On a coarse grid, two neighbours can be the same cell. One that equals the middle cell is
+        // kept anyway, as in Redis.
         if cells.len() == 1 || cells.last() != Some(&cell) {
             cells.push(cell);
         }
@@ -86,7 +86,7 @@ pub fn cells_within(
     cells
 }
 
-/// Bits of a coordinate for a grid whose cells are not smaller than a shape that reaches so many
+/// Bits per coordinate of a grid whose cells are no smaller than a shape that extends `reach`
 /// metres.
 fn steps(reach: f64, latitude: f64) -> u32 {
     if reach == 0.0 {

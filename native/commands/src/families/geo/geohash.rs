@@ -1,14 +1,14 @@
-//! Geohashes: places as numbers whose leading bits say roughly where they are.
+//! Geohashes: positions as numbers whose leading bits give the approximate location.
 //!
-//! A hash of `step` bits a coordinate tells in which cell of a grid of 2^step by 2^step a place lies.
-//! The bits of both coordinates alternate, so that the cells of a coarser grid have consecutive
-//! numbers on a finer one (G. M. Morton, 1966; the text form is by G. Niemeyer, 2008, "geohash.org").
-//! Scores are hashes of 52 bits, which a double holds exactly. Latitudes end where the Web
-//! Mercator projection (EPSG:3857) does.
+//! A hash with `step` bits per coordinate identifies a cell in a grid of 2^step by 2^step. The bits
+//! of the coordinates are interleaved, so that a cell of a coarse grid covers consecutive numbers
+//! on a finer one (G. M. Morton, 1966; the text form is by G. Niemeyer, 2008, "geohash.org").
+//! Scores are hashes of 52 bits, which a double holds exactly. Latitudes end where the Web Mercator
+//! projection (EPSG:3857) does.
 
 use std::ops::RangeInclusive;
 
-/// Bits of a coordinate in a score.
+/// Bits per coordinate in a score.
 pub const STEPS: u32 = 26;
 
 /// Longitudes and latitudes that a score can express, in degrees.
@@ -24,7 +24,7 @@ const TEXT: usize = 11;
 /// The digits of geohashes as text: without a, i, l and o.
 const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
-/// A place, in degrees.
+/// A geographic position, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Place {
     /// East of Greenwich.
@@ -36,7 +36,7 @@ pub struct Place {
 /// A cell of a grid: columns count from the west, rows from the south.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
-    /// Bits of a coordinate: the grid has 2^step columns and rows.
+    /// Bits per coordinate: the grid has 2^step columns and rows.
     pub step: u32,
     column: u32,
     row: u32,
@@ -81,7 +81,7 @@ fn gather(bits: u64) -> u32 {
     bits as u32
 }
 
-/// In which of 2^step equal parts of a range a coordinate lies.
+/// Which of the 2^step equal parts of `range` contains the coordinate.
 fn part(coordinate: f64, range: &RangeInclusive<f64>, step: u32) -> u32 {
     let share = (coordinate - range.start()) / (range.end() - range.start());
     (share * (1u64 << step) as f64) as u32
@@ -94,8 +94,8 @@ fn ends(part: u32, range: &RangeInclusive<f64>, step: u32) -> (f64, f64) {
     (end(u64::from(part)), end(u64::from(part) + 1))
 }
 
-/// The whole part of a score, whatever it is: any sorted set can be asked for places. Negative and
-/// large numbers give what they give on x86-64, where Redis converts them.
+/// The integer part of an arbitrary score, since geo commands accept any sorted set. Negative and
+/// large numbers convert as they do in Redis on x86-64.
 fn score_bits(score: f64) -> u64 {
     const SIGN: f64 = (1u64 << 63) as f64;
     if score < SIGN {
@@ -108,7 +108,7 @@ fn score_bits(score: f64) -> u64 {
 }
 
 impl Place {
-    /// The score of this place.
+    /// The sorted-set score of this position.
     pub fn score(self) -> f64 {
         Cell::of(self, STEPS).bits() as f64
     }
@@ -125,7 +125,8 @@ impl Place {
         }
     }
 
-    /// The geohash as text. A score has 52 bits, the text would have 55: its last digit is always 0.
+    /// The geohash as text. A score has 52 bits, the text would have 55: its last digit is
+    /// always 0.
     pub fn text(self) -> [u8; TEXT] {
         let column = part(self.longitude, &LONGITUDES, STEPS);
         let row = part(self.latitude, &ALL_LATITUDES, STEPS);
@@ -140,7 +141,7 @@ impl Place {
 }
 
 impl Cell {
-    /// The cell that a place lies in.
+    /// The cell that contains a position.
     pub fn of(place: Place, step: u32) -> Cell {
         let column = part(place.longitude, &LONGITUDES, step);
         Cell { step, column, row: part(place.latitude, &LATITUDES, step) }
@@ -150,12 +151,12 @@ impl Cell {
         Cell { step, column: gather(bits >> 1), row: gather(bits) }
     }
 
-    /// The hash.
+    /// The cell's geohash.
     pub fn bits(self) -> u64 {
         spread(self.row) | spread(self.column) << 1
     }
 
-    /// Where it ends.
+    /// The cell's boundaries.
     pub fn edges(self) -> Edges {
         Edges {
             longitudes: ends(self.column, &LONGITUDES, self.step),
@@ -163,14 +164,14 @@ impl Cell {
         }
     }
 
-    /// The cell so many columns to the east and rows to the north; the grid goes on at its other edge.
+    /// The cell `columns` to the east and `rows` to the north. The grid wraps around.
     pub fn moved(self, columns: i32, rows: i32) -> Cell {
         let mask = ((1u64 << self.step) - 1) as u32;
         let step = |at: u32, by: i32| if by == 0 { at } else { at.wrapping_add_signed(by) & mask };
         Cell { step: self.step, column: step(self.column, columns), row: step(self.row, rows) }
     }
 
-    /// The scores of the places in it: from the first to below the second.
+    /// The half-open range of scores within the cell.
     pub fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEPS - self.step);
         ((self.bits() << shift) as f64, ((self.bits() + 1) << shift) as f64)

@@ -14,16 +14,16 @@ use crate::fault::Fault;
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 const NO_MEMBER: Fault = Fault::error("ERR could not decode requested zset member");
 
-/// Which command it is.
+/// The search command being parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// GEOSEARCH.
     Search,
     /// GEOSEARCHSTORE.
     SearchStore,
-    /// GEORADIUS and its like.
+    /// GEORADIUS and its variants.
     Radius {
-        /// Around a member, not a place.
+        /// The centre is a member instead of coordinates.
         by_member: bool,
         /// Without STORE.
         read_only: bool,
@@ -31,12 +31,12 @@ pub enum Command {
 }
 
 impl Command {
-    /// Which argument is the key to search.
+    /// Index of the argument that names the key to search.
     pub fn source(self) -> usize {
         if self == Command::SearchStore { 2 } else { 1 }
     }
 
-    /// Where options begin.
+    /// Index of the first option.
     fn options(self) -> usize {
         match self {
             Command::Search => 2,
@@ -55,23 +55,23 @@ impl Command {
     }
 }
 
-/// What is searched.
+/// The search area.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
     /// The centre.
     pub centre: Place,
-    /// What lies around it.
+    /// The shape around the centre.
     pub shape: Shape,
 }
 
-/// The arguments, read.
+/// The parsed arguments.
 #[derive(Debug)]
 pub struct Options<'a> {
-    /// What is searched. Of no meaning when there is no key to search.
+    /// The search area. Meaningless if the key does not exist.
     pub origin: Origin,
     /// BYPOLYGON, which replaces the shape of `origin`.
     pub polygon: Option<Polygon>,
-    /// Metres in the unit of replies.
+    /// Metres per unit of the reply's distances.
     pub metres: f64,
     /// WITHDIST.
     pub with_distance: bool,
@@ -79,7 +79,7 @@ pub struct Options<'a> {
     pub with_hash: bool,
     /// WITHCOORD.
     pub with_place: bool,
-    /// Sorted by distance: the farthest first, or the nearest.
+    /// Order by distance: true for the farthest first, `None` for unsorted.
     pub descending: Option<bool>,
     /// COUNT.
     pub count: Option<usize>,
@@ -93,7 +93,7 @@ pub struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// The key that the result goes to, if the arguments are such that there is one.
+    /// The destination key, if the arguments name one.
     pub fn target(args: Args<'a>, command: Command) -> Option<&'a [u8]> {
         match command {
             Command::Search | Command::Radius { read_only: true, .. } => None,
@@ -115,10 +115,10 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Reads the arguments; `view` is what is searched, if there is anything.
+    /// Parses the arguments. `view` is the set to search, if it exists.
     ///
     /// # Errors
-    /// They do not make sense.
+    /// The arguments are invalid.
     pub fn parse(
         args: Args<'a>,
         command: Command,
@@ -157,7 +157,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// What GEORADIUS and its like have in front of options.
+    /// Parses the centre and radius that precede the options of GEORADIUS and its variants.
     fn parse_radius(
         &mut self,
         args: Args<'a>,
@@ -165,7 +165,7 @@ impl<'a> Options<'a> {
         view: Option<View<'_>>,
     ) -> Result<(), Fault> {
         let circle = if by_member {
-            // Without a key, neither member nor radius are looked at.
+            // If the key does not exist, the member and radius are not checked.
             let Some(view) = view else { return Ok(()) };
             self.origin.centre = member(view, args[2])?;
             &args[3..5]
@@ -177,7 +177,7 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    /// Reads one option; returns what follows it.
+    /// Parses one option and returns the remaining arguments.
     fn parse_option(
         &mut self,
         word: &'a [u8],
@@ -216,8 +216,8 @@ impl<'a> Options<'a> {
         Ok(rest)
     }
 
-    /// Reads a centre or a shape of GEOSEARCH; returns what follows it. What has been said in one way
-    /// may be said again in this way, but not in the other.
+    /// Parses a centre or shape of GEOSEARCH and returns the remaining arguments. Each may be
+    /// repeated in the same form, but not in the other form.
     fn parse_origin(
         &mut self,
         word: &'a [u8],
@@ -263,7 +263,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Whether the options go together.
+    /// Checks that the options are compatible.
     fn check(&self, args: Args<'_>, command: Command) -> Result<(), Fault> {
         if self.target.is_some() && (self.with_distance || self.with_hash || self.with_place) {
             let what = match command {

@@ -1,8 +1,8 @@
-//! Sorting no more than what is wanted.
+//! Partial sorting.
 //!
-//! The quicksort of J. L. Bentley and M. D. McIlroy ("Engineering a sort function", 1993), which only
-//! goes on in parts that are wanted. Redis does the same when COUNT leaves results out: another
-//! algorithm would put members at the same distance into another order.
+//! The quicksort of J. L. Bentley and M. D. McIlroy ("Engineering a sort function", 1993),
+//! recursing only into the parts that are needed. Redis does the same when COUNT truncates the
+//! results, and another algorithm would order equidistant members differently.
 
 use std::cmp::Ordering;
 
@@ -14,7 +14,7 @@ const MAX_SIMPLE: usize = 40;
 
 /// Sorts, so that at least the first `wanted` elements are where they belong.
 pub fn sort_first<T>(items: &mut [T], wanted: usize, compare: &impl Fn(&T, &T) -> Ordering) {
-    // More partitions than this of one element mean that the pivots are bad.
+    // If an element is partitioned more often than this, the pivots are bad.
     let depth = 4 * (items.len().max(1).ilog2() + 1);
     partition_first(items, wanted, depth, compare);
 }
@@ -50,7 +50,7 @@ fn partition_first<T>(
     }
 }
 
-/// Where a good pivot is.
+/// The index of a good pivot.
 fn pivot<T>(items: &[T], compare: &impl Fn(&T, &T) -> Ordering) -> usize {
     let (len, middle) = (items.len(), items.len() / 2);
     if len == MIN_PARTITION {
@@ -85,10 +85,11 @@ fn median<T>(items: &[T], [a, b, c]: [usize; 3], compare: &impl Fn(&T, &T) -> Or
     }
 }
 
-/// Divides by the first element: returns how many are less, which come first, and how many are
-/// greater, which come last.
+/// Partitions around the first element. Returns the number of lesser elements, which come first,
+/// and of greater ones, which come last.
 fn partition<T>(items: &mut [T], compare: &impl Fn(&T, &T) -> Ordering) -> (usize, usize) {
-    // Equal ones are gathered at both ends first: ..a and d+1.., what is not looked at is b..=c.
+    // Equal elements first gather at both ends, in `..a` and `d + 1..`. `b..=c` is not yet
+    // examined.
     let len = items.len();
     let (mut a, mut b, mut c, mut d) = (1, 1, len - 1, len - 1);
     loop {

@@ -1,4 +1,4 @@
-//! Adding places, and questions about them.
+//! GEOADD, GEOPOS, GEOHASH and GEODIST.
 
 use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
@@ -42,7 +42,7 @@ pub fn geoadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add(ctx, args[1], &entries, options)
 }
 
-/// The places of some members of the geo set at a key; `None` without one.
+/// The positions of `members` in the geo set at `key`; `None` if the key does not exist.
 fn places(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
@@ -100,7 +100,7 @@ pub fn geodist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Longitude and latitude with 17 decimals, as far as they are not 0.
+/// Replies with longitude and latitude to 17 decimals, without trailing zeros.
 pub fn put_place(reply: &mut Encoder, place: Place) {
     reply.array(2);
     for degrees in [place.longitude, place.latitude] {

@@ -17,10 +17,10 @@ pub struct Polygon {
 }
 
 impl Polygon {
-    /// Reads the number of vertices and their coordinates; also returns what follows them.
+    /// Parses the vertex count and coordinates, and also returns the remaining arguments.
     ///
     /// # Errors
-    /// There are too few, or one is not a valid place.
+    /// There are too few vertices, or one is not a valid position.
     pub fn parse<'a>(count: &[u8], words: Args<'a>) -> Result<(Polygon, Args<'a>), Fault> {
         let count = parse_i64(count).ok_or(Fault::error("ERR invalid number of vertices"))?;
         let (coordinates, rest) = usize::try_from(count)
@@ -32,7 +32,7 @@ impl Polygon {
         Ok((Polygon { vertices: vertices.collect::<Result<_, _>>()? }, rest))
     }
 
-    /// The work of one call of [`Polygon::contains`].
+    /// The number of vertices, which is the cost of one call of [`Polygon::contains`].
     pub fn vertex_count(&self) -> usize {
         self.vertices.len()
     }
@@ -51,7 +51,7 @@ impl Polygon {
         Place { longitude: y.atan2(x).to_degrees(), latitude }
     }
 
-    /// Cells of the grid that together cover it, none of them twice.
+    /// Distinct grid cells that cover the polygon.
     pub fn cells(&self) -> Cells {
         let span = |coordinate: fn(&Place) -> f64| {
             let all = self.vertices.iter().map(coordinate);
@@ -61,12 +61,12 @@ impl Polygon {
         cells_within(Bounds { longitudes, latitudes })
     }
 
-    /// The distance of a place from the centre, if it is inside.
+    /// The distance of a position from the centre, if it is inside the polygon.
     pub fn distance_within(&self, centre: &Centre, place: Place) -> Option<f64> {
         self.contains(place).then(|| centre.distance(place))
     }
 
-    /// The even-odd rule: a ray from a place inside to the east crosses an odd number of edges.
+    /// The even-odd rule: an eastward ray from a point inside crosses an odd number of edges.
     fn contains(&self, place: Place) -> bool {
         let edges = self.vertices.iter().zip(self.vertices.iter().cycle().skip(1));
         let crossed = edges.filter(|(a, b)| {

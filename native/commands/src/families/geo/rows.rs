@@ -103,7 +103,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read one key  have in common.
+/// Defaults for commands that read one key.
 const READ: Command = Command {
     name: "",
     arity: 0,
@@ -117,7 +117,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key have in common.
+/// Defaults for commands that change one key.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
     categories: &["write", "geo", "slow"],
@@ -135,7 +135,7 @@ const fn second(flags: &'static [&'static str]) -> KeySpec {
     one(flags, Begin::Index(2))
 }
 
-/// The argument behind a word, looked for from `from` on, is a key.
+/// The argument after `word` is a key. The search for `word` starts at `from`.
 const fn after(flags: &'static [&'static str], word: &'static str, from: i32) -> KeySpec {
     one(flags, Begin::Keyword(word, from))
 }

@@ -1,4 +1,4 @@
-//! GEOSEARCH and its older forms: what lies within a circle, a box or a polygon.
+//! GEOSEARCH and its older forms: the members within a circle, a box or a polygon.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -65,7 +65,7 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let source = ctx.key(args[command.source()]);
-    // Redis looks at the key first: without one, it does not look at some of the arguments.
+    // Redis looks up the key first, and skips some argument checks if it does not exist.
     let Some(target) = Options::target(args, command) else {
         let Context { access, reply, .. } = ctx;
         return lookup.view_as::<SortedSet, ()>(access, &source, |held| {
@@ -93,7 +93,7 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
     replace(&mut locked, (ctx.events, event), target, &entries.sorted(), limits)
 }
 
-/// Copies of what was found, with geohashes or distances as scores.
+/// Copies of the matches, with geohashes or distances as scores.
 fn entries_to_store(
     held: Option<StoredValue<'_, SortedSet>>,
     args: Args<'_>,
@@ -131,7 +131,7 @@ fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Opti
     }
 }
 
-/// What lies within the shape: as many as are wanted, in the order that is wanted.
+/// The members within the shape, sorted and limited as the options request.
 fn find<'v>(
     view: View<'v>,
     options: &Options<'_>,
@@ -142,7 +142,7 @@ fn find<'v>(
     let (mut found, mut visited) = (Vec::new(), 0);
     let from = Centre::of(centre);
     let polygon = options.polygon.as_ref();
-    // Testing a place against so many edges costs about as much as its distance.
+    // Testing a position against 16 edges costs about as much as computing its distance.
     let cost = 1 + polygon.map_or(0, |polygon| polygon.vertex_count() / 16);
     for cell in polygon.map_or_else(|| cells(shape, centre), Polygon::cells) {
         if enough.is_some_and(|enough| found.len() >= enough) {
@@ -177,7 +177,7 @@ fn find<'v>(
     Ok(found)
 }
 
-/// Sorts by distance, if that is wanted, and keeps as many as are wanted.
+/// Sorts by distance, if requested, and truncates to COUNT.
 fn arrange(found: &mut Vec<Found<'_>>, options: &Options<'_>) {
     let count = options.count.unwrap_or(found.len()).min(found.len());
     if let Some(descending) = options.descending {

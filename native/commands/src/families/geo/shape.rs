@@ -5,36 +5,36 @@ use super::geohash::Place;
 /// Radius of the sphere that distances are measured on, in metres.
 const EARTH_RADIUS: f64 = 6_372_797.560_856;
 
-/// More than distances can be wrong by, as a part of them.
+/// An upper bound on the relative rounding error of distances.
 const ROUNDING: f64 = 1e-9;
 
-/// The distance between two places, in metres.
+/// The distance between two positions, in metres.
 pub fn distance(a: Place, b: Place) -> f64 {
     Centre::of(a).distance(b)
 }
 
-/// A place that distances are measured from.
+/// The origin of distance measurements.
 #[derive(Clone, Copy, Debug)]
 pub struct Centre {
-    /// The place.
+    /// The position, in degrees.
     pub place: Place,
     /// In radians.
     longitude: f64,
     latitude: f64,
-    /// Of the latitude.
+    /// The cosine of the latitude.
     cosine: f64,
 }
 
 impl Centre {
-    /// A place as a centre.
+    /// Precomputes the radians and cosine of a position.
     pub fn of(place: Place) -> Centre {
         let latitude = place.latitude.to_radians_c();
         let longitude = place.longitude.to_radians_c();
         Centre { place, longitude, latitude, cosine: latitude.cos() }
     }
 
-    /// The distance of another place, in metres: the haversine formula (R. W. Sinnott, "Virtues of
-    /// the Haversine", 1984).
+    /// The distance to `other` in metres, by the haversine formula (R. W. Sinnott, "Virtues of the
+    /// Haversine", 1984).
     pub fn distance(&self, other: Place) -> f64 {
         let half_longitude = ((other.longitude.to_radians_c() - self.longitude) / 2.0).sin();
         // The same meridian needs no cosines, and the result is more exact.
@@ -54,8 +54,7 @@ fn latitude_distance(a: f64, b: f64) -> f64 {
     EARTH_RADIUS * (b.to_radians_c() - a.to_radians_c()).abs()
 }
 
-/// Degrees and radians with the factor that Redis multiplies by or divides by, so that the last digit
-/// is the same.
+/// Angle conversions that use Redis's factor and operations, so that the last digit matches.
 trait Angle {
     fn to_radians_c(self) -> f64;
     fn to_degrees_c(self) -> f64;
@@ -74,7 +73,7 @@ impl Angle for f64 {
     }
 }
 
-/// A shape around a place, in metres.
+/// A shape around a centre, in metres.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Shape {
     /// Everything up to this far away.
@@ -91,7 +90,7 @@ pub enum Shape {
     },
 }
 
-/// Longitudes and latitudes, in degrees, that a shape lies within.
+/// The bounding box of a shape, in degrees.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// West and east.
@@ -101,7 +100,7 @@ pub struct Bounds {
 }
 
 impl Shape {
-    /// How far from its centre it reaches.
+    /// The maximum distance of any point of the shape from its centre.
     pub fn reach(self) -> f64 {
         match self {
             Shape::Circle { radius } => radius,
@@ -111,14 +110,14 @@ impl Shape {
         }
     }
 
-    /// What it lies within, around this centre.
+    /// The shape's bounding box around `centre`.
     pub fn bounds(self, centre: Place) -> Bounds {
         let (height, width) = match self {
             Shape::Circle { radius } => (radius, radius),
             Shape::Box { width, height } => (height / 2.0, width / 2.0),
         };
         let north = (height / EARTH_RADIUS).to_degrees_c();
-        // A metre spans more degrees the nearer the pole: the edge nearer to it decides.
+        // A metre spans more degrees near a pole, so use the edge closer to it.
         let edge = if centre.latitude < 0.0 { -north } else { north };
         let cosine = (centre.latitude + edge).to_radians_c().cos();
         let east = (width / EARTH_RADIUS / cosine).to_degrees_c();
@@ -128,12 +127,12 @@ impl Shape {
         }
     }
 
-    /// The distance of a place from the centre, if it is within the shape.
+    /// The distance of a position from the centre, if it is within the shape.
     pub fn distance_within(self, centre: &Centre, place: Place) -> Option<f64> {
         let north = latitude_distance(place.latitude, centre.place.latitude);
         match self {
             Shape::Circle { radius } => {
-                // No place is nearer than its latitude, which is easier to compute.
+                // The distance along the meridian is a lower bound, and cheaper to compute.
                 if north > radius * (1.0 + ROUNDING) {
                     return None;
                 }

@@ -1,4 +1,4 @@
-//! Units of length, and numbers as words of geo commands.
+//! Parsing of the units and numbers in geo commands.
 
 use ferric_values::numbers::parse_f64;
 use ferric_values::pattern::is_option;
@@ -19,10 +19,10 @@ pub fn parse_unit(word: &[u8]) -> Result<f64, Fault> {
         .ok_or(Fault::error("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
-/// A place; both words are degrees.
+/// Parses a longitude and a latitude in degrees.
 ///
 /// # Errors
-/// They are no numbers, or beyond what a geohash can express.
+/// An argument is not a number, or is outside the range of a geohash.
 pub fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Fault> {
     let number =
         |word: &[u8]| parse_f64(word).ok_or(Fault::error("ERR value is not a valid float"));
@@ -34,10 +34,10 @@ pub fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Fault> {
     Err(format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}").into())
 }
 
-/// A circle, and the metres in the unit of its radius.
+/// Parses a circle. Also returns the metres per unit of its radius.
 ///
 /// # Errors
-/// The radius is no number or negative, or there is no such unit.
+/// The radius is negative or not a number, or the unit is unknown.
 pub fn parse_circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), Fault> {
     let radius = parse_f64(radius).ok_or(Fault::error("ERR need numeric radius"))?;
     if radius < 0.0 {
@@ -47,10 +47,10 @@ pub fn parse_circle(radius: &[u8], unit: &[u8]) -> Result<(Shape, f64), Fault> {
     Ok((Shape::Circle { radius: radius * metres }, metres))
 }
 
-/// A box, and the metres in the unit of its sides.
+/// Parses a box. Also returns the metres per unit of its sides.
 ///
 /// # Errors
-/// A side is no number or negative, or there is no such unit.
+/// A side is negative or not a number, or the unit is unknown.
 pub fn parse_box(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Shape, f64), Fault> {
     let width = parse_f64(width).ok_or(Fault::error("ERR need numeric width"))?;
     let height = parse_f64(height).ok_or(Fault::error("ERR need numeric height"))?;

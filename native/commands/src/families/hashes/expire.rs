@@ -21,18 +21,18 @@ const NO_NUMBER: Fault = Fault::error("ERR Number of fields must be a positive i
 const MISMATCH: Fault =
     Fault::error("ERR The `numfields` parameter must match the number of arguments");
 
-/// Replies for a field: it is not there.
+/// Per-field reply: the field does not exist.
 const NO_FIELD: i64 = -2;
-/// It never expires.
+/// The field has no expiry.
 const NO_EXPIRY: i64 = -1;
 /// The condition does not hold.
 const UNMET: i64 = 0;
-/// Done.
+/// The expiry was set or removed.
 const CHANGED: i64 = 1;
-/// The time is over: the field is gone.
+/// The time is in the past, so the field was deleted.
 const DELETED: i64 = 2;
 
-/// On what an expiry is set.
+/// The condition for setting an expiry: NX, XX, GT or LT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
     Absent,
@@ -52,8 +52,7 @@ impl Condition {
         conditions.into_iter().find(|(name, _)| is_option(word, name)).map(|(_, found)| found)
     }
 
-    /// Whether an expiry of `new` may replace `old`; a field without one expires in the farthest
-    /// future.
+    /// Whether expiry `new` may replace `old`. No expiry counts as infinitely late.
     fn holds(self, old: u64, new: u64) -> bool {
         match self {
             Condition::Absent => old == 0,
@@ -64,7 +63,7 @@ impl Condition {
     }
 }
 
-/// The absolute time that `word` means.
+/// Parses a time argument into Unix milliseconds.
 fn parse_time(unit: Unit, word: &[u8], now_ms: u64, command: &str) -> Result<u64, Fault> {
     let time = parse_i64_or_fault(word)?;
     if time < 0 {
@@ -145,7 +144,7 @@ fn split_condition(words: Args<'_>) -> (Option<Condition>, Args<'_>) {
     (None, words)
 }
 
-/// Sets a field's expiry, or removes the field if that is over.
+/// Sets a field's expiry, or removes the field if that time has passed.
 fn set_expiry<'a>(
     edit: &mut Edit<'_, 'a>,
     name: &'a [u8],
@@ -163,7 +162,7 @@ fn set_expiry<'a>(
     CHANGED
 }
 
-/// What has become of the fields that a command names.
+/// The effects of a command on its fields.
 #[derive(Default)]
 struct Done {
     changed: bool,
@@ -176,7 +175,8 @@ impl Done {
         self.deleted |= reply == DELETED;
     }
 
-    /// The event: `changed` if any has another expiry now.
+    /// The keyspace event: `changed` if any expiry changed, otherwise `hdel` if a field was
+    /// deleted.
     fn event(&self, changed: &'static str) -> Option<&'static str> {
         if self.changed { Some(changed) } else { self.deleted.then_some("hdel") }
     }
@@ -228,7 +228,7 @@ pub fn hpexpiretime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     times(ctx, args, |expiry_ms| expiry_ms)
 }
 
-/// Replies with what `tell` makes of each field's expiry.
+/// Replies with each field's expiry, converted by `tell`.
 fn times(ctx: &mut Context<'_, '_>, args: Args<'_>, tell: impl Fn(u64) -> u64) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     view(ctx, args[1], |live, reply, _| {
@@ -263,7 +263,7 @@ pub fn hgetdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// The options of HGETEX and HSETEX that say a time.
+/// The unit of a time option of HGETEX or HSETEX.
 fn time_unit(word: &[u8]) -> Option<Unit> {
     let units = [
         ("EX", Unit::Seconds),
@@ -285,7 +285,7 @@ struct Syntax {
 const GETTING: Syntax = Syntax { flag: "PERSIST", sets: false };
 const SETTING: Syntax = Syntax { flag: "KEEPTTL", sets: true };
 
-/// What follows the key of HGETEX or HSETEX, in any order.
+/// The arguments after the key of HGETEX or HSETEX, which may come in any order.
 #[derive(Default)]
 struct Options<'a> {
     /// FXX (true) or FNX: only if all fields exist, or none.
@@ -360,7 +360,7 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, args[1], args.len() - 4, |edit, ctx| {
         let Options { expiry_ms, is_flagged, fields, .. } =
             Options::parse(&args[2..], &GETTING, now_ms, command)?;
-        // Zero stands for PERSIST, and the next millisecond is just as long ago.
+        // Zero means PERSIST here, so a time of 0 becomes 1, which has also passed.
         let expiry = expiry_ms.map(|at| at.max(1)).or(is_flagged.then_some(0));
         ctx.reply.array(fields.len());
         let (start, mut done) = (ctx.reply.len(), Done::default());

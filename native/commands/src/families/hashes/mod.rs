@@ -18,7 +18,7 @@ use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// Reads a hash: `read` gets its fields, none if there is no key.
+/// Calls `read` with a hash's unexpired fields. A missing key has none.
 fn view(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
@@ -36,12 +36,12 @@ fn view(
     })
 }
 
-/// What a change may use beside the hash.
+/// The context of a change to a hash.
 struct Changing<'c> {
     reply: &'c mut Encoder,
     lookup: Lookup<'c>,
     thresholds: &'c Thresholds,
-    /// The events that tell of the change.
+    /// The keyspace events for the change.
     events: SmallVec<[&'static str; 2]>,
 }
 
@@ -59,7 +59,7 @@ impl Changing<'_> {
     }
 }
 
-/// Changes a hash: `make` says how, and replies. `names` is how many fields the command names.
+/// Changes a hash. `make` edits it and replies. `names` is the number of fields in the command.
 fn change<'a>(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
@@ -320,7 +320,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read a field have in common.
+/// Defaults for commands that read a field.
 const READ: Command = Command {
     flags: &[Flag::Readonly, Flag::Fast],
     categories: &["read", "hash", "fast"],
@@ -331,7 +331,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that read all fields have in common.
+/// Defaults for commands that read all fields.
 const READ_ALL: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["read", "hash", "slow"],
@@ -341,7 +341,7 @@ const READ_ALL: Command = Command {
     ..READ
 };
 
-/// What commands that set a field have in common.
+/// Defaults for commands that set a field.
 const SET: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
     categories: &["write", "hash", "fast"],
@@ -349,11 +349,11 @@ const SET: Command = Command {
     ..READ
 };
 
-/// What commands that change when fields expire have in common.
+/// Defaults for commands that change field expiries.
 const EXPIRE: Command =
     Command { arity: -6, since: "7.4.0", complexity: "O(N) for N fields", ..SET };
 
-/// What commands that say when fields expire have in common.
+/// Defaults for commands that report field expiries.
 const TIME: Command = Command {
     arity: -5,
     keys: &[key(&["RO", "access"])],

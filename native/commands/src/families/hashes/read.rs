@@ -102,7 +102,7 @@ pub fn hvals(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Whether all of a hash may be written on this scheduler.
+/// Checks that the whole hash may be returned on this scheduler.
 fn check_size(live: &Live<'_>, lookup: &Lookup<'_>) -> Outcome {
     lookup.bound(live.stored(), MAX_KEYS)?;
     lookup.bound(live.bytes(), MAX_COPY)
@@ -208,7 +208,7 @@ impl<'a> Urn<(&'a [u8], Field<'a>)> for Live<'a> {
     }
 
     fn identity((name, _): &(&'a [u8], Field<'a>)) -> usize {
-        // Even an empty name has a place of its own: lengths stand in front of each.
+        // Even an empty name has a unique address, because each name has a length prefix.
         name.as_ptr() as usize
     }
 }

@@ -1,11 +1,11 @@
 use ferric_resp::Value;
 use ferric_server::testing::{Fixture, encode};
 
-/// The time at which the engine's own clock stands, in microseconds.
+/// The fixed time of the engine's clock, in microseconds.
 const NOW_US: u64 = 2_000_000_000_000_000;
 const NOW_MS: u64 = NOW_US / 1000;
 
-/// Runs a command at so many milliseconds after [`NOW_MS`].
+/// Runs a command `after_ms` milliseconds after [`NOW_MS`].
 fn at(fixture: &mut Fixture, after_ms: u64, command: &str) -> String {
     let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
     let (mut out, now_us) = (Vec::new(), NOW_US + after_ms * 1000);
@@ -22,8 +22,8 @@ fn expect(fixture: &mut Fixture, after_ms: u64, cases: &[(&str, &str)]) {
     }
 }
 
-// What redis-server 7.0 knows is compared with it by the differential test; the expected values
-// here are from Redis's documentation of 7.4 and 8.0.
+// The differential test covers the commands of redis-server 7.0. The expected values here are from
+// the documentation of Redis 7.4 and 8.0.
 
 #[test]
 fn fields_expire() {
@@ -75,7 +75,7 @@ fn a_hash_goes_with_its_last_field() {
     expect(&mut fixture, 80, &[("EXISTS h", ":1"), ("TYPE h", "+hash"), ("HLEN h", ":1")]);
     let cases = [("EXISTS h", ":0"), ("TYPE h", "+none"), ("HSET h x 1", ":1"), ("TTL h", ":-1")];
     expect(&mut fixture, 81, &cases);
-    // A field that stays keeps the hash, and so does one that is set anew.
+    // A field that is persisted or set again keeps the hash alive.
     let cases = [
         ("HPEXPIRE h 10 FIELDS 1 x", "*1 :1"),
         ("HPERSIST h FIELDS 2 x nosuch", "*2 :1 :-2"),
@@ -87,7 +87,7 @@ fn a_hash_goes_with_its_last_field() {
     ];
     expect(&mut fixture, 100, &cases);
     expect(&mut fixture, 200, &[("HGETALL h", "*2 $1 x $1 2"), ("TTL h", ":1000")]);
-    // A time that is over removes fields at once, and the hash with the last of them.
+    // A past time removes fields at once, and the hash with the last of them.
     expect(&mut fixture, 200, &[("HEXPIREAT h 1 FIELDS 2 x y", "*2 :2 :-2"), ("EXISTS h", ":0")]);
 }
 
@@ -106,7 +106,7 @@ fn conditions_of_hexpire() {
         ("HEXPIRE h 10 XX FIELDS 2 a a", "*2 :1 :1"),
         ("HPEXPIREAT h 2000000005000 LT FIELDS 1 a", "*1 :1"),
         ("HTTL h FIELDS 1 a", "*1 :5"),
-        // The condition comes first.
+        // The condition is checked first.
         ("HEXPIRE h 0 GT FIELDS 1 a", "*1 :0"),
         ("HEXPIRE h 0 FIELDS 2 a a", "*2 :2 :-2"),
         ("HEXPIRE h 10 FIELDS 1 a", "*1 :-2"),
@@ -229,7 +229,7 @@ fn large_hashes_lose_fields_too() {
         }
     }
     assert_eq!(seen, 100);
-    // Fields that are over are removed by later changes, and may come again.
+    // Later changes remove expired fields, which can then be added again.
     for n in 0..40 {
         assert_eq!(at(&mut fixture, 12, &format!("HSET h f{n} new")), ":1");
     }

@@ -15,7 +15,7 @@ const VALUE_NOT_A_FLOAT: Fault = Fault::error("ERR hash value is not a float");
 const INFINITE: Fault = Fault::error("ERR value is NaN or Infinity");
 const NOT_FINITE: Fault = Fault::error("ERR increment would produce NaN or Infinity");
 
-/// Bits of a number's whole part that may be printed on a normal scheduler.
+/// Maximum bits in the integer part of a number that is formatted on a normal scheduler.
 const MAX_BITS: usize = 4096;
 
 /// `HSET key field value [field value ...]`
@@ -32,7 +32,7 @@ pub fn hmset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Sets fields; says how many are new.
+/// Sets fields and returns how many are new.
 fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<i64, Fault> {
     let (pairs, rest) = args[2..].as_chunks::<2>();
     if !rest.is_empty() {

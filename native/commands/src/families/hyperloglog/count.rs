@@ -19,11 +19,11 @@ pub fn pfcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// How a single value's count is found.
+/// The state of a value's cached count.
 enum Counted {
-    /// It is known.
+    /// The cached count is valid.
     Known(u64),
-    /// It has to be computed and written down.
+    /// The count must be computed and cached.
     OutOfDate,
 }
 
@@ -43,14 +43,14 @@ fn count_one(ctx: &mut Context<'_, '_>, key: &[u8]) -> Result<u64, Fault> {
     }
 }
 
-/// Computes the count and writes it down in the value, which makes the string `raw`.
+/// Computes the count and caches it in the value, which makes the string `raw`.
 fn count_and_cache(
     ctx: &mut Context<'_, '_>,
     key: &Key<'_>,
     lookup: &Lookup<'_>,
 ) -> Result<u64, Fault> {
     let mut locked = ctx.access.acquire(key)?;
-    // Somebody may have changed or deleted it meanwhile. The lookup has been counted.
+    // Another client may have changed or deleted the key meanwhile. The lookup is already counted.
     let Some(entry) = check(lookup.modify(&mut locked, key)?)? else { return Ok(0) };
     lookup.bound(entry.value.len(), MAX_COPY)?;
     let count = match hyperloglog::cached_count(entry.value) {

@@ -16,16 +16,16 @@ use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit, replaced};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// Values that a command may go through whole on a normal scheduler.
+/// Maximum number of whole values that a command may process on a normal scheduler.
 const MAX_VALUES: usize = 16;
 
-/// Runs of sparse values that a command may go through on a normal scheduler.
+/// Maximum number of sparse runs that a command may process on a normal scheduler.
 const MAX_RUNS: usize = 1 << 18;
 
-/// The reply about a string that is no HyperLogLog.
+/// The error for a string that is not a HyperLogLog.
 const NOT_ONE: Fault = Fault::error("WRONGTYPE Key is not a valid HyperLogLog string value.");
 
-/// The reply about one whose registers cannot be understood.
+/// The error for a HyperLogLog with corrupt registers.
 const INVALID: Fault = Fault::error("INVALIDOBJ Corrupted HLL object detected");
 
 impl From<Corrupted> for Fault {
@@ -107,7 +107,7 @@ const fn keys(flags: &'static [&'static str], first: i32, last: i32) -> KeySpec 
     KeySpec { flags, notes: "", begin: Begin::Index(first), find }
 }
 
-/// Passes a HyperLogLog, or nothing, on.
+/// Checks that the entry, if any, is a HyperLogLog.
 fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, Fault> {
     match string::check(entry)? {
         Some(entry) if hyperloglog::encoding(entry.value).is_none() => Err(NOT_ONE),
@@ -147,8 +147,8 @@ pub fn pfadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     outcome
 }
 
-/// Shows elements to a value. One that is corrupted keeps what was added until that was noticed, as
-/// in Redis.
+/// Adds elements to a value. A corrupt value keeps those added before the corruption was detected,
+/// as in Redis.
 fn add(
     value: &mut Cow<'_, [u8]>,
     elements: Args<'_>,
@@ -192,7 +192,7 @@ pub fn pfmerge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.ok();
     let change = replaced(old, value);
     commit(&mut locked, &[(keys[0], change)])?;
-    // Redis tells of a merger as of the addition that it is.
+    // Redis reports PFMERGE as a `pfadd` event.
     ctx.events.note(Class::String, "pfadd", &keys[0]);
     Ok(())
 }

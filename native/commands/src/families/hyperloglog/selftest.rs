@@ -1,4 +1,4 @@
-//! PFSELFTEST: whether the algorithm does on this machine what it should.
+//! PFSELFTEST: checks that the algorithm works correctly on this machine.
 
 use std::borrow::Cow;
 
@@ -10,11 +10,10 @@ use crate::fault::{Fault, Outcome};
 /// The largest value of a register.
 const MAX_RANK: u8 = 63;
 
-/// Elements that are counted; powers of ten up to here are compared with the estimate.
+/// Number of elements to count. The estimate is checked at each power of ten up to it.
 const ELEMENTS: u64 = 1_000_000;
 
-/// Largest difference of an estimate, in parts of the number: five times the standard error,
-/// 1.04 / √16384.
+/// Maximum relative error of an estimate: five times the standard error, 1.04 / √16384.
 const TOLERANCE: f64 = 5.0 * 1.04 / 128.0;
 
 /// `PFSELFTEST`
@@ -25,12 +24,13 @@ pub(super) fn pfselftest(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome 
     Ok(())
 }
 
-/// Raises dense registers in some order to some value each, and reads them back.
+/// Raises the dense registers to pseudo-random values in a pseudo-random order, and reads them
+/// back.
 fn registers(seed: u64) -> Outcome {
     let mut value = Cow::Owned(hyperloglog::empty());
     let odd = seed as usize | 1;
     let rank = |register: usize| (register.wrapping_mul(odd) >> 3) as u8 % MAX_RANK + 1;
-    // An odd multiple modulo a power of two comes past every register.
+    // Multiples of an odd number modulo a power of two visit every register.
     for register in (0..REGISTERS).map(|number| number.wrapping_mul(odd) % REGISTERS) {
         hyperloglog::raise(&mut value, Place { register, rank: rank(register) }, 0)?;
     }

@@ -14,14 +14,14 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::stored::MAX_KEYS;
 
-/// Elements that are moved in a step.
+/// Number of element moves that count as one step of the budget.
 pub(super) const ELEMENTS_PER_STEP: usize = 32;
 
 fn integer(reply: &mut Encoder, number: &usize) {
     reply.integer(*number as i64);
 }
 
-/// The new elements of a command.
+/// Parses the elements that a command adds.
 fn parse_values(ctx: &Context<'_, '_>, words: Args<'_>) -> Result<Vec<Json>, Fault> {
     ctx.bound(words.len(), MAX_KEYS)?;
     ctx.bound(words.iter().map(|word| word.len()).sum(), super::MAX_TEXT)?;
@@ -47,7 +47,7 @@ pub(super) fn insert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Inserts values at the place that `place` says for an array of some length.
+/// Inserts values at the index that `place` computes from the array's length.
 fn add(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -114,8 +114,8 @@ pub(super) fn index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     found.ok_or_else(|| path.missing())
 }
 
-/// Where JSON.ARRINDEX looks in an array of some length: from `start` to before `stop`, 0 for the
-/// end; both rounded to the ends.
+/// The range that JSON.ARRINDEX searches: from `start` to before `stop`, where a `stop` of 0 means
+/// the end. Both are clamped to the array.
 fn search_range(len: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
     let round = |at: i64, most: usize| {
         let at = if at < 0 { at.saturating_add(len as i64) } else { at };
@@ -129,7 +129,7 @@ fn search_range(len: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
 pub(super) fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut words = &args[2..];
     let mut format = ReplyFormat::Text;
-    // A path may be called like the option.
+    // A path may itself be named FORMAT.
     if let [word, name, rest @ ..] = words
         && is_option(word, "FORMAT")
     {
@@ -182,7 +182,7 @@ pub(super) fn trim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             budget.spend((len - kept.start) / ELEMENTS_PER_STEP)?;
             drop_elements(budget, elements.range(..kept.start))?;
             drop_elements(budget, elements.range(kept.end..))?;
-            // From the end on, so that both ranges are those of the array as it is.
+            // Cut the tail first, so that the indices of the head stay valid.
             let mut cut = |location: &[Step<'_>], range: std::ops::Range<usize>| {
                 if !range.is_empty() {
                     draft.splice(location, range.start, range.len(), &[]);
@@ -205,7 +205,7 @@ fn drop_elements<'j>(
     Ok(elements.try_for_each(|element| budget.allows(element))?)
 }
 
-/// What JSON.ARRTRIM keeps of an array of some length: from `start` to `stop`, both included.
+/// The range that JSON.ARRTRIM keeps: `start` to `stop`, inclusive.
 fn kept_range(len: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
     let from_end = |at: i64| if at < 0 { at.saturating_add(len as i64).max(0) } else { at };
     let start = usize::try_from(from_end(start)).unwrap_or(0).min(len);

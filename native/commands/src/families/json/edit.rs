@@ -20,8 +20,8 @@ pub(super) struct Edit<'e> {
     limit: Limit,
 }
 
-/// Changes a document that has to be there. `decide` replies and says what is to change; if nothing is
-/// left then, it returns false.
+/// Changes an existing document. `decide` replies and drafts the change. It returns false if the
+/// key is to be deleted.
 pub(super) fn edit(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -47,17 +47,17 @@ pub(super) fn edit(
 }
 
 impl Edit<'_> {
-    /// Decides what becomes of each match of a path, and returns the results in the path's order.
+    /// Applies `change` to each match of a path, and returns the results in the path's order.
     ///
-    /// Matches that contain others come after these: so locations stay what they are, and what
-    /// happens to a value happens before it is moved or removed.
+    /// Nested matches come before those that contain them. This keeps locations valid, and a value
+    /// is changed before it is moved or removed.
     pub(super) fn each<T>(
         &mut self,
         path: &Path,
         change: impl FnMut(&mut Draft, &mut Budget, Place<'_>) -> Result<T, Fault>,
     ) -> Result<Vec<T>, Fault> {
         if !path.is_disjoint() {
-            // As much of the document may be copied.
+            // Up to the whole document may be copied.
             self.budget.allows(self.root)?;
             self.draft = Draft::dependent(self.root.clone());
         }
@@ -89,10 +89,10 @@ pub(super) fn each<T>(
     Ok(results.into_iter().flatten().collect())
 }
 
-/// Changes the match that has this number in the order of its path.
+/// Changes one match, given its index in the path's order.
 type ChangeMatch<'c> = dyn FnMut(usize, &mut Draft, &mut Budget, Place<'_>) -> Outcome + 'c;
 
-/// The part of [`each`] that is compiled only once.
+/// The non-generic part of [`each`], which is compiled only once.
 fn each_numbered(
     draft: &mut Draft,
     root: &Json,
@@ -108,7 +108,7 @@ fn each_numbered(
         places.sort_by_key(|(_, location)| Reverse(location.len()));
     }
     for (number, location) in places {
-        // There is nothing where a match was only if something else has been put there.
+        // A match can be missing only if an earlier change has replaced it.
         let Some(value) = draft.at(&root, &location).cloned() else { continue };
         change(number, draft, budget, Place { location: &location, value: &value })?;
         limit.check(draft.len())?;

@@ -14,19 +14,19 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::stored::{Lookup, MAX_KEYS};
 
-/// What a value is in a reply.
+/// How a value is encoded in a reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplyFormat {
     /// JSON text.
     Text,
-    /// JSON text of arrays and objects, anything else by the protocol's types.
+    /// JSON text for arrays and objects, RESP types for scalars.
     Outermost,
-    /// The protocol's types.
+    /// RESP types.
     Native,
 }
 
 impl ReplyFormat {
-    /// The format with this name; `text` is what JSON text is called.
+    /// Looks up a format by name. `text` is this command's name for the JSON text format.
     pub(super) fn named(name: &[u8], text: &str, protocol: Protocol) -> Result<ReplyFormat, Fault> {
         let format = if is_option(name, text) {
             ReplyFormat::Text
@@ -83,7 +83,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 format = ReplyFormat::named(name, "STRING", ctx.reply.protocol())?;
                 rest
             }
-            // Once it kept characters beyond ASCII from being escaped, which none are now.
+            // Obsolete and ignored: non-ASCII characters are never escaped.
             [word, ref rest @ ..] if is_option(word, "NOESCAPE") => rest,
             _ => break,
         };
@@ -135,12 +135,13 @@ fn print_matches(
     Ok(text)
 }
 
-/// An object whose names are the paths: with all matches if any of them is no legacy path.
+/// Replies with an object keyed by path. It has all matches of each, unless all paths are legacy
+/// paths.
 fn reply_many(reading: &mut Reading<'_>, paths: &[PathArg<'_>], layout: Format<'_>) -> Outcome {
     let legacy = paths.iter().all(PathArg::is_legacy);
     let (mut seen, mut found) = (HashSet::new(), Vec::with_capacity(paths.len()));
     for path in paths {
-        // A path that is named repeatedly is there once.
+        // A repeated path appears once.
         if !seen.insert(path.text) {
             continue;
         }

@@ -1,8 +1,8 @@
-//! JSON.*: JSON documents, as RedisJSON 2 has them.
+//! JSON.*: JSON documents, compatible with RedisJSON 2.
 //!
-//! Replies depend on the notation of the path: a JSONPath (`$…`) is answered by an array with one
-//! element for each match, null where a value is not of the type in question; a legacy path by one
-//! value, or an error. Error texts are RedisJSON's.
+//! Replies depend on the notation of the path. A JSONPath (`$…`) returns an array with one element
+//! per match, which is null for a value of the wrong type. A legacy path returns one value, or an
+//! error. Error texts are RedisJSON's.
 
 mod arrays;
 mod debug;
@@ -30,25 +30,26 @@ use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// Steps of evaluating paths that a normal scheduler takes on.
+/// Maximum steps of path evaluation on a normal scheduler.
 const MAX_STEPS: usize = 4096;
 
-/// Bytes of JSON text that a normal scheduler parses.
+/// Maximum bytes of JSON text to parse on a normal scheduler.
 const MAX_TEXT: usize = 32 << 10;
 
-/// Longest text of a reply, and most bytes that a command may change, in bytes.
+/// Maximum size of a reply's text, and of a command's changes, in bytes.
 const MAX_REPLY: usize = 512 << 20;
 
-/// Longest text of a reply whatever the document is: a path may find the same values many times.
+/// Reply bytes allowed regardless of the document's size. A path may match the same values many
+/// times.
 const FREE_REPLY: usize = 64 << 20;
 
-/// Beyond that, so many bytes for each byte of the document.
+/// Additional reply bytes allowed per byte of the document.
 const REPLY_PER_BYTE: usize = 64;
 
 const NO_KEY: Fault =
     Fault::error("ERR could not perform this operation on a key that doesn't exist");
 
-/// What commands that only read one key have in common.
+/// Defaults for read-only commands on one key.
 const READ: Command = Command {
     arity: -2,
     flags: &[Flag::Readonly],
@@ -60,7 +61,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key have in common.
+/// Defaults for commands that change one key.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
     categories: &["json", "write", "slow"],
@@ -68,7 +69,7 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// Keys from an argument on, up to one relative to it.
+/// Keys from argument `from` to `last`, which is relative to it.
 const fn key(from: i32, flags: &'static [&'static str], last: i32, step: i32) -> KeySpec {
     let find = Find::Range { last, step, limit: 0 };
     KeySpec { flags, notes: "", begin: Begin::Index(from), find }
@@ -302,7 +303,7 @@ impl<'a> PathArg<'a> {
         Ok(PathArg { text, path })
     }
 
-    /// The path at a place of the arguments, or the legacy path to the document.
+    /// Parses the path at an argument index. Defaults to the legacy root path.
     fn at(args: Args<'a>, place: usize) -> Result<PathArg<'a>, Fault> {
         match args.get(place) {
             Some(word) => PathArg::parse(word),
@@ -314,12 +315,12 @@ impl<'a> PathArg<'a> {
         self.path.is_legacy()
     }
 
-    /// There is nothing.
+    /// The error for a path without a match.
     fn missing(&self) -> Fault {
         format!("ERR Path '{}' does not exist", self.text).into()
     }
 
-    /// There is nothing, or something of another type.
+    /// The error for a path without a match of the expected type.
     fn missing_or(&self, what: &str) -> Fault {
         format!("ERR Path '{}' does not exist or {what}", self.text).into()
     }
@@ -329,7 +330,7 @@ fn utf8(word: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(word).map_err(|_| Fault::error("Couldn't parse as UTF-8 string"))
 }
 
-/// A value in a command.
+/// Parses a JSON argument.
 fn parse_value(ctx: &Context<'_, '_>, word: &[u8]) -> Result<Json, Fault> {
     ctx.bound(word.len(), MAX_TEXT)?;
     text::parse(utf8(word)?).map_err(|error| error.to_string().into())
@@ -340,12 +341,12 @@ fn wrong_type(expected: &str, found: &Json) -> Fault {
     format!("WRONGTYPE wrong type of path value - expected {expected} but found {found}").into()
 }
 
-/// What tells of a change that a command has made.
+/// The keyspace event for a command's change.
 fn event(command: &'static str) -> (Class, &'static str) {
     (Class::Module, if command == "json.forget" { "json.del" } else { command })
 }
 
-/// RedisJSON has a text of its own for keys that hold something else.
+/// Replaces WRONGTYPE with RedisJSON's own error text.
 fn json_only(fault: Fault) -> Fault {
     if fault == WRONG_TYPE { Fault::error("Existing key has wrong Redis type") } else { fault }
 }
@@ -359,14 +360,14 @@ impl From<Stop> for Fault {
     }
 }
 
-/// What evaluating paths may cost on this scheduler.
+/// The budget for path evaluation on this scheduler.
 fn budget(ctx: &Context<'_, '_>) -> Budget {
     let mut budget = if ctx.long { Budget::long() } else { Budget::short(MAX_STEPS) };
     budget.dialect = ctx.caller.json_dialect();
     budget
 }
 
-/// What is not to become longer than may be copied on this scheduler.
+/// The size limit of replies and changes on this scheduler, and the fault for exceeding it.
 #[derive(Clone, Copy)]
 struct Limit {
     bytes: usize,
@@ -382,7 +383,7 @@ impl Limit {
         }
     }
 
-    /// For the text of what is found in a document of so many bytes.
+    /// The limit for text printed from a document of `bytes` bytes.
     fn of_document(self, bytes: usize) -> Limit {
         let most = FREE_REPLY.saturating_add(bytes.saturating_mul(REPLY_PER_BYTE));
         Limit { bytes: self.bytes.min(most), ..self }
@@ -405,9 +406,9 @@ struct Reading<'r> {
     reply: &'r mut Encoder,
 }
 
-/// Shows a document to `use_document`; `None` if the key does not exist.
+/// Calls `use_document` with a document; `None` if the key does not exist.
 ///
-/// Where there is time for much, the document is read without its lock.
+/// On a dirty scheduler, the document is read without holding its lock.
 fn view<R>(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -432,8 +433,8 @@ fn view<R>(
     found.map_err(json_only)
 }
 
-/// Replies with what became of each match: for a legacy path with the last result there is, for any
-/// other with all of them.
+/// Replies with the results of the matches: the last present result for a legacy path, otherwise
+/// all of them.
 fn reply_all<T>(
     reply: &mut Encoder,
     path: &PathArg<'_>,

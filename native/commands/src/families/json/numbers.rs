@@ -9,10 +9,10 @@ use super::{NO_KEY, PathArg, parse_value, wrong_type};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 
-/// An operation: on integers, `None` if the result is none, and on doubles.
+/// An arithmetic operation. `integers` returns `None` if the result is not an integer.
 struct Operation {
     integers: fn(i64, i64) -> Result<Option<i64>, Overflow>,
-    /// As RedisJSON calculates with integers.
+    /// RedisJSON's integer arithmetic, which wraps on overflow.
     wrapping: fn(i64, i64) -> i64,
     doubles: fn(f64, f64) -> f64,
 }
@@ -48,7 +48,8 @@ pub(super) fn raise(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if b < 0 {
             return Ok(None);
         }
-        // Larger exponents overflow as well, unless the base is 0, 1 or -1: then their parity counts.
+        // Larger exponents overflow as well, unless the base is 0, 1 or -1: then their parity
+        // counts.
         let exponent = if b > 64 { 64 + (b % 2) as u32 } else { b as u32 };
         a.checked_pow(exponent).map(Some).ok_or(Overflow)
     };

@@ -76,8 +76,7 @@ pub(super) fn len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
 }
 
-/// Replies with what something is long at a path, in one way or another; `expected` is the type that
-/// has a length.
+/// Replies with the lengths of the values at a path. `expected` names the type that `len` accepts.
 pub(super) fn len_of(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,

@@ -25,7 +25,7 @@ pub(super) fn del(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         edit.reply.integer(found.len() as i64);
         let of_root = found.iter().filter(|location| location.len() == 1).count();
-        // A document of which nothing is left goes with its key.
+        // If the document becomes empty, its key is deleted.
         Ok(of_root == 0 || of_root < len(edit.root) || edit.budget.dialect.keeps_empty_documents())
     });
     if outcome == Err(NO_KEY) {
@@ -55,8 +55,8 @@ fn len(value: &Json) -> usize {
 }
 
 impl<'e> Edit<'e> {
-    /// Where the matches are that no other one contains, in an order in which removing from the end
-    /// on moves none of those before.
+    /// The locations of the matches that no other match contains, ordered so that removing them
+    /// from last to first shifts none of the rest.
     fn outermost(&mut self, path: &PathArg<'_>) -> Result<Vec<Location<'e>>, Fault> {
         let matches = path.path.find(self.root, &mut self.budget)?;
         for value in matches.values() {
@@ -69,7 +69,7 @@ impl<'e> Edit<'e> {
         Ok(found)
     }
 
-    /// An element that goes has others moved; those of one array go together.
+    /// Charges the budget for shifting elements after removals, once per array.
     fn spend_on_moves(&mut self, removed: &[Location<'_>]) -> Result<(), Fault> {
         let mut before = None;
         for location in removed {
@@ -105,7 +105,7 @@ pub(super) fn clear(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// What a value becomes, if that is something else.
+/// The cleared form of a value; `None` if clearing does not change it.
 fn cleared(value: &Json) -> Option<Json> {
     match value {
         Json::Array(elements) if !elements.is_empty() => Some(Json::array(Vec::new())),

@@ -1,4 +1,4 @@
-//! JSON.RESP, and values as replies of the protocol.
+//! JSON.RESP, and the encoding of JSON values as RESP.
 
 use ferric_resp::Encoder;
 use ferric_values::json::Json;
@@ -33,7 +33,7 @@ pub(super) fn resp(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// A value as JSON.RESP shows it: the first element of an array says what it is.
+/// Encodes a value for JSON.RESP: the first element of an array marks it as an array or an object.
 fn marked(reply: &mut Encoder, value: &Json) {
     match value {
         Json::Boolean(true) => reply.simple("true"),
@@ -55,7 +55,7 @@ fn marked(reply: &mut Encoder, value: &Json) {
     }
 }
 
-/// A value in the protocol's own types, as far as it has them.
+/// Encodes a value with the protocol's own types, where it has them.
 pub(super) fn native(reply: &mut Encoder, value: &Json) {
     match value {
         Json::Null => reply.null(),

@@ -20,7 +20,7 @@ const NOT_AT_ROOT: Fault = Fault::error("ERR new objects must be created at the 
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// When JSON.SET sets.
+/// The condition of JSON.SET.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Condition {
     Always,
@@ -50,7 +50,7 @@ fn condition(words: Args<'_>) -> Result<Condition, Fault> {
     Ok(condition)
 }
 
-/// What tells of it.
+/// The keyspace event of JSON.SET.
 const JSON_SET: (Class, &str) = (Class::Module, "json.set");
 
 /// `JSON.SET key path value [NX | XX] [FORMAT format]`
@@ -96,7 +96,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit_as(&mut locked, ctx.events, JSON_SET, key, change)
 }
 
-/// A whole new value of a document, which keeps its expiry as it does when a part of it is set.
+/// Replaces a whole document. The key keeps its expiry, as when a part is set.
 fn replacement(value: Json, held: Option<Meta>) -> ValueChange {
     ValueChange::put(&Document::new(value), 0, held.map_or(0, |meta| meta.expiry_ms))
 }
@@ -117,7 +117,7 @@ impl Target<'_> {
         Ok(Draft::dependent(root.clone()))
     }
 
-    /// Sets what the path matches, or a new member; false if not all of that was possible.
+    /// Sets the path's matches, or adds a member. Returns false if any of that was not possible.
     fn set(
         &self,
         draft: &mut Draft,
@@ -145,8 +145,8 @@ impl Target<'_> {
         self.add(draft, root, value, budget)
     }
 
-    /// RedisJSON's MSET evaluates all paths before it sets anything, and passes over those that
-    /// lead nowhere afterwards.
+    /// RedisJSON's MSET evaluates all paths before it sets anything, and skips locations that no
+    /// longer exist afterwards.
     fn set_as_found_in(
         &self,
         original: &Json,
@@ -231,7 +231,7 @@ pub(super) fn mset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// What becomes of one key of JSON.MSET, and whether all its values could be set.
+/// The change to one key of JSON.MSET, and whether all its values could be set.
 fn set_many(
     locked: &mut Locked<'_, '_>,
     lookup: Lookup<'_>,
@@ -285,7 +285,7 @@ pub(super) fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let path = PathArg::parse(args[2])?;
     let patch = parse_value(ctx, args[3])?;
-    // Unlike RFC 7396, RedisJSON keeps the nulls of a value for which there is nothing to patch.
+    // Unlike RFC 7396, RedisJSON keeps the nulls of a patch that has no existing value to apply to.
     let keeps_nulls = ctx.caller.json_dialect().is_module();
     let created = || if keeps_nulls { patch.clone() } else { without_nulls(&patch) };
     let key = ctx.key(args[1]);
@@ -345,7 +345,7 @@ fn merge_into(draft: &mut Draft, place: &Place<'_>, patch: &Json) {
     }
 }
 
-/// What a patch makes of nothing: in its objects, null means that there is no member.
+/// The result of applying a patch to a missing value: null members of its objects are dropped.
 fn without_nulls(patch: &Json) -> Json {
     let Json::Object(members) = patch else { return patch.clone() };
     let mut kept = Members::default();

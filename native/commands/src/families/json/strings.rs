@@ -35,7 +35,7 @@ pub(super) fn append(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Bytes of a string that are copied in a step.
+/// Number of copied string bytes that count as one step of the budget.
 const BYTES_PER_STEP: usize = 64;
 
 /// `JSON.STRLEN key [path]`

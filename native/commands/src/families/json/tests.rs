@@ -273,7 +273,7 @@ fn arrays() {
         ("JSON.ARRTRIM doc .o 0 1", NO_ARRAY),
         ("JSON.ARRTRIM doc $.o 0 1", "*1 $-1"),
         ("JSON.SET nested $ [[1,2,3],[4,5,6]]", "+OK"),
-        // What is inside comes first.
+        // Nested matches are processed first.
         ("JSON.ARRPOP nested $..*", "*8 $1 3 $1 6 $-1 $-1 $-1 $-1 $-1 $-1"),
         (r#"JSON.SET nested $ {"a":[[1,2,3],[4,5,6]]}"#, "+OK"),
         ("JSON.ARRTRIM nested $..* 0 0", "*9 :1 :1 :1 $-1 $-1 $-1 $-1 $-1 $-1"),
@@ -404,7 +404,7 @@ fn a_path_that_finds_the_same_values_too_often_is_refused() {
     for command in ["JSON.GET doc $..*..*..*..*", "JSON.RESP doc $..*..*..*..*..*"] {
         assert_eq!(fixture.run(command), "-ERR the path takes too many steps\r\n", "{command}");
     }
-    // Several paths together find no more than one.
+    // All paths of a command share one budget.
     let paths = (0..40).map(|n| format!(" $..*..*..*[?(@.a!={n})]")).collect::<String>();
     let refused = fixture.run(&format!("JSON.GET doc{paths}"));
     assert_eq!(refused, "-ERR the path takes too many steps\r\n");

@@ -40,7 +40,7 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     ctx.reply.integer(1);
     if replace {
-        // What was there is deleted first, as far as anybody is told.
+        // For notifications, the old key counts as deleted first, so the target is new.
         ctx.events.note(Class::New, "new", &target);
     }
     ctx.events.note(Class::Generic, "copy_to", &target);

@@ -9,7 +9,7 @@ use crate::fault::Outcome;
 use crate::notifications::Class;
 use crate::stored::MAX_KEYS;
 
-/// `DEL key [key ...]`, also as `UNLINK`: the memory of what is deleted is always freed later.
+/// `DEL key [key ...]`, and `UNLINK`. Both always free the memory later.
 pub fn del(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let [word] = args[1..] else { return del_many(ctx, &args[1..]) };
     let key = ctx.key(word);
@@ -28,7 +28,7 @@ fn del_many(ctx: &mut Context<'_, '_>, words: Args<'_>) -> Outcome {
     ctx.bound(words.len(), MAX_KEYS)?;
     let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
-    // A key that is named twice is gone when its second turn comes.
+    // A key that is named twice is deleted and counted once.
     let mut seen = HashSet::with_capacity(keys.len());
     let mut deletes = Vec::new();
     for key in &keys {

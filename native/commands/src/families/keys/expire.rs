@@ -11,7 +11,7 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, commit};
 
-/// On what an expiry is set.
+/// The conditions for setting an expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Conditions {
     /// NX: the key has none.
@@ -53,7 +53,7 @@ impl Conditions {
         Ok(conditions)
     }
 
-    /// Whether an expiry may change; times in milliseconds since 1970, `current` 0 for never.
+    /// Whether an expiry may change. Times are Unix milliseconds; `current` is 0 for no expiry.
     fn allow(self, current: u64, new: i64) -> bool {
         let current = i64::try_from(current).unwrap_or(i64::MAX);
         let never = current == 0;
@@ -64,8 +64,8 @@ impl Conditions {
     }
 }
 
-/// The error for an unknown option, which it quotes up to a NUL byte and without the line ends at
-/// its end.
+/// The error for an unknown option. It quotes the option up to the first NUL, without trailing line
+/// breaks.
 fn unsupported(word: &[u8]) -> Fault {
     let word = word.split(|&byte| byte == 0).next().unwrap_or_default();
     let end = word.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
@@ -143,7 +143,7 @@ pub fn persist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let mut meta = Meta { expiry_ms: 0, ..about.meta };
     if meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0 {
-        // It may go with its last field now.
+        // Without an expiry of its own, the hash may now expire with its last field.
         let Some(entry) = lookup.modify(&mut locked, &key)? else { return Ok(()) };
         meta.contents_expiry_ms = StoredValue::<Hash>::of(entry)?.view.last_expiry();
     }
@@ -153,8 +153,8 @@ pub fn persist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Gives the key another expiry. A large value need not be in memory for that; a short one is
-/// written again.
+/// Changes the key's expiry. A large value need not be in memory for this; a short one is
+/// rewritten.
 fn change_meta(
     lookup: &Lookup<'_>,
     locked: &mut Locked<'_, '_>,
@@ -197,8 +197,7 @@ fn to_seconds(milliseconds: u64) -> u64 {
     (milliseconds + 500) / 1000
 }
 
-/// Replies with -2 for no key, -1 for no expiry, or else what `show` makes of the expiry and the
-/// present time.
+/// Replies with -2 for a missing key, -1 for no expiry, and otherwise `show(expiry, now)`.
 fn reply_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, show: fn(u64, u64) -> u64) -> Outcome {
     let (key, lookup, now) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let reply = match lookup.look(ctx.access, &key)? {

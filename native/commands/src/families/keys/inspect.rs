@@ -14,7 +14,7 @@ pub fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `TOUCH key [key ...]`
 pub fn touch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    // Touching is what the command is for: also for a client that asked for CLIENT NO-TOUCH.
+    // TOUCH updates the access time even under CLIENT NO-TOUCH.
     count(ctx, args, |lookup, locked, key| Ok(lookup.exists(locked, key)? && locked.touch(key)?))
 }
 

@@ -1,8 +1,8 @@
-//! Large values under other keys.
+//! RENAME, MOVE and COPY of large values.
 
 use ferric_server::testing::{Fixture, encode};
 
-/// Runs a command with many words.
+/// Runs a command with many arguments.
 fn run(fixture: &mut Fixture, words: &[&[u8]]) -> String {
     let (out, progress) = fixture.feed(&encode(words));
     fixture.settle(progress.wait);
@@ -13,7 +13,7 @@ fn written(fixture: &Fixture) -> u64 {
     fixture.server.engine().stats().record_bytes
 }
 
-/// A set of so many members, the image of which has some hundred kilobytes.
+/// Creates a set whose image has a few hundred kilobytes.
 fn large_set(fixture: &mut Fixture) {
     let members: Vec<String> = (0..20_000).map(|n| format!("member {n}")).collect();
     let mut words: Vec<&[u8]> = vec![&b"SADD"[..], &b"set"[..]];

@@ -238,7 +238,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read one key in constant time have in common.
+/// Defaults for commands that read one key in constant time.
 const READ: Command = Command {
     name: "",
     arity: 0,
@@ -252,7 +252,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key in constant time have in common.
+/// Defaults for commands that change one key in constant time.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::Fast],
     categories: &["keyspace", "write", "fast"],
@@ -260,7 +260,7 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// What commands that look at the whole database have in common.
+/// Defaults for commands that read the whole database.
 const READ_KEYSPACE: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["keyspace", "read", "slow"],

@@ -1,4 +1,4 @@
-//! OBJECT: how a value is kept.
+//! OBJECT: how a value is stored.
 
 use ferric_engine::{About, Entry};
 use ferric_values::{Kind, registry, string};
@@ -52,7 +52,7 @@ pub const SUBCOMMANDS: &[Command] = &[
     },
 ];
 
-/// What the subcommands about a key have in common.
+/// Defaults for the subcommands that take a key.
 const SUBCOMMAND: Command = Command {
     name: "",
     arity: 3,
@@ -142,7 +142,7 @@ fn refcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// What is known of the key without its value; without one, replies that there is none.
+/// The key's metadata, without reading its value. Replies with null if the key does not exist.
 fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<About>, Fault> {
     let key = ctx.key(args[2]);
     let about = ctx.access.about(&key)?;
@@ -153,7 +153,7 @@ fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<About>, 
     Ok(about)
 }
 
-/// What `tell` says about the key's entry; without one, replies that there is none.
+/// Applies `tell` to the key's entry. Replies with null if the key does not exist.
 fn about<T>(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,

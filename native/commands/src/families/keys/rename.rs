@@ -70,7 +70,7 @@ pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Tells of both keys. The second is always a new one: what it held before is deleted.
+/// Records events for both keys. The target always counts as new, because its old value is deleted.
 fn note(events: &Events<'_>, moved: [(&'static str, &Key<'_>); 2]) {
     events.note(Class::New, "new", moved[1].1);
     moved.into_iter().for_each(|(name, key)| events.note(Class::Generic, name, key));

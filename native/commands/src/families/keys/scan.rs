@@ -9,10 +9,10 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::stored::MAX_KEYS;
 
-/// Keys that KEYS visits at a time, so that it holds no shard for long.
+/// Number of keys that KEYS visits per step, so that it holds no shard for long.
 const PIECE: usize = 1024;
 
-/// Steps of matching keys with a pattern that SCAN may take on a normal scheduler.
+/// Maximum pattern-matching steps per SCAN on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
 
 /// `KEYS pattern`
@@ -84,13 +84,13 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    /// The same without a pattern that every key matches, also the empty one.
+    /// Drops the pattern `*`, which matches every key, including the empty one.
     fn simplified(mut self) -> Self {
         self.pattern = self.pattern.filter(|&pattern| pattern != b"*");
         self
     }
 
-    /// The most steps that matching this key may take.
+    /// The maximum number of steps needed to match this key.
     fn steps(&self, key: &[u8]) -> usize {
         self.pattern.map_or(0, |pattern| pattern.len().saturating_mul(key.len()))
     }

@@ -89,7 +89,7 @@ fn equal(
     count: i64,
 ) -> Result<Vec<usize>, Fault> {
     let wanted = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    // An image can only be read from its beginning: all that are equal are found, and the last of them kept.
+    // An image can only be read forwards, so find all matches and keep the last ones.
     let is_image = matches!(view, View::Image(..));
     let most = if count < 0 && is_image { u64::MAX } else { wanted };
     let from = if count < 0 && !is_image { End::Right } else { End::Left };
@@ -121,13 +121,13 @@ pub fn ltrim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let len = held.view.len();
     let (from, count) = extent(start, stop, len);
     if count == len {
-        // For Redis that is a change all the same.
+        // Redis counts this as a change anyway.
         locked.claim_change(&key);
         ctx.events.note(Class::List, "ltrim", &key);
         return Ok(());
     }
     if count > 0 {
-        // What is deleted as a whole is freed by the engine; what is cut off, here.
+        // The engine frees a list that is deleted entirely, but trimmed elements are freed here.
         lookup.bound(len - count, MAX_COMPARED)?;
     }
     let change = trimmed(&held, from, len - from - count)?;

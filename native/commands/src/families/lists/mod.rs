@@ -18,12 +18,12 @@ use crate::fault::Fault;
 use crate::notifications::Class;
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// The event of elements that are taken from an end.
+/// The keyspace event for popping from an end.
 fn popping(end: End) -> (Class, &'static str) {
     (Class::List, if end == End::Left { "lpop" } else { "rpop" })
 }
 
-/// The event of elements that are added at an end.
+/// The keyspace event for pushing to an end.
 fn pushing(end: End) -> (Class, &'static str) {
     (Class::List, if end == End::Left { "lpush" } else { "rpush" })
 }
@@ -229,7 +229,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read a list have in common.
+/// Defaults for commands that read a list.
 const READ: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["read", "list", "slow"],
@@ -239,11 +239,11 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change a list have in common.
+/// Defaults for commands that change a list.
 const CHANGE: Command =
     Command { flags: &[Flag::Write], categories: &["write", "list", "slow"], ..READ };
 
-/// What commands that add elements at an end have in common.
+/// Defaults for push commands.
 const PUSH: Command = Command {
     arity: -3,
     flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
@@ -253,7 +253,7 @@ const PUSH: Command = Command {
     ..CHANGE
 };
 
-/// What commands that take elements from an end have in common.
+/// Defaults for pop commands.
 const POP: Command = Command {
     arity: -2,
     flags: &[Flag::Write, Flag::Fast],
@@ -263,7 +263,7 @@ const POP: Command = Command {
     ..CHANGE
 };
 
-/// What commands that move an element have in common.
+/// Defaults for commands that move an element.
 const MOVE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
     keys: &[
@@ -274,7 +274,7 @@ const MOVE: Command = Command {
     ..CHANGE
 };
 
-/// What commands that wait for an element have in common.
+/// Defaults for blocking commands.
 const WAIT: Command = Command {
     arity: -3,
     flags: &[Flag::Write, Flag::NoScript, Flag::Blocking],
@@ -295,10 +295,10 @@ const fn key(flags: &'static [&'static str]) -> KeySpec {
     KeySpec { flags, notes: "", begin: Begin::Index(1), find }
 }
 
-/// Elements that may be compared on a normal scheduler.
+/// Maximum number of elements to compare on a normal scheduler.
 const MAX_COMPARED: usize = 20_000;
 
-/// Which end a word names.
+/// Parses LEFT or RIGHT.
 fn parse_end(word: &[u8]) -> Result<End, Fault> {
     if is_option(word, "LEFT") {
         Ok(End::Left)
@@ -309,7 +309,7 @@ fn parse_end(word: &[u8]) -> Result<End, Fault> {
     }
 }
 
-/// An integer that is not less than `min`; for anything else the error `otherwise`.
+/// Parses an integer of at least `min`, or fails with the error `otherwise`.
 pub(super) fn parse_at_least(
     min: i64,
     word: &[u8],
@@ -319,14 +319,15 @@ pub(super) fn parse_at_least(
     number.and_then(|number| usize::try_from(number).ok()).ok_or(Fault::error(otherwise))
 }
 
-/// Where element `index` of `len` is; negative ones count from the end. `None` when there is none.
+/// Resolves `index` in a list of `len` elements. Negative indices count from the end. `None` if out
+/// of range.
 fn position(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index.checked_add_unsigned(len as u64)? } else { index };
     usize::try_from(index).ok().filter(|&index| index < len)
 }
 
-/// The elements from `start` to `stop`, both included, of `len`: the first of them and their
-/// number. Negative positions count from the end.
+/// Resolves the inclusive range `start` to `stop` in a list of `len` elements to its first index
+/// and length. Negative indices count from the end.
 fn extent(start: i64, stop: i64, len: usize) -> (usize, usize) {
     let from_front = |at: i64| if at < 0 { at.saturating_add_unsigned(len as u64) } else { at };
     let start = usize::try_from(from_front(start)).unwrap_or(0);

@@ -63,7 +63,7 @@ pub fn lmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     try_pop_many(ctx, names, end, count, None)
 }
 
-/// Takes elements of the first list that is there; if there is none, waits if that is asked for.
+/// Pops from the first list that exists. If none does, blocks if there is a `request`.
 pub(super) fn try_pop_many(
     ctx: &mut Context<'_, '_>,
     words: Args<'_>,
@@ -116,7 +116,7 @@ pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), 
     if options.is_empty() { Ok((keys, end, count.unwrap_or(1))) } else { Err(SYNTAX) }
 }
 
-/// Replies with the last `count` elements at an end, which are there, from the outermost on.
+/// Replies with `count` elements from an end, outermost first. The list must have that many.
 pub(super) fn reply_end(
     reply: &mut Encoder,
     lookup: &Lookup<'_>,
@@ -133,12 +133,12 @@ pub(super) fn reply_end(
     })
 }
 
-/// The positions of the last `count` elements at an end, which are there.
+/// The positions of the `count` elements at an end. The list must have that many.
 pub(super) fn outermost(view: View<'_>, end: End, count: usize) -> Range<usize> {
     if end == End::Left { 0..count } else { view.len() - count..view.len() }
 }
 
-/// The change that takes `count` elements, which are there, from an end.
+/// The change that pops `count` elements from an end. The list must have that many.
 pub(super) fn popped(
     held: &StoredValue<'_, List>,
     end: End,
@@ -150,7 +150,7 @@ pub(super) fn popped(
     }
 }
 
-/// The change that takes elements, which are there, from both ends.
+/// The change that removes elements from both ends. The list must have that many.
 pub(super) fn trimmed(
     held: &StoredValue<'_, List>,
     front: usize,
@@ -161,7 +161,7 @@ pub(super) fn trimmed(
     if left == 0 || left > MAX_KEYS || front + back <= MAX_KEYS || held.view.has_pages() {
         return Ok(held.change(held.meta, delta.bytes(), left)?);
     }
-    // Little is left of much: a new value, and the engine frees the old one when it has time.
+    // Few elements remain of many. Write a new value, so that the engine frees the old one later.
     let kept: Vec<&[u8]> = held.view.range(front, left).collect();
     if kept.iter().map(|element| element.len()).sum::<usize>() > MAX_COPY {
         return Ok(held.change(held.meta, delta.bytes(), left)?);

@@ -28,7 +28,7 @@ pub fn rpushx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     push(ctx, args, End::Right, false)
 }
 
-/// Adds elements, one after the other; `create` says whether also where there is no list.
+/// Pushes elements one after the other. `create` allows creating a missing list.
 fn push(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End, create: bool) -> Outcome {
     let (key, lookup, elements) = (ctx.key(args[1]), Lookup::new(ctx), &args[2..]);
     ctx.bound(elements.len(), MAX_KEYS)?;

@@ -1,4 +1,4 @@
-//! LLEN, LINDEX and LRANGE: looking at a list.
+//! LLEN, LINDEX and LRANGE: reading a list.
 
 use std::ops::ControlFlow;
 

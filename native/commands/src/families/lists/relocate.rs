@@ -25,7 +25,7 @@ pub fn rpoplpush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     try_relocate(ctx, args, End::Right, End::Left, None)
 }
 
-/// Moves an element; if there is none, waits if that is asked for.
+/// Moves an element. If the source is empty, blocks if there is a `request`.
 pub(super) fn try_relocate(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -78,7 +78,7 @@ pub(super) fn try_relocate(
     Ok(())
 }
 
-/// Tells of both ends.
+/// Records the push and pop events.
 fn note(
     events: &Events<'_>,
     (source, from, emptied): (&Key<'_>, End, bool),

@@ -16,11 +16,11 @@ use crate::stored::Lookup;
 /// LPOS's options.
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
-    /// The first match that counts, from 1; 0: all count, whatever number is wanted.
+    /// The first match to return, counted from 1. 0 returns all matches, regardless of `count`.
     rank: u64,
     /// Whether matches are counted from the end.
     backward: bool,
-    /// How many positions are wanted (0: all), if they are wanted as an array.
+    /// COUNT: the number of positions to return as an array; 0 for all.
     count: Option<usize>,
     /// Elements to compare; 0: all.
     max_len: usize,
@@ -45,14 +45,14 @@ impl Options {
     }
 }
 
-/// The first match that counts, and whether from the end.
+/// Parses RANK into the first match to return, and whether to search from the end.
 fn parse_rank(word: &[u8]) -> Result<(u64, bool), Fault> {
     match parse_i64_or_fault(word)? {
         0 => Err(Fault::error(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or \
              use negative to start from the end of the list",
         )),
-        // Redis negates it, which leaves it as it is: less than the number of any match.
+        // Negating this value overflows in Redis, so it stays below the number of every match.
         i64::MIN => Ok((0, true)),
         rank => Ok((rank.unsigned_abs(), rank < 0)),
     }
@@ -94,7 +94,7 @@ fn reply_at(reply: &mut Encoder, at: usize) {
     reply.integer(at as i64);
 }
 
-/// Hands the wanted positions to `found`; returns their number.
+/// Passes the requested positions to `found`, and returns their number.
 fn search(
     lookup: &Lookup<'_>,
     (view, pages): (View<'_>, &mut dyn PageSource),

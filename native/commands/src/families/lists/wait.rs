@@ -1,4 +1,4 @@
-//! BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH: as their namesakes, but they wait when there is nothing.
+//! BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH: the blocking list commands.
 
 use ferric_engine::Key;
 use ferric_values::Kind;

@@ -16,7 +16,7 @@ use crate::fault::{Fault, Outcome, Rerun};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit};
 use crate::table::{Command, Flag};
 
-/// What Redis Stack's BF.INFO adds to the layers' bytes: for the filter, and for each layer.
+/// The overhead that Redis Stack's BF.INFO adds to the size, per filter and per layer.
 const FILTER_BYTES: u64 = 32;
 const LAYER_BYTES: u64 = 64;
 
@@ -126,12 +126,12 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// How a filter is made.
+/// Options for creating a filter.
 #[derive(Clone, Copy)]
 struct Options {
     error: f64,
     capacity: u64,
-    /// 0: it does not grow.
+    /// 0 if the filter does not grow.
     expansion: u32,
     create: bool,
 }
@@ -180,7 +180,7 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(key, ValueChange::put(&filter, 0, 0))])
 }
 
-/// BF.RESERVE's options; words that it does not know count for nothing.
+/// Parses BF.RESERVE's options. Unknown arguments are ignored.
 fn reserve_expansion(words: Args<'_>) -> Result<u32, Fault> {
     let fixed = words.iter().any(|word| is_option(word, "NONSCALING"));
     let Some(at) = words.iter().position(|word| is_option(word, "EXPANSION")) else {
@@ -253,7 +253,7 @@ fn insert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
 }
 
-/// Adds items and replies with one element each, up to the first that has no room.
+/// Adds items and replies with one element each, up to the first that does not fit.
 fn add_many(ctx: &mut Context<'_, '_>, key: &[u8], items: Args<'_>, options: Options) -> Outcome {
     let added = add_items(ctx, key, items, options)?;
     ctx.reply.array(added.len());
@@ -275,7 +275,7 @@ fn reply_added(ctx: &mut Context<'_, '_>, added: Added) -> Outcome {
     Ok(())
 }
 
-/// Adds items up to the first that has no room, to a filter that is made if need be.
+/// Adds items up to the first that does not fit, creating the filter if necessary.
 fn add_items(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -307,7 +307,7 @@ fn add_items(
     Ok(added)
 }
 
-/// What becomes of the items, and the delta.
+/// Adds the items. Returns the result for each, and the delta.
 fn run(mut addition: Addition<'_>, items: Args<'_>) -> (Vec<Added>, Option<Vec<u8>>) {
     let mut added = Vec::with_capacity(items.len());
     for item in items {
@@ -377,7 +377,7 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if shown.is_empty() {
         return Err(Fault::error("Invalid information value"));
     }
-    // A single value has its name with it only where there are maps.
+    // A single value includes its name only in RESP3, which has maps.
     let named = wanted.is_none() || has_booleans(ctx.reply);
     if named {
         ctx.reply.map(shown.len());

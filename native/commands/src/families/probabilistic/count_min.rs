@@ -77,7 +77,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// Counters that may be added up on a normal scheduler.
+/// Maximum number of counters to sum on a normal scheduler.
 const MAX_COUNTERS: usize = 100_000;
 
 const MISSING: Fault = Fault::error("CMS: key does not exist");
@@ -108,7 +108,8 @@ fn initbyprob(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Makes a sketch of the size that `shape` says; a key that exists is refused before it is asked.
+/// Creates a sketch with the size that `shape` returns. An existing key is refused before `shape`
+/// is called.
 fn create(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -164,7 +165,7 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The words behind CMS.MERGE's first key: the sources, and the weight of each.
+/// Parses the arguments after CMS.MERGE's destination: the sources and their weights.
 fn merge_sources<'a>(words: Args<'a>) -> Result<(Args<'a>, Vec<i64>), Fault> {
     let count = parse_i64(words[0]).ok_or(Fault::error("CMS: invalid numkeys"))?;
     if count <= 0 {
@@ -197,7 +198,7 @@ fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (sources, weights) = merge_sources(&args[2..])?;
     lookup.bound(shape.counters().saturating_mul(sources.len() + 1), MAX_COUNTERS)?;
     let (mut sums, mut total) = (vec![0i64; shape.counters()], 0i64);
-    // The keys of the sources come behind the number of them.
+    // The source keys follow their count.
     for (key, weight) in keys[2..].iter().zip(weights) {
         let source = lookup.read_as::<CountMin>(&mut locked, key)?.ok_or(MISSING)?.view;
         if source.shape != shape {

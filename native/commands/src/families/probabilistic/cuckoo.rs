@@ -15,7 +15,7 @@ use crate::fault::{Fault, Outcome, Rerun, WRONG_TYPE};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit};
 use crate::table::{Command, Flag};
 
-/// What Redis Stack's CF.INFO adds to the layers' bytes: for the filter, and for each layer.
+/// The overhead that Redis Stack's CF.INFO adds to the size, per filter and per layer.
 const FILTER_BYTES: u64 = 40;
 const LAYER_BYTES: u64 = 16;
 
@@ -157,7 +157,7 @@ fn default_shape(capacity: u64) -> Result<Shape, Fault> {
     Shape::new(capacity, BUCKET_SIZE, MAX_ITERATIONS, EXPANSION).ok_or(CREATION)
 }
 
-/// The capacity of a filter with buckets of a size.
+/// Parses a capacity, which must be at least two buckets.
 fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
     let capacity = parse_i64(word).ok_or(Fault::error("Bad capacity"))?;
     let least = 2 * u64::from(bucket_size);
@@ -167,7 +167,7 @@ fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
         .ok_or(Fault::error("Capacity must be at least (BucketSize * 2)"))
 }
 
-/// The number behind an option, if it is given.
+/// The numeric value of an option, if it is given.
 fn setting<N: TryFrom<i64>>(
     words: Args<'_>,
     option: &str,
@@ -210,11 +210,11 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(key, ValueChange::put(&Cuckoo::new(shape), 0, 0))])
 }
 
-/// What became of an item that was to be added.
+/// The result of adding an item.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum What {
     Added,
-    /// It was probably there, and should be there once only.
+    /// The item is probably present, and duplicates were not allowed.
     Known,
     Refused(Inserted),
 }
@@ -287,7 +287,7 @@ fn add_many(ctx: &mut Context<'_, '_>, args: Args<'_>, once: bool) -> Outcome {
     Ok(())
 }
 
-/// Adds items to a filter, which is made with `shape`, if one is given, if it does not exist.
+/// Adds items to a filter. A missing filter is created with `shape`, if one is given.
 fn add_items(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -316,7 +316,7 @@ fn add_items(
     Ok(what)
 }
 
-/// What becomes of the items, and the delta.
+/// Adds the items. Returns the result for each, and the delta.
 fn run(mut edit: Edit<'_>, items: Args<'_>, once: bool) -> (Vec<What>, Option<Vec<u8>>) {
     let mut add = |item: &&[u8]| {
         if once && edit.contains(item) {

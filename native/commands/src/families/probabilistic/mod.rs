@@ -1,5 +1,5 @@
-//! Redis Stack's filters and sketches. Replies and error texts are theirs, with all their differences
-//! from those of Redis's own commands: many errors have no code in front.
+//! Redis Stack's filters and sketches. Replies and error texts match Redis Stack, even where it
+//! differs from core Redis: many errors have no code prefix.
 
 pub mod bloom;
 pub mod count_min;
@@ -16,7 +16,7 @@ use crate::fault::{Fault, WRONG_TYPE};
 use crate::stored::Lookup;
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// What commands that only read one key have in common.
+/// Defaults for read-only commands on one key.
 const READ: Command = Command {
     flags: &[Flag::Readonly, Flag::Fast],
     keys: &[key(&["RO", "access"])],
@@ -25,7 +25,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key have in common.
+/// Defaults for commands that change one key.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
     keys: &[key(&["RW", "access", "update"])],
@@ -38,7 +38,7 @@ const fn key(flags: &'static [&'static str]) -> KeySpec {
     KeySpec { flags, notes: "", begin: Begin::Index(1), find }
 }
 
-/// Behind the first key a number says how many follow that are only read.
+/// After the first key come a count and that many read-only keys.
 const SOURCES: KeySpec = KeySpec {
     begin: Begin::Index(2),
     find: Find::KeyNum { num: 0, first: 1, step: 1 },
@@ -51,7 +51,7 @@ const ITEM_EXISTS: Fault = Fault::error("ERR item exists");
 
 const UNKNOWN_ARGUMENT: Fault = Fault::error("Unknown argument received");
 
-/// Shows a value to `use_value`; a key that holds something else counts as missing.
+/// Calls `use_value` with the key's value. A key of another type counts as missing.
 fn view_if_any<T: Collection, R>(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -64,7 +64,7 @@ fn view_if_any<T: Collection, R>(
     }
 }
 
-/// Shows a value that has to be there to `use_value`.
+/// Calls `use_value` with the key's value, or fails with `missing`.
 fn view<T: Collection, R>(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -84,7 +84,7 @@ fn numbers(reply: &mut Encoder, pairs: &[(&str, u64)]) {
     }
 }
 
-/// Whether the reply can tell truth from one.
+/// Whether the protocol has a boolean type.
 fn has_booleans(reply: &Encoder) -> bool {
     reply.protocol() == Protocol::Resp3
 }

@@ -146,7 +146,7 @@ pub static COMMANDS: &[Command] = &[
 /// Redis Stack's default.
 const COMPRESSION: u64 = 100;
 
-/// Nodes that may be gone through on a normal scheduler.
+/// Maximum number of nodes to process on a normal scheduler.
 const MAX_NODES: usize = 8192;
 
 const MISSING: Fault = Fault::error("ERR T-Digest: key does not exist");
@@ -227,11 +227,11 @@ fn add(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(key, change)])
 }
 
-/// What is behind TDIGEST.MERGE's first key.
+/// The arguments after TDIGEST.MERGE's destination.
 struct Merge<'a> {
     sources: Args<'a>,
     compression: Option<u64>,
-    /// The numbers that the first key has already do not count.
+    /// OVERRIDE: discard the destination's existing observations.
     replace: bool,
 }
 
@@ -297,7 +297,7 @@ fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(target, ValueChange::put(&merged, 0, expiry_ms))])
 }
 
-/// Asks a digest that has to be there.
+/// Runs a query on a digest, which must exist.
 fn ask<R>(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
@@ -313,7 +313,7 @@ fn ask<R>(
     })
 }
 
-/// Replies with one number each; nothing is known of no numbers.
+/// Replies with one number per answer, or NaN where the digest is empty.
 fn reply_all(ctx: &mut Context<'_, '_>, answers: Vec<Option<f64>>) -> Outcome {
     ctx.reply.array(answers.len());
     answers.into_iter().for_each(|answer| ctx.reply.double(answer.unwrap_or(f64::NAN)));
@@ -362,7 +362,7 @@ fn cdf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `TDIGEST.RANK key value [value ...]`
 fn rank(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ranks(ctx, args, |below, count| match below {
-        // Nothing is less, and nothing equal.
+        // No observation is less than or equal to the value.
         0.0 => -1.0,
         below if below >= count => count,
         // Halves are rounded down.
@@ -379,8 +379,8 @@ fn revrank(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Replies with ranks, made by `rank` of how many numbers are less (with half of those that are
-/// equal) and how many there are.
+/// Replies with ranks. `rank` gets the number of smaller observations (plus half of the equal ones)
+/// and the total number.
 fn ranks(ctx: &mut Context<'_, '_>, args: Args<'_>, rank: fn(f64, f64) -> f64) -> Outcome {
     const NO_NUMBERS: f64 = -2.0;
     ctx.bound(args.len(), MAX_KEYS / 10)?;

@@ -168,7 +168,7 @@ fn filters_are_copied_in_pieces() {
     ] {
         fixture.run("FLUSHALL");
         for number in 0..2000 {
-            // A few look as if they were there already.
+            // A few items are false positives.
             assert!(fixture.run(&format!("{add} from {number}")).starts_with(':'));
         }
         let mut position = b"0".to_vec();

@@ -98,7 +98,7 @@ const DECAY: f64 = 0.9;
 /// Largest increment.
 const MAX_INCREMENT: u32 = 100_000;
 
-/// Rolls of the dice on a normal scheduler.
+/// Maximum number of random draws on a normal scheduler.
 const MAX_ROLLS: usize = 20_000;
 
 const MISSING: Fault = Fault::error("TopK: key does not exist");
@@ -157,7 +157,7 @@ fn incrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add_items(ctx, args[1], &items)
 }
 
-/// Counts items, each as often as the number beside it says; `None` is replied to with an error.
+/// Adds each item with its increment. An increment of `None` gets an error reply.
 fn add_items(ctx: &mut Context<'_, '_>, name: &[u8], items: &[(&[u8], Option<u32>)]) -> Outcome {
     ctx.bound(items.len(), MAX_KEYS)?;
     ctx.bound(items.iter().map(|(item, _)| item.len()).sum(), MAX_COPY)?;

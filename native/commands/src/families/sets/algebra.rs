@@ -14,10 +14,11 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
 
-/// Members that are looked for in the other sets at a time: few at first, since few may be wanted.
+/// Size range of the batches of members that are looked up in the other sets. Batches start small,
+/// because only a few members may be needed.
 const PIECES: std::ops::RangeInclusive<usize> = 32..=1024;
 
-/// What becomes of several sets.
+/// An operation on several sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
     Intersection,
@@ -143,12 +144,12 @@ struct Sources<'s, 'a, 'e> {
     lookup: Lookup<'s>,
     values: Values<'s, 'a, 'e>,
     keys: &'s [Key<'s>],
-    /// Members of each; `None` where there is no key.
+    /// The size of each set; `None` for a missing key.
     lens: SmallVec<[Option<usize>; 8]>,
 }
 
 impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
-    /// The sets for a command that goes on to write.
+    /// The sets for a command that writes afterwards.
     fn locked(
         locked: &'s mut Locked<'a, 'e>,
         lookup: Lookup<'s>,
@@ -168,7 +169,7 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         Ok(Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens })
     }
 
-    /// Looks all keys up, as Redis does, before anything is done.
+    /// Looks up all keys before doing any work, as Redis does.
     fn look_up(
         locked: &mut Locked<'_, '_>,
         lookup: &Lookup<'_>,
@@ -178,7 +179,7 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         keys.iter().map(look).collect()
     }
 
-    /// Whether looking at all members of all sets is too much for now.
+    /// Checks that all members of all sets may be visited on this scheduler.
     fn bound_all(&mut self) -> Outcome {
         self.lookup.bound(self.lens.iter().flatten().sum(), MAX_KEYS)?;
         let mut bytes = 0;
@@ -188,7 +189,7 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         self.lookup.bound(bytes, MAX_COPY)
     }
 
-    /// One of the sets. Counts as no further use of its key.
+    /// One of the sets. Does not count as another access to its key.
     fn set(&mut self, index: usize) -> Result<Option<StoredValue<'_, Set>>, Fault> {
         Ok(self.values.entry(index, &self.keys[index])?.map(StoredValue::of).transpose()?)
     }
@@ -223,8 +224,8 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         self.filter(0, &others, false, visit)
     }
 
-    /// Visits the members of a set that all `others` have, or none. Takes them a piece at a time,
-    /// because only one set can be looked at at once.
+    /// Visits the members of a set that all `others` have (`wanted`), or that none has. Works in
+    /// batches, because only one set can be borrowed at a time.
     fn filter(
         &mut self,
         set: usize,

@@ -13,7 +13,7 @@ use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// Redis builds a set anew from what is left when more than this times as many members go.
+/// Redis rebuilds a set from its remaining members if at least this many times as many are popped.
 const REBUILD: usize = 5;
 
 /// `SRANDMEMBER key [count]`
@@ -48,7 +48,7 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Whether `count` members may be drawn on this scheduler.
+/// Checks that `count` members may be drawn on this scheduler.
 fn check_size(lookup: &Lookup<'_>, view: View<'_>, count: usize) -> Outcome {
     lookup.bound(count, MAX_KEYS)?;
     lookup.bound(view.bytes().saturating_mul(count) / view.len().max(1), MAX_COPY)?;
@@ -105,9 +105,9 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit_as(&mut locked, ctx.events, (Class::Set, "spop"), key, change)
 }
 
-/// The set without the members that are taken from it, built anew.
+/// Rebuilds the set without the popped members.
 fn remaining(held: &StoredValue<'_, Set>, popped: &[Member<'_>], mut left: Builder) -> ValueChange {
-    // Members are visited and were drawn in the same order, as so many are drawn in one pass.
+    // A sample this large is drawn in one pass, so `popped` is in iteration order.
     let mut popped = popped.iter().peekable();
     held.view.for_each_ordered(|member| {
         if popped.next_if_eq(&&member).is_none() {
@@ -132,7 +132,7 @@ impl<'a> Urn<Member<'a>> for View<'a> {
 
     fn identity(member: &Member<'a>) -> usize {
         match member {
-            // Even an empty text has a place of its own: lengths stand in front of each.
+            // Even an empty text has a unique address, because each text has a length prefix.
             Member::Text(text) => text.as_ptr() as usize,
             Member::Integer(number) => *number as usize,
         }

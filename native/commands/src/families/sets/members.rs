@@ -21,7 +21,7 @@ pub fn srem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, args, |edit, member| edit.remove(member))
 }
 
-/// Does `make` with every member named, and replies how often that changed something.
+/// Applies `make` to each named member, and replies with the number of changes.
 fn change<'a>(
     ctx: &mut Context<'_, '_>,
     args: Args<'a>,
@@ -39,7 +39,7 @@ fn change<'a>(
     let mut locked = ctx.access.acquire(&key)?;
     let mut planned = None;
     if members.len() > MAX_KEYS && locked.about(&key)?.is_none() {
-        // A new set of many members is made while nobody has to wait for its shard.
+        // Build a large new set without holding the shard's lock.
         drop(locked);
         planned = Some(plan(None)?);
         locked = ctx.access.acquire(&key)?;

@@ -163,7 +163,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that ask about members have in common.
+/// Defaults for commands that query members.
 const READ: Command = Command {
     flags: &[Flag::Readonly, Flag::Fast],
     categories: &["read", "set", "fast"],
@@ -174,7 +174,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that read whole sets have in common.
+/// Defaults for commands that read whole sets.
 const SLOW: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["read", "set", "slow"],
@@ -182,11 +182,11 @@ const SLOW: Command = Command {
     ..READ
 };
 
-/// What commands that change members have in common.
+/// Defaults for commands that change members.
 const CHANGE: Command =
     Command { flags: &[Flag::Write, Flag::Fast], categories: &["write", "set", "fast"], ..READ };
 
-/// What commands that store a set made of others have in common.
+/// Defaults for commands that store a combination of sets.
 const STORE: Command = Command {
     arity: -3,
     flags: &[Flag::Write, Flag::DenyOom],

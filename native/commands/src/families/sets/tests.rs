@@ -31,7 +31,7 @@ fn members_are_popped_until_none_is_left() {
         popped.extend(bulks(&fixture.run("SPOP s")));
         let left = len - popped.len();
         assert_eq!(fixture.run("SCARD s"), format!(":{left}\r\n"));
-        // Nearly all: the set is made anew from the few that are left.
+        // Popping nearly all members rebuilds the set from the rest.
         let found = bulks(&fixture.run(&format!("SPOP s {}", left - 3)));
         assert_eq!(found.len(), left - 3);
         popped.extend(found);
@@ -107,7 +107,7 @@ fn large_sets_are_combined_piece_by_piece() {
         ("SINTERSTORE to twos threes", (|n| n % 6 == 0) as fn(usize) -> bool),
         ("SUNIONSTORE to twos threes", |n| n % 2 == 0 || n % 3 == 0),
         ("SDIFFSTORE to threes twos", |n| n % 3 == 0 && n % 2 != 0),
-        // More to look up than to remove: the other way.
+        // A missing key counts as an empty set.
         ("SDIFFSTORE to twos threes nosuch", |n| n % 2 == 0 && n % 3 != 0),
     ] {
         fixture.run(command);

@@ -1,4 +1,4 @@
-//! SORT and SORT_RO: the elements of a list, set or sorted set in another order.
+//! SORT and SORT_RO: sorting the elements of a list, set or sorted set.
 
 mod options;
 mod pattern;
@@ -46,7 +46,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What both commands have in common.
+/// Defaults for both commands.
 const SORT: Command = Command {
     arity: -2,
     group: "generic",
@@ -105,10 +105,10 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
     if store.is_none() && !options.reads_other_keys() {
         loaded = lookup
             .view_paged(access, &source, |entry, pages| load(&lookup, entry, pages, options))?;
-        // No pattern names a key: nothing need be locked from here on.
+        // No pattern names a key, so no lock is needed from here on.
         locked = access.acquire_all([])?;
     } else {
-        // Which other keys are read, the elements will say.
+        // Keys named by patterns depend on the elements, so they require locking every shard.
         locked = if options.reads_other_keys() {
             access.acquire_every()?
         } else {
@@ -143,12 +143,12 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
     commit_as(&mut locked, ctx.events, event, store, list::put(result.iter(), 0))
 }
 
-/// What is to be sorted.
+/// The input of the sort.
 struct Loaded {
-    /// The elements: all, or, if they keep an order that they have, only those that are wanted.
+    /// All elements, or only the requested ones if their order is kept.
     elements: Strings,
     order: Order,
-    /// The first that is wanted once they are in order, and how many are.
+    /// The start and length of the requested range, after sorting.
     from: usize,
     count: usize,
 }
@@ -185,7 +185,7 @@ fn load(
     Ok(Loaded { elements, order, from, count })
 }
 
-/// The numbers of the elements in the order that is asked for.
+/// The indices of the elements in the requested order.
 fn arrange(
     keys: &mut Related<'_>,
     locked: &mut Locked<'_, '_>,
@@ -209,7 +209,7 @@ fn arrange(
         Order::ByScores => {
             let mut scores = Vec::with_capacity(elements.len());
             keys.each_value(locked, elements.iter(), std::slice::from_ref(by), |value| {
-                // What has no value counts as 0.
+                // A missing weight counts as 0.
                 scores.push(value.map_or(Some(0.0), score));
             })?;
             let scores = scores.into_iter().collect::<Option<_>>();

@@ -1,4 +1,4 @@
-//! What SORT is asked to do.
+//! Parsing of SORT's options.
 
 use ferric_values::pattern::is_option;
 
@@ -8,19 +8,19 @@ use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
 use crate::fault::Fault;
 
-/// What decides the order of the result.
+/// The sort criterion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// The order that the elements have.
+    /// The elements' existing order.
     Kept {
         /// From the last to the first.
         reversed: bool,
     },
-    /// Themselves, as strings.
+    /// The elements, as strings.
     ByElements,
     /// The strings that BY names.
     ByTexts,
-    /// Themselves or what BY names, as numbers.
+    /// The elements or the values that BY names, as numbers.
     ByScores,
 }
 
@@ -29,26 +29,26 @@ pub(super) enum Order {
 pub(super) struct Options<'a> {
     /// The last BY, if there is one.
     pub(super) by: Option<Pattern<'a>>,
-    /// A BY names the same key for every element: they stay in their order.
+    /// A BY pattern names the same key for every element, so they keep their order.
     pub(super) unsorted: bool,
     /// ALPHA: as strings, not as numbers.
     pub(super) alpha: bool,
     /// DESC.
     pub(super) descending: bool,
-    /// Elements to leave out; negative: none.
+    /// Number of elements to skip; negative for none.
     offset: i64,
-    /// How many are wanted; negative: all.
+    /// Number of elements to return; negative for all.
     count: i64,
-    /// What is wanted of each: itself, unless anything is named.
+    /// The GET patterns. Without any, the elements themselves are returned.
     get: Vec<Pattern<'a>>,
-    /// Where the result goes, if not to the client.
+    /// The destination of STORE.
     pub(super) store: Option<&'a [u8]>,
     /// A script gets the result.
     in_script: bool,
 }
 
 impl<'a> Options<'a> {
-    /// The options among `words`; `may_store`: STORE is one.
+    /// Parses the options. `may_store` allows STORE.
     pub(super) fn parse(
         mut words: Args<'a>,
         may_store: bool,
@@ -71,7 +71,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Reads one option; returns the words after it.
+    /// Parses one option and returns the remaining arguments.
     fn read(&mut self, words: Args<'a>, may_store: bool) -> Result<Args<'a>, Fault> {
         Ok(match *words {
             [word, ref rest @ ..] if is_option(word, "ASC") => {
@@ -108,7 +108,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    /// The option whose patterns name keys that nobody knows before the elements are read.
+    /// The option, if any, whose patterns name keys that are unknown until the elements are read.
     pub(super) fn needs_any_key(&self) -> Option<&'static str> {
         match () {
             () if self.by.is_some() && !self.unsorted => Some("BY"),
@@ -117,7 +117,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// What is wanted of each element.
+    /// The values to return for each element.
     pub(super) fn columns(&self) -> &[Pattern<'a>] {
         if self.get.is_empty() { &[Pattern::Element] } else { &self.get }
     }
@@ -125,7 +125,7 @@ impl<'a> Options<'a> {
     /// The order of the result. A set has none to keep.
     pub(super) fn order(&self, is_set: bool) -> Order {
         if self.unsorted && is_set && (self.store.is_some() || self.in_script) {
-            // What is stored, or what a script does, must not depend on how the set is kept.
+            // A stored result or a script must not depend on the set's internal order.
             Order::ByElements
         } else if self.unsorted {
             Order::Kept { reversed: self.descending && !is_set }
@@ -138,12 +138,12 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// How strings are compared: for a client as people expect, for others always the same way.
+    /// How strings are compared: as C strings for a reply, and as bytes for STORE.
     pub(super) fn collation(&self) -> Collation {
         if self.store.is_some() { Collation::Binary } else { Collation::CString }
     }
 
-    /// Of `len` elements, the first that is wanted and how many are.
+    /// The start and length of the range that LIMIT selects from `len` elements.
     pub(super) fn limit(&self, len: usize) -> (usize, usize) {
         let from = usize::try_from(self.offset.max(0)).unwrap_or(usize::MAX).min(len);
         let count = usize::try_from(self.count).unwrap_or(usize::MAX).min(len - from);

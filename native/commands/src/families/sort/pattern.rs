@@ -1,25 +1,25 @@
 //! BY and GET: values that belong to an element.
 
-/// What a pattern names.
+/// A parsed BY or GET pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
-    /// Nothing: there is no star for which the element would stand.
+    /// A pattern without a star, which names nothing.
     Nothing,
-    /// The key in which the element stands between two parts; of a hash, one field.
+    /// The key named by the element between a prefix and a suffix, or one field of that hash.
     Key {
-        /// What comes before the element.
+        /// The part before the star.
         prefix: &'a [u8],
-        /// What comes after it.
+        /// The part after the star.
         suffix: &'a [u8],
-        /// The field, if the pattern ends with `->` and one.
+        /// The hash field, if the pattern ends with `->` and a name.
         field: Option<&'a [u8]>,
     },
 }
 
 impl<'a> Pattern<'a> {
-    /// What `text` names. Redis looks for the signs in a C string: up to the first NUL.
+    /// Parses a pattern. Redis looks for the special characters only up to the first NUL.
     pub(super) fn parse(text: &'a [u8]) -> Pattern<'a> {
         if let [b'#'] | [b'#', 0, ..] = text {
             return Pattern::Element;
@@ -44,7 +44,7 @@ pub(super) fn has_star(text: &[u8]) -> bool {
     c_string(text).contains(&b'*')
 }
 
-/// A word up to the first NUL.
+/// An argument up to its first NUL.
 pub(super) fn c_string(word: &[u8]) -> &[u8] {
     word.split(|&byte| byte == 0).next().unwrap_or_default()
 }

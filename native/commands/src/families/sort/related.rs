@@ -9,23 +9,22 @@ use crate::fault::{Fault, Outcome, Rerun};
 use crate::slot;
 use crate::stored::Lookup;
 
-/// Keys that are on disk only which one run asks for: no more would be fetched at a time.
+/// Maximum number of on-disk keys that one run requests. No more would be fetched at a time.
 const MAX_COLD: usize = 256;
 
-/// Reads what patterns name.
+/// Reads the keys that patterns name.
 pub(super) struct Related<'c> {
     pub(super) lookup: Lookup<'c>,
     db: u16,
     shards: u16,
     now_ms: u64,
-    /// The name of a key, put together.
+    /// Buffer for the name of the current key.
     name: Vec<u8>,
     /// How many keys were on disk only.
     cold: usize,
 }
 
 impl<'c> Related<'c> {
-    /// For the running command.
     pub(super) fn new(ctx: &Context<'c, '_>) -> Related<'c> {
         // A pattern may name a hash field that expires.
         ctx.access.depend_on_clock();
@@ -39,11 +38,11 @@ impl<'c> Related<'c> {
         }
     }
 
-    /// Hands to `each`, for one element after the other, what each of the patterns names for it.
+    /// Calls `each` with the value of every pattern, for one element after the other.
     ///
     /// # Errors
-    /// [`Rerun::Cold`] when anything was on disk only; then all that is has been asked for, up to
-    /// as much as is fetched at a time.
+    /// [`Rerun::Cold`] if any key was on disk only. All such keys have then been requested, up to
+    /// the number that is fetched at a time.
     pub(super) fn each_value<'e>(
         &mut self,
         locked: &mut Locked<'_, '_>,
@@ -79,7 +78,7 @@ impl<'c> Related<'c> {
         Ok(())
     }
 
-    /// Reads the key whose name has been put together.
+    /// Reads the key in `self.name`.
     fn look_up(
         &mut self,
         locked: &mut Locked<'_, '_>,

@@ -1,4 +1,4 @@
-//! What is sorted, and by what.
+//! The elements to sort, and their weights.
 
 use std::cmp::Ordering;
 
@@ -6,7 +6,7 @@ use ferric_values::numbers::parse_f64;
 
 use super::pattern::c_string;
 
-/// Many strings, in one piece of memory.
+/// Many strings in one buffer.
 #[derive(Default)]
 pub(super) struct Strings {
     bytes: Vec<u8>,
@@ -14,7 +14,6 @@ pub(super) struct Strings {
 }
 
 impl Strings {
-    /// Adds a string.
     pub(super) fn push(&mut self, string: &[u8]) {
         self.bytes.extend_from_slice(string);
         self.ends.push(self.bytes.len());
@@ -30,25 +29,24 @@ impl Strings {
         self.bytes.len()
     }
 
-    /// The string with this number, which is there.
+    /// The string at an index, which must be in range.
     pub(super) fn get(&self, number: usize) -> &[u8] {
         let start = number.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[number]]
     }
 
-    /// All strings.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
         (0..self.len()).map(|number| self.get(number))
     }
 }
 
-/// What the elements are compared by, one for each.
+/// The sort key of each element.
 pub(super) enum Weights {
     /// Numbers.
     Scores(Vec<f64>),
-    /// Themselves, as strings.
+    /// The elements themselves, as strings.
     Elements,
-    /// Strings, which some lack; a string stands behind the number of the one it is.
+    /// Strings, and each element's index into them. An element may have none.
     Texts(Strings, Vec<Option<usize>>),
 }
 
@@ -57,7 +55,7 @@ pub(super) enum Weights {
 pub(super) enum Collation {
     /// All bytes.
     Binary,
-    /// As C strings: up to the first NUL. So Redis compares what goes to a client, in the C locale.
+    /// As C strings, up to the first NUL. Redis compares this way for replies, in the C locale.
     CString,
 }
 
@@ -71,8 +69,8 @@ impl Collation {
 }
 
 impl Weights {
-    /// The numbers of the elements in ascending or descending order. Those with the same number are
-    /// ordered by themselves; those with the same text stay in their order.
+    /// The indices of the elements in ascending or descending order. Equal scores are ordered by
+    /// element. Equal texts keep their order.
     pub(super) fn order(
         &self,
         elements: &Strings,
@@ -100,8 +98,8 @@ impl Weights {
     }
 }
 
-/// The number a text spells for SORT: `strtod` with nothing left over, in a C string. `None` when
-/// it is none, is NaN, or is too large or too small. The empty text is 0.
+/// Parses a SORT weight as `strtod` does, from a C string with nothing left over. `None` if it is
+/// not a number, is NaN, or is out of range. The empty text is 0.
 pub(super) fn score(text: &[u8]) -> Option<f64> {
     let text = c_string(text);
     if text.is_empty() {

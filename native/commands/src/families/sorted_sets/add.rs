@@ -21,7 +21,7 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 pub struct Options {
     /// NX: only new members.
     pub absent: bool,
-    /// XX: only members that are there.
+    /// XX: only existing members.
     pub present: bool,
     /// GT: only if the score becomes greater.
     pub greater: bool,
@@ -34,7 +34,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options in front of the pairs, and what follows them.
+    /// Parses the options before the pairs, and returns the remaining arguments.
     fn parse(mut self, mut words: Args<'_>) -> (Options, Args<'_>) {
         while let [word, rest @ ..] = words {
             let flag = if is_option(word, "NX") {
@@ -85,7 +85,7 @@ pub fn zincrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add_words(ctx, args, Options { increment: true, ..Options::default() })
 }
 
-/// Both: also an increment that is spelled like an option is one.
+/// Implements both commands. An increment that is spelled like an option is parsed as that option.
 fn add_words(ctx: &mut Context<'_, '_>, args: Args<'_>, options: Options) -> Outcome {
     let (options, words) = options.parse(&args[2..]);
     let (pairs, rest) = words.as_chunks::<2>();
@@ -119,7 +119,7 @@ pub fn add(
     let mut locked = ctx.access.acquire(&key)?;
     let mut planned = None;
     if entries.len() > MAX_KEYS && locked.about(&key)?.is_none() {
-        // A new set of many members is made while nobody has to wait for its shard.
+        // Build a large new set without holding the shard's lock.
         drop(locked);
         planned = Some(plan(None, limits, entries, options)?);
         locked = ctx.access.acquire(&key)?;
@@ -142,7 +142,7 @@ pub fn add(
     commit_as(&mut locked, ctx.events, (Class::SortedSet, event), key, change)
 }
 
-/// What adding entries comes to, and what has to be written for it, if anything.
+/// The result of adding entries, and the change to write, if any.
 struct Planned {
     added: usize,
     updated: usize,
@@ -150,7 +150,7 @@ struct Planned {
     change: Option<ValueChange>,
 }
 
-/// Adds entries to what a key holds.
+/// Plans the addition of entries to a key's value.
 fn plan(
     held: Option<StoredValue<'_, SortedSet>>,
     limits: Limits,
@@ -158,7 +158,7 @@ fn plan(
     options: Options,
 ) -> Result<Planned, Fault> {
     let mut plan = Plan::new(held.as_ref(), limits, options, entries.len());
-    // With XX nothing can happen to a key that is not there.
+    // XX never changes a missing key.
     if held.is_some() || !options.present {
         entries.iter().try_for_each(|(score, member)| plan.add(*score, member))?;
     }
@@ -168,20 +168,20 @@ fn plan(
     Ok(Planned { added, updated, sum, change })
 }
 
-/// What an addition comes to.
+/// The state of an addition that is being planned.
 struct Plan<'v, 'm> {
     view: Option<View<'v>>,
     limits: Limits,
     options: Options,
-    /// Scores that members will have: they may be named repeatedly.
+    /// Pending scores, because a member may be named more than once.
     scores: PendingEdits<'m, f64>,
     delta: Delta,
     flags: u8,
-    /// Members there will be.
+    /// The resulting number of members.
     len: usize,
     added: usize,
     updated: usize,
-    /// The score that INCR has led to.
+    /// The resulting score of INCR.
     sum: Option<f64>,
 }
 

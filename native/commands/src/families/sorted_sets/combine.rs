@@ -19,7 +19,8 @@ use crate::stored::{Lookup, MAX_KEYS, Values};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// Members that are counted at a time: few at first, since a limit may be reached soon.
+/// Size range of the batches of members to count. Batches start small, because the limit may be
+/// reached early.
 const PIECES: std::ops::RangeInclusive<usize> = 32..=1024;
 
 /// How sets are combined.
@@ -30,7 +31,7 @@ enum Operation {
     Diff,
 }
 
-/// What becomes of the result.
+/// How the result is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Reply,
@@ -38,7 +39,7 @@ enum Purpose {
     Count,
 }
 
-/// What becomes of several scores of one member.
+/// How several scores of one member are combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aggregate {
     Sum,
@@ -49,7 +50,7 @@ enum Aggregate {
 }
 
 impl Aggregate {
-    /// What a member with this score in an input with this weight contributes.
+    /// The contribution of a member with `score` in an input with `weight`.
     fn weigh(self, weight: f64, score: f64) -> f64 {
         if self == Aggregate::Count { weight } else { weight * score }
     }
@@ -64,7 +65,7 @@ impl Aggregate {
     }
 }
 
-/// The score, or 0 where infinities have made it no number.
+/// Replaces NaN, which infinities can produce, with 0.
 fn number(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
@@ -76,7 +77,7 @@ struct Options {
     weights: Vec<f64>,
     aggregate: Aggregate,
     with_scores: bool,
-    /// Members that are counted at most; 0: all.
+    /// Maximum number of members to count; 0 for no limit.
     limit: usize,
 }
 
@@ -223,7 +224,7 @@ fn combine(
     Ok(())
 }
 
-/// The keys behind their number, and what follows them.
+/// Parses `numkeys`, and splits the keys from the remaining arguments.
 fn split_keys<'a>(words: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>), Fault> {
     let [count, words @ ..] = words else { return Err(SYNTAX) };
     let count = parse_i64_or_fault(count)?;
@@ -237,7 +238,8 @@ fn split_keys<'a>(words: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>)
 /// Members with their scores so far.
 type Scores = HashMap<Box<[u8]>, f64>;
 
-/// The inputs of a combination. A lock shows one of them at a time, so the result is a copy.
+/// The inputs of a combination. The lock gives access to only one at a time, so the result is a
+/// copy.
 struct Inputs<'a, 'k> {
     lookup: Lookup<'a>,
     keys: &'a [Key<'k>],
@@ -246,7 +248,7 @@ struct Inputs<'a, 'k> {
 }
 
 impl Inputs<'_, '_> {
-    /// Whether this is too much work for now.
+    /// Checks that the operation is small enough for this scheduler.
     fn bound(&self, operation: Operation) -> Outcome {
         let sizes = self.sizes.iter();
         let work = match operation {
@@ -317,7 +319,7 @@ impl Inputs<'_, '_> {
         Ok(result)
     }
 
-    /// How many members all inputs have, up to the limit: no more of them are looked at than that takes.
+    /// Counts the members that all inputs have, stopping at the limit.
     fn count_common(&mut self, values: &mut Values<'_, '_, '_>) -> Result<usize, Fault> {
         let limit = if self.options.limit == 0 { usize::MAX } else { self.options.limit };
         let order = self.by_size();

@@ -1,4 +1,4 @@
-//! Questions about members, and counts.
+//! Scores, ranks and counts of members.
 
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::{SortedSet, View};
@@ -8,7 +8,7 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS};
 
-/// Has `ask` look at the sorted set at a key; `None` without one.
+/// Calls `ask` with the sorted set at `key`, or with `None` if the key does not exist.
 fn view<R>(
     ctx: &mut Context<'_, '_>,
     key: &[u8],

@@ -12,7 +12,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// What is configured now.
+    /// The currently configured limits.
     pub fn of(ctx: &Context<'_, '_>) -> Limits {
         let thresholds = &ctx.limits.thresholds;
         Limits {

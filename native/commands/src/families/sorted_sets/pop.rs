@@ -1,4 +1,5 @@
-//! ZPOPMIN, ZPOPMAX and ZMPOP: taking entries from an end; BZPOPMIN, BZPOPMAX and BZMPOP, which wait for some.
+//! ZPOPMIN, ZPOPMAX and ZMPOP: taking entries from an end; BZPOPMIN, BZPOPMAX and BZMPOP, which
+//! wait for some.
 
 use ferric_engine::Key;
 use ferric_resp::{Encoder, Protocol};
@@ -22,12 +23,12 @@ enum End {
     Max,
 }
 
-/// How popped entries are replied.
+/// The shape of the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
     /// Members and scores alternate.
     Flat,
-    /// An array a pair.
+    /// One array per pair.
     Pairs,
     /// The key, and an array of such arrays.
     Key,
@@ -134,8 +135,8 @@ fn parse_positive(word: &[u8], otherwise: &'static str) -> Result<usize, Fault> 
     number.filter(|&number| number > 0).ok_or(Fault::error(otherwise))
 }
 
-/// Pops up to `count` entries of the first key with any, and replies. When there is no such key it waits, if
-/// that is wished; else false, and no reply.
+/// Pops up to `count` entries from the first key that has any, and replies. If there is no such
+/// key, blocks if there is a `request`, and otherwise returns false without replying.
 fn pop(
     ctx: &mut Context<'_, '_>,
     names: Args<'_>,

@@ -1,4 +1,4 @@
-//! What ranges are, and how their ends are written.
+//! Ranges of sorted sets, and the syntax of their bounds.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use crate::fault::Fault;
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// What a range is about.
+/// A range of ranks, scores or members.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum By<'a> {
     /// Ranks from one to another, both included; negative ones count from the end.
@@ -23,7 +23,7 @@ pub enum By<'a> {
     Lex(LexRange<'a>),
 }
 
-/// The unit of a range, before its ends are read.
+/// The unit of a range, before its bounds are parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Ranks.
@@ -41,27 +41,27 @@ pub struct Query<'a> {
     pub by: By<'a>,
     /// From the end.
     pub reverse: bool,
-    /// Entries of the range that are passed over; negative: all.
+    /// Number of entries of the range to skip; negative for all.
     pub offset: i64,
-    /// Most entries; negative: all.
+    /// Maximum number of entries; negative for no limit.
     pub limit: i64,
     /// Reply with scores.
     pub with_scores: bool,
 }
 
-/// What a command says about its range by its name, and may not be said again.
+/// The properties of a range that a command's name fixes. Options may not repeat them.
 #[derive(Clone, Copy, Debug)]
 pub struct Form {
-    /// The unit, if the name says it.
+    /// The unit, if the name fixes it.
     pub unit: Option<Unit>,
-    /// The direction, if the name says it.
+    /// The direction, if the name fixes it.
     pub reverse: Option<bool>,
-    /// WITHSCORES is an option.
+    /// Whether WITHSCORES is allowed.
     pub with_scores: bool,
 }
 
 impl<'a> Query<'a> {
-    /// Reads the two ends and the options behind them.
+    /// Parses the two bounds and the options after them.
     pub fn parse(words: Args<'a>, form: Form) -> Result<Query<'a>, Fault> {
         let [first, second, options @ ..] = words else { return Err(SYNTAX) };
         let (mut form, may_score) = (form, form.with_scores);
@@ -128,7 +128,8 @@ fn check(unit: Unit, limit: i64, with_scores: bool) -> Result<(), Fault> {
 }
 
 impl<'a> By<'a> {
-    /// Reads the ends of a range: the greater one comes first in a reverse range of scores or members.
+    /// Parses the bounds of a range. The greater one comes first in a reverse range of scores or
+    /// members.
     pub fn parse(
         unit: Unit,
         reverse: bool,
@@ -152,15 +153,15 @@ pub fn between(first: i64, last: i64, len: usize) -> Range<usize> {
     if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }
 
-/// The same places, counted from the other end.
+/// The same ranks, counted from the other end.
 fn mirror(ranks: Range<usize>, len: usize) -> Range<usize> {
     len - ranks.end..len - ranks.start
 }
 
-/// The scores from `min` to `max`; `(` before a score keeps it out.
+/// Parses a range of scores. A `(` prefix makes a bound exclusive.
 ///
 /// # Errors
-/// One of them is not a number.
+/// A bound is not a number.
 pub fn parse_score_range(min: &[u8], max: &[u8]) -> Result<ScoreRange, Fault> {
     let end = |word: &[u8]| match word {
         [b'(', score @ ..] => parse_strtod(score).map(|score| (score, true)),
@@ -172,11 +173,11 @@ pub fn parse_score_range(min: &[u8], max: &[u8]) -> Result<ScoreRange, Fault> {
     Ok(ScoreRange { min, min_exclusive, max, max_exclusive })
 }
 
-/// The members from `min` to `max`: `[` or `(` and a member, which is then inside or not, or `-` or
-/// `+`, the lowest and the highest end.
+/// Parses a range of members. A bound is a member prefixed with `[` (inclusive) or `(` (exclusive),
+/// or `-` or `+` for the lowest and highest.
 ///
 /// # Errors
-/// One of them is written otherwise.
+/// A bound has none of these forms.
 pub fn parse_lex_range<'a>(min: &'a [u8], max: &'a [u8]) -> Result<LexRange<'a>, Fault> {
     let end = |word: &'a [u8]| match word {
         // Redis compares C strings here.

@@ -101,8 +101,8 @@ pub fn zrangestore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if let Some(held) = lookup.read_as::<SortedSet>(&mut locked, &source)? {
         let ranks = query.ranks(held.view);
         lookup.bound(ranks.len(), MAX_KEYS)?;
-        // Only of ranks does Redis know beforehand how many entries there will be. The others go to the compact
-        // encoding, in which minus zero is zero, until they are too many for it.
+        // Redis knows the result's size in advance only for a range of ranks. Other results start
+        // in the compact encoding, which turns minus zero into zero, until they outgrow it.
         let is_known = matches!(query.by, By::Rank(..));
         let mut flags = if is_known { limits.flags(ranks.len(), 0) } else { 0 };
         held.view.each(ranks, query.reverse, |score, member| {

@@ -371,7 +371,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read one key in a short time have in common.
+/// Defaults for fast commands that read one key.
 const READ: Command = Command {
     name: "",
     arity: 0,
@@ -385,7 +385,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key have in common.
+/// Defaults for commands that change one key.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
     categories: &["write", "sortedset", "fast"],
@@ -393,7 +393,7 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// What commands that wait for a member have in common.
+/// Defaults for blocking commands.
 const WAIT: Command = Command {
     arity: -3,
     flags: &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast],

@@ -1,4 +1,4 @@
-//! What sets can be combined: anything with members.
+//! Inputs of unions, intersections and differences: sets and sorted sets.
 
 use ferric_engine::Entry;
 use ferric_values::set::{self, Set};
@@ -21,10 +21,10 @@ pub enum Source<'l> {
 const PLAIN: f64 = 1.0;
 
 impl<'l> Source<'l> {
-    /// What an entry holds.
+    /// Views an entry as an input.
     ///
     /// # Errors
-    /// WRONGTYPE if that has no members.
+    /// WRONGTYPE unless it is a set or a sorted set.
     pub fn of(entry: Option<Entry<'l>>) -> Result<Source<'l>, Fault> {
         let Some(entry) = entry else { return Ok(Source::None) };
         match Kind::of(entry.meta.kind) {
@@ -52,7 +52,7 @@ impl<'l> Source<'l> {
         }
     }
 
-    /// Hands about `count` members to `visit`, and returns the cursor of those that follow, 0 after the last.
+    /// Visits about `count` members and returns the next cursor, which is 0 at the end.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match self {
             Source::None => 0,
@@ -66,7 +66,7 @@ impl<'l> Source<'l> {
         }
     }
 
-    /// Hands all members to `visit`.
+    /// Visits all members.
     pub fn each(&self, mut visit: impl FnMut(f64, &[u8])) {
         match self {
             Source::None => {}

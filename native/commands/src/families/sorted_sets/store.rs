@@ -13,18 +13,18 @@ use crate::stored::{clear, commit_as};
 #[derive(Debug, Default)]
 pub struct Entries {
     bytes: Vec<u8>,
-    /// Scores, and where members end.
+    /// Each entry's score, and its member's end offset in `bytes`.
     ends: Vec<(f64, usize)>,
 }
 
 impl Entries {
-    /// Adds one.
+    /// Adds an entry.
     pub fn push(&mut self, score: f64, member: &[u8]) {
         self.bytes.extend_from_slice(member);
         self.ends.push((score, self.bytes.len()));
     }
 
-    /// How many there are.
+    /// The number of entries.
     pub fn count(&self) -> usize {
         self.ends.len()
     }
@@ -34,7 +34,7 @@ impl Entries {
         self.bytes.len()
     }
 
-    /// Them in the order of a sorted set.
+    /// The entries in sorted-set order.
     pub fn sorted(&self) -> Vec<Entry<'_>> {
         let mut start = 0;
         let entries = self.ends.iter().map(|&(score, end)| {
@@ -48,8 +48,8 @@ impl Entries {
     }
 }
 
-/// Has `key` hold these entries, which are in order, whatever it held; without entries it goes. `event` tells of
-/// that.
+/// Replaces the value of `key` with these sorted entries and records `event`. Without entries,
+/// deletes the key.
 pub fn replace(
     locked: &mut Locked<'_, '_>,
     (events, event): (&Events<'_>, &'static str),

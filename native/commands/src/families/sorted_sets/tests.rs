@@ -172,7 +172,7 @@ fn ranks_with_scores() {
     expect(&mut Fixture::asynchronous(), &cases);
 }
 
-/// The commands meet all forms of a set: it grows from a few bytes to a tree of some levels, and
+/// Covers every representation of a set, which grows from a few bytes to a multi-level tree and
 /// shrinks again.
 #[test]
 fn sets_of_every_size_answer_alike() {

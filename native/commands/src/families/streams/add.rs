@@ -18,28 +18,29 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, tend};
 
-/// Longest node of Redis's whatever the configuration, and longest entry, in bytes.
+/// Maximum size of a Redis node, regardless of configuration, and of an entry, in bytes.
 const MAX_NODE: u64 = 1 << 30;
 
-/// Approximate trimming removes as many entries as this many full nodes have, unless a limit is given.
+/// Approximate trimming removes as many entries as this many full nodes have, unless a limit is
+/// given.
 const NODES_AT_ONCE: i64 = 100;
 const DEFAULT_LIMIT: i64 = 10_000;
 const MAX_DEFAULT_LIMIT: i64 = 1_000_000;
 
-/// Entries that one ACKED trim removes behind the first that is still referenced: their IDs are
-/// gathered in memory. A replay removes as many as its source did.
+/// Maximum number of entries that one ACKED trim removes after the first referenced entry, because
+/// their IDs are collected in memory. A replay removes as many as its source did.
 const MAX_SCATTERED: usize = 1 << 20;
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// Which of the two commands the options are of.
+/// The command whose options are parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Of {
     Xadd,
     Xtrim,
 }
 
-/// The options in front of an entry's identifier, or of XTRIM.
+/// The options of XTRIM, or those before the ID in XADD.
 struct Options<'a> {
     trim: Option<Trim>,
     references: Option<References>,
@@ -111,7 +112,7 @@ impl<'a> Options<'a> {
         self.trim.is_some() && self.references.is_some_and(|it| it != References::Keep)
     }
 
-    /// Adds such trimming to a delta; how many entries go.
+    /// Adds DELREF or ACKED trimming to a delta. Returns the number of removed entries.
     fn trim_by_references(
         &self,
         stream: (&Stream, &mut dyn PageSource),
@@ -127,7 +128,7 @@ impl<'a> Options<'a> {
         trim.acknowledged(stream, delta, max_scattered, check)
     }
 
-    /// Parses what begins with MAXLEN or MINID at `at`; where it ends.
+    /// Parses the MAXLEN or MINID clause at index `at`. Returns the index after it.
     fn parse_trim(&mut self, args: Args<'_>, mut at: usize) -> Result<usize, Fault> {
         if self.trim.is_some() {
             return Err(Fault::error(
@@ -242,17 +243,17 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// What XADD does to a stream.
+/// The effect of XADD on a stream.
 struct Added {
     id: Id,
     delta: Delta,
-    /// Entries go.
+    /// Whether entries are trimmed.
     trims: bool,
     /// The entry had been added before; the retry is only counted.
     is_retry: bool,
 }
 
-/// What XADD is to add.
+/// The entry that XADD adds, with its options.
 struct Addition<'a> {
     options: &'a Options<'a>,
     fields: Args<'a>,
@@ -266,7 +267,7 @@ struct Addition<'a> {
 }
 
 impl Addition<'_> {
-    /// What it does to this stream.
+    /// Computes the effect on the stream `view`.
     fn to(
         &self,
         view: View<'_>,
@@ -282,7 +283,7 @@ impl Addition<'_> {
         };
         let stream = view.to_stream()?;
         let known = stream.idempotence();
-        // A logged entry with an ID was added, whatever is remembered here. A source sends one
+        // A logged entry with an ID was added, regardless of the local records. A source sends one
         // without an ID only for a retry, and its settings may keep more records than ours.
         let forgotten = self.options.is_from_source.then_some(view.state().last);
         if let Some(known) = known.filter(|_| self.options.wanted == Wanted::Any)

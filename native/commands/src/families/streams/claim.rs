@@ -19,10 +19,10 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
-/// Pending entries that XAUTOCLAIM looks at for each that it may return.
+/// Number of pending entries that XAUTOCLAIM examines per entry that it may return.
 const ATTEMPTS: u64 = 10;
 
-/// Most entries that XAUTOCLAIM may be asked for, and from how many on Redis has no memory for them.
+/// XAUTOCLAIM's maximum COUNT, and the COUNT above which Redis fails to allocate memory.
 const MAX_COUNT: i64 = i64::MAX / 16;
 const MAX_MEMORY: i64 = 1 << 43;
 
@@ -33,7 +33,7 @@ fn parse_or(word: &[u8], refusal: &'static str) -> Result<i64, Fault> {
 /// XCLAIM's options, in the order in which they are given.
 #[derive(Default)]
 struct Options {
-    /// When the entries are said to have been delivered.
+    /// The delivery time to record.
     time_ms: Option<i64>,
     deliveries: Option<u64>,
     force: bool,
@@ -100,7 +100,7 @@ pub fn xclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// Has `decide` claim entries for the consumer that `args` name and reply, and writes the outcome.
+/// Calls `decide` to claim entries for the consumer in `args` and to reply, then writes the change.
 fn run(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -127,29 +127,30 @@ fn run(
     Ok(())
 }
 
-/// The time of delivery: as given, unless it is not in the past. A logged time is by another clock.
+/// The delivery time: `given`, unless it is in the future. A replayed time is kept, because it
+/// comes from another clock.
 fn time(given: Option<i64>, now_ms: u64, is_replaying: bool) -> u64 {
-    // Redis marks the absence of a time with -1, which is not in the past either.
+    // Redis marks a missing time with -1, so a negative time also means now.
     let given = given.and_then(|time| u64::try_from(time).ok());
     given.filter(|time| *time <= now_ms || is_replaying).unwrap_or(now_ms)
 }
 
-/// Entries on their way to a consumer.
+/// A claim of pending entries for a consumer.
 struct Claim<'a> {
     stream: &'a Stream,
     pages: &'a mut dyn PageSource,
     group: &'a Group,
     name: &'a [u8],
     now_ms: u64,
-    /// Entries delivered less long ago stay where they are.
+    /// Entries delivered more recently than this are not claimed.
     min_idle_ms: i64,
     options: Options,
-    /// What became of pending entries: when they were delivered and how often, or nothing.
+    /// Changed pending entries: the new delivery time and count, or `None` if removed.
     changed: BTreeMap<Id, Option<(u64, u64)>>,
 }
 
 impl<'a> Claim<'a> {
-    /// Of the pending entries of a group with this name.
+    /// Starts a claim in the group called `name`.
     fn new(
         (stream, pages): (&'a Stream, &'a mut dyn PageSource),
         group: &'a Group,
@@ -197,7 +198,7 @@ impl<'a> Claim<'a> {
         self.min_idle_ms == 0 || since(self.now_ms, delivered_ms) >= self.min_idle_ms
     }
 
-    /// A claimed entry, as it was asked for.
+    /// Writes a claimed entry to the reply, or only its ID with JUSTID.
     fn put(&mut self, reply: &mut Encoder, id: Id) -> Outcome {
         if self.options.just_id {
             put_id(reply, id);
@@ -212,7 +213,7 @@ impl<'a> Claim<'a> {
         self.changed.values().any(Option::is_some) && self.group.named(consumer).is_none()
     }
 
-    /// What changes, if anything does.
+    /// The delta of the claim, if it changes anything.
     fn finish(self, consumer: &[u8]) -> Option<Delta> {
         let moved = self.options.last > self.group.last;
         if !moved && self.changed.is_empty() {
@@ -238,7 +239,7 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// XAUTOCLAIM's words after the consumer.
+/// XAUTOCLAIM's arguments after the consumer.
 struct Sweep {
     min_idle_ms: i64,
     from: Id,
@@ -304,9 +305,9 @@ pub fn xautoclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// What XAUTOCLAIM came across.
+/// The result of XAUTOCLAIM's scan.
 struct Swept {
-    /// Where to go on; the least identifier at the end.
+    /// Where to resume; the minimum ID at the end.
     next: Id,
     claimed: Vec<Id>,
     /// Pending, but deleted.

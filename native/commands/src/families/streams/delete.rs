@@ -34,7 +34,7 @@ pub fn xdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit_as(&mut locked, ctx.events, (Class::Stream, "xdel"), key, change)
 }
 
-/// XSETID's words.
+/// XSETID's arguments.
 struct Counters {
     last: Id,
     added: Option<u64>,
@@ -70,7 +70,7 @@ impl Counters {
         Ok(counters)
     }
 
-    /// Refuses what is less than the stream has.
+    /// Refuses a last ID or entry count below what the stream holds.
     fn check(&self, view: View<'_>) -> Outcome {
         if view.last_id().is_some_and(|top| self.last < top) {
             return Err(Fault::error(

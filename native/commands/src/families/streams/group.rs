@@ -33,7 +33,7 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     families::help(ctx.reply, "XGROUP", HELP)
 }
 
-/// What follows the identifier in CREATE and SETID.
+/// The options after the ID in CREATE and SETID.
 struct Options {
     mkstream: bool,
     read: i64,
@@ -99,16 +99,17 @@ pub fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     tend_as(&mut locked, ctx.events, (Class::Stream, "xgroup-create"), key, change)
 }
 
-/// What a subcommand finds.
+/// The state that a subcommand works on.
 struct Found<'a> {
     lookup: Lookup<'a>,
     stream: &'a Stream,
-    /// The greatest identifier that was given out.
+    /// The greatest ID assigned so far.
     last: Id,
     now_ms: u64,
 }
 
-/// Has `decide` say what becomes of the group that `args` name, and what is replied. `event` tells of a change.
+/// Calls `decide` for the change to the group in `args` and for the reply. A change records
+/// `event`.
 fn change_group(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,

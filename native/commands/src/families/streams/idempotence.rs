@@ -22,7 +22,8 @@ const MAX_SIZE: u64 = 10_000;
 /// Memory that the records of one stream may take, in bytes.
 const MAX_BYTES: usize = 256 << 20;
 
-/// A server removes expired records in the background, so its log may refer to them a little longer.
+/// A server removes expired records in the background, so its log may refer to them a little
+/// longer.
 const REPLAY_GRACE_MS: u64 = 60_000;
 
 const NO_KEY: Fault = Fault::error("ERR no such key");
@@ -35,7 +36,8 @@ pub struct Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// Reads IDMP or IDMPAUTO at the front of `words`, and says how many arguments it takes.
+    /// Parses IDMP or IDMPAUTO at the front of `words`. Also returns the number of arguments
+    /// consumed.
     ///
     /// # Errors
     /// A name is empty, or the option `is_repeated`.
@@ -94,7 +96,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// For the running command.
+    /// A recorder with the running command's clock and settings.
     pub fn new(ctx: &Context<'_, '_>) -> Recorder {
         let thresholds = &ctx.limits.thresholds;
         let defaults = Retention {
@@ -151,7 +153,7 @@ impl Recorder {
     }
 }
 
-/// Has `decide` make a delta for the stream at `key`, and replies OK.
+/// Calls `decide` to make a delta for the stream at `key`, and replies OK.
 fn change(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
@@ -208,8 +210,8 @@ pub fn xidmprecord(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 struct Settings<'a> {
     duration_s: Option<u64>,
     max_size: Option<u64>,
-    /// IDMP-RECORD and IDMP-COUNTS are ours. With them an import restores the records of entries
-    /// that are gone, and the counters.
+    /// IDMP-RECORD and IDMP-COUNTS are FerricStore extensions. An import uses them to restore the
+    /// records of deleted entries, and the counters.
     record: Option<(&'a [u8], &'a [u8], Id)>,
     counts: Option<(u64, u64)>,
 }

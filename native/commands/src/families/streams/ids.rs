@@ -1,11 +1,11 @@
-//! Identifiers as words of a command.
+//! Parsing of stream IDs.
 
 use ferric_values::numbers::{parse_i64, parse_strtoul};
 use ferric_values::stream::Id;
 
 use crate::fault::Fault;
 
-/// Longest word that is looked at.
+/// Maximum length of an ID argument.
 const MAX_LEN: usize = 127;
 
 const INVALID: Fault = Fault::error("ERR Invalid stream ID specified as stream command argument");
@@ -13,39 +13,39 @@ const INVALID: Fault = Fault::error("ERR Invalid stream ID specified as stream c
 /// The identifier that XADD is asked to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// `*`: one of now.
+    /// `*`: generate an ID from the current time.
     Any,
-    /// `ms-*`: one of this millisecond.
+    /// `ms-*`: generate an ID in this millisecond.
     InMillisecond(u64),
-    /// This one.
+    /// An explicit ID.
     Exactly(Id),
 }
 
-/// Whether `word` is the single character `sign`, for C: up to the first NUL.
+/// Whether `word`, read as a C string up to the first NUL, is the single character `sign`.
 pub fn is_sign(word: &[u8], sign: u8) -> bool {
     matches!(*word, [first] | [first, 0, ..] if first == sign)
 }
 
-/// An identifier; without a sequence number it is 0.
+/// Parses an ID. The sequence number defaults to 0.
 ///
 /// # Errors
-/// It is none.
+/// The ID is invalid.
 pub fn parse(word: &[u8]) -> Result<Id, Fault> {
     parse_strict(word, 0)
 }
 
-/// An identifier, or `-` or `+` for the least or greatest.
+/// Parses an ID, or `-` or `+` for the minimum or maximum.
 ///
 /// # Errors
-/// It is none.
+/// The ID is invalid.
 pub fn parse_or_end(word: &[u8]) -> Result<Id, Fault> {
     parse_loose(word, 0)
 }
 
-/// What follows the options of XADD.
+/// Parses the ID argument of XADD.
 ///
 /// # Errors
-/// It is no identifier.
+/// The ID is invalid.
 pub fn parse_wanted(word: &[u8]) -> Result<Wanted, Fault> {
     if is_sign(word, b'*') {
         return Ok(Wanted::Any);
@@ -56,18 +56,18 @@ pub fn parse_wanted(word: &[u8]) -> Result<Wanted, Fault> {
     }
 }
 
-/// The two ends of a range; both included.
+/// Parses a range into its inclusive bounds.
 ///
 /// # Errors
-/// One of them is no identifier, or there is none beyond it where it is to be left out.
+/// A bound is invalid, or is exclusive with no ID beyond it.
 pub fn parse_range(from: &[u8], to: &[u8]) -> Result<(Id, Id), Fault> {
     Ok((parse_from(from)?, parse_to(to)?))
 }
 
-/// The first identifier of a range that begins with `word`.
+/// Parses the start of a range into its first ID.
 ///
 /// # Errors
-/// It is no identifier, or the last one and to be left out.
+/// The ID is invalid, or is the maximum and exclusive.
 pub fn parse_from(word: &[u8]) -> Result<Id, Fault> {
     match excluded(word) {
         Some(word) => parse_strict(word, 0)?
@@ -86,7 +86,7 @@ fn parse_to(word: &[u8]) -> Result<Id, Fault> {
     }
 }
 
-/// What follows the parenthesis that leaves an end of a range out.
+/// The ID after `(`, if the bound is exclusive.
 fn excluded(word: &[u8]) -> Option<&[u8]> {
     word.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
@@ -119,8 +119,8 @@ fn split(word: &[u8]) -> Result<(&[u8], Option<&[u8]>), Fault> {
     }
 }
 
-/// A part of an identifier: a canonical integer that is not negative, or else what C's `strtoull`
-/// takes, which also wraps around for spellings of negative numbers that are not canonical.
+/// Parses one part of an ID: a canonical non-negative integer, or else anything that C's `strtoull`
+/// accepts. Non-canonical negative numbers therefore wrap around.
 fn parse_part(text: &[u8]) -> Result<u64, Fault> {
     if let Some(number) = parse_i64(text) {
         return u64::try_from(number).map_err(|_| INVALID);

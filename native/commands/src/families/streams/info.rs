@@ -32,7 +32,7 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     families::help(ctx.reply, "XINFO", HELP)
 }
 
-/// Has `tell` reply about the stream that `args` name.
+/// Calls `tell` to reply about the stream in `args`.
 fn about(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -126,7 +126,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// How many elements FULL is to show of everything, 0 for all; `None` without FULL.
+/// The maximum length of each list in a FULL reply, 0 for no limit; `None` without FULL.
 fn parse_full(args: Args<'_>) -> Result<Option<u64>, Fault> {
     const DEFAULT: u64 = 10;
     match &args[3..] {
@@ -159,7 +159,7 @@ fn put_named_id(reply: &mut Encoder, name: &str, id: Id) {
     put_id(reply, id);
 }
 
-/// Seven fields of a stream.
+/// Writes the seven basic fields of a stream.
 fn put_state(reply: &mut Encoder, stream: &Stream) {
     let view = stream.view();
     let state = view.state();
@@ -172,7 +172,7 @@ fn put_state(reply: &mut Encoder, stream: &Stream) {
     put_named_id(reply, "recorded-first-entry-id", view.first_id().unwrap_or(Id::MIN));
 }
 
-/// Six fields about its idempotence.
+/// Writes the six idempotence fields.
 fn put_idempotence(reply: &mut Encoder, known: &Idempotence, now_ms: u64) {
     let horizon_ms = known.retention.horizon_ms(now_ms);
     let (mut producers, mut records) = (0, 0);
@@ -202,7 +202,7 @@ fn put_ends(reply: &mut Encoder, stream: &Stream, pages: &mut dyn PageSource) ->
     Ok(())
 }
 
-/// Three fields of a group: how far it has got.
+/// Writes the three fields of a group's progress.
 fn put_progress(reply: &mut Encoder, group: &Group, counting: &Counting) {
     put_named_id(reply, "last-delivered-id", group.last);
     let known = (group.read != UNKNOWN).then_some(group.read);
@@ -236,7 +236,7 @@ fn put_group(reply: &mut Encoder, group: &Group, count: u64, budget: &mut Budget
     Ok(())
 }
 
-/// When the consumer was given an entry last, if it ever was.
+/// When the consumer last received an entry, if ever.
 fn active_ms(consumer: &Consumer) -> Option<u64> {
     (consumer.active_ms != 0).then_some(consumer.active_ms)
 }

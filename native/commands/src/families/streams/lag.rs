@@ -1,21 +1,21 @@
-//! How many entries a group has been through, and how many are before it.
+//! A consumer group's count of entries read, and its lag.
 //!
-//! A group counts what it is delivered. Its counter is worth nothing once entries ahead of it were
-//! deleted, or when the group was put somewhere by hand; at the ends of the stream the number is
-//! known anyway. The results are those of Redis 8: Redis 7.0 miscounts after a trim.
+//! A group counts the entries delivered to it. The counter becomes invalid when entries ahead of it
+//! are deleted, or when the group's position is set manually. At either end of the stream the count
+//! is known anyway. The results are those of Redis 8: Redis 7.0 miscounts after a trim.
 
 use ferric_values::stream::{Group, Id, State, UNKNOWN};
 
-/// What decides about counters.
+/// The stream state that group counters depend on.
 #[derive(Clone, Copy)]
 pub struct Counting {
     state: State,
-    /// The first entry; the least identifier without one.
+    /// The ID of the first entry; the minimum ID if there is none.
     first: Id,
 }
 
 impl Counting {
-    /// Of a stream with this state, whose first entry is this.
+    /// Takes a stream's state and the ID of its first entry.
     pub fn new(state: State, first: Option<Id>) -> Counting {
         Counting { state, first: first.unwrap_or(Id::MIN) }
     }
@@ -51,7 +51,7 @@ impl Counting {
         length != 0 && max_deleted != Id::MIN && id <= max_deleted
     }
 
-    /// How many entries were added up to `id`, where that can be told; else [`UNKNOWN`].
+    /// The number of entries added up to `id`, or [`UNKNOWN`] if it cannot be determined.
     fn count_up_to(&self, id: Id) -> i64 {
         let State { length, last, max_deleted, added } = self.state;
         let (length, added) = (length as i64, added as i64);

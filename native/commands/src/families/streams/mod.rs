@@ -319,7 +319,7 @@ const INFO: &[Command] = &[
     Command { name: "help", handler: Some(info::help), ..HELP },
 ];
 
-/// What commands that read have in common.
+/// Defaults for read commands.
 const READ: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["read", "stream", "slow"],
@@ -330,7 +330,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change a little have in common.
+/// Defaults for fast write commands.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::Fast],
     categories: &["write", "stream", "fast"],
@@ -338,7 +338,7 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// What XGROUP's subcommands have in common.
+/// Defaults for XGROUP's subcommands.
 const GROUP_WRITE: Command = Command {
     flags: &[Flag::Write],
     categories: &["write", "stream", "slow"],
@@ -372,7 +372,7 @@ const fn key_of_subcommand(flags: &'static [&'static str]) -> KeySpec {
     key_at(2, flags)
 }
 
-/// The first half of what follows STREAMS are keys.
+/// The first half of the arguments after STREAMS are keys.
 const fn keys_after_streams(from: i32) -> KeySpec {
     let find = Find::Range { last: -1, step: 1, limit: 2 };
     KeySpec { flags: &["RO", "access"], notes: "", begin: Begin::Keyword("STREAMS", from), find }

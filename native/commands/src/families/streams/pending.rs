@@ -43,13 +43,13 @@ struct Filter<'a> {
     from: Id,
     to: Id,
     count: u64,
-    /// Least time since the last delivery, in milliseconds; 0: any.
+    /// Minimum time since the last delivery, in milliseconds; 0 for any.
     idle_ms: i64,
     consumer: Option<&'a [u8]>,
 }
 
 impl<'a> Filter<'a> {
-    /// Parses what follows the group; nothing asks for a summary.
+    /// Parses the arguments after the group. Without any, returns `None`, which requests a summary.
     fn parse(words: Args<'a>) -> Result<Option<Filter<'a>>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
         if words.is_empty() {

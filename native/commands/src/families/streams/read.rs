@@ -1,4 +1,4 @@
-//! XREAD, and the words that it shares with XREADGROUP.
+//! XREAD, and the arguments that it shares with XREADGROUP.
 
 use ferric_engine::{Entry, Keep, PageSource};
 use ferric_resp::{DeferredLength, Encoder, Protocol};
@@ -17,31 +17,31 @@ use crate::stored::{Lookup, has_pages};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// What is to be read.
+/// The parsed arguments of XREAD or XREADGROUP.
 pub struct Request<'a> {
-    /// Most entries of a stream; 0: all.
+    /// Maximum number of entries per stream; 0 for no limit.
     pub count: u64,
     /// Limits for all streams together.
     pub caps: Caps,
-    /// Pending entries that have been idle for so many milliseconds are delivered first.
+    /// Pending entries that have been idle for this many milliseconds are delivered first.
     pub claim_ms: Option<u64>,
     /// The group and its consumer.
     pub group: Option<(&'a [u8], &'a [u8])>,
-    /// How long to wait if there is nothing, in milliseconds, 0 without end; `None`: not at all.
+    /// The BLOCK timeout in milliseconds, 0 for no timeout; `None` if the command does not block.
     pub block_ms: Option<u64>,
-    /// What is delivered does not become pending.
+    /// NOACK: delivered entries do not become pending.
     pub no_ack: bool,
     /// The streams.
     pub keys: Args<'a>,
-    /// For each of them after which entry.
+    /// For each stream, the ID after which to read.
     pub after: Args<'a>,
 }
 
 impl<'a> Request<'a> {
-    /// Parses the words of XREAD or, with `of_group`, XREADGROUP.
+    /// Parses the arguments of XREAD or, with `of_group`, XREADGROUP.
     ///
     /// # Errors
-    /// They are none.
+    /// The arguments are invalid.
     pub fn parse(
         args: Args<'a>,
         of_group: bool,
@@ -149,7 +149,7 @@ fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
     check_end(now_ms, timeout)
 }
 
-/// The reply: of each stream that has something, its key and the entries.
+/// The reply under construction: the key and entries of each stream that has any.
 pub struct Served {
     mark: DeferredLength,
     count: usize,
@@ -161,7 +161,7 @@ impl Served {
         Served { mark: reply.begin_deferred(), count: 0 }
     }
 
-    /// Goes on with a stream; its entries follow.
+    /// Starts the reply for one stream. Its entries follow.
     pub fn stream(&mut self, reply: &mut Encoder, key: &[u8]) {
         self.count += 1;
         if reply.protocol() == Protocol::Resp2 {
@@ -170,7 +170,7 @@ impl Served {
         reply.bulk(key);
     }
 
-    /// Whether there is nothing in it.
+    /// Whether no stream has been added.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -207,7 +207,7 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         && !has_news
         && may_wait
     {
-        // By the time it is run again `$` would be another entry.
+        // Replace `$` with the resolved ID, because it would mean another entry on the rerun.
         let after: Vec<_> = after.iter().map(|id| id.text()).collect();
         let fixed = &args[..args.len() - after.len()];
         let words: Vec<&[u8]> =
@@ -242,7 +242,7 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The entry after which is read, with `+` the one before the last.
+/// The ID after which to read. For `+`, the ID just before the last entry.
 fn start(word: &[u8], stream: Option<&View<'_>>) -> Result<Id, Fault> {
     let newest = || stream.map_or(Id::MIN, |view| view.state().last);
     if is_sign(word, b'$') {

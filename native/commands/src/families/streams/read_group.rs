@@ -18,16 +18,16 @@ use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
-/// What a client is told when its stream or group has gone while it waited.
+/// The errors for a client whose stream or group was deleted while it was blocked.
 const GONE_STREAM: Fault = Fault::error("UNBLOCKED the stream key no longer exists");
 const GONE_GROUP: Fault =
     Fault::error("NOGROUP the consumer group this client was blocked on no longer exists");
 
-/// Pending entries whose times CLAIM may compare on a normal scheduler.
+/// Maximum number of pending entries that CLAIM may scan on a normal scheduler.
 const MAX_SCANNED: usize = 16 * MAX_KEYS;
 
-/// A client that waits with CLAIM looks for entries that others were delivered meanwhile at most
-/// this often.
+/// Minimum interval at which a client blocked with CLAIM checks for entries that were delivered to
+/// others meanwhile.
 const MIN_CLAIM_INTERVAL_MS: u64 = 10;
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [MAXCOUNT count] [MAXSIZE bytes]
@@ -55,7 +55,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(if has_waited { GONE_GROUP } else { gone });
         }
         if expiry != 0 {
-            // It is gone when that time has passed.
+            // The key expires only after its expiry time has passed.
             expiry_ms = Some(expiry_ms.unwrap_or(u64::MAX).min(expiry + 1));
         }
         after.push(start(word)?);
@@ -74,7 +74,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         now_ms,
         next_claim_ms,
     };
-    // A key may be named more than once: each time it is read as it is after the times before.
+    // A key may be named more than once. Each read sees the changes of the earlier ones.
     let mut deltas: Vec<Delta> = Vec::with_capacity(keys.len());
     let mut newcomer_at = Vec::new();
     for (at, key) in keys.iter().enumerate() {
@@ -132,12 +132,12 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Where a consumer goes on.
+/// Where a consumer starts reading.
 #[derive(Clone, Copy)]
 enum Start {
-    /// With what the group has not been delivered.
+    /// At the entries not yet delivered to the group.
     New,
-    /// With its own pending entries after this one.
+    /// At its own pending entries after this ID.
     Pending(Id),
 }
 
@@ -153,7 +153,7 @@ fn start(word: &[u8]) -> Result<Start, Fault> {
         return Ok(Start::New);
     }
     match parse(word)? {
-        // Nothing comes after it: Redis takes it for `>`.
+        // Redis treats the maximum ID as `>`.
         Id::MAX => Ok(Start::New),
         id => Ok(Start::Pending(id)),
     }
@@ -163,7 +163,7 @@ fn start(word: &[u8]) -> Result<Start, Fault> {
 /// release, then the others by the time of their delivery.
 type Idle = BinaryHeap<Reverse<(bool, u64, Id)>>;
 
-/// Deliveries to a consumer, as they are replied.
+/// The state of delivering entries to a consumer.
 struct Delivery<'a, 'c> {
     reply: &'a mut Encoder,
     budget: Budget<'c>,
@@ -174,12 +174,12 @@ struct Delivery<'a, 'c> {
     name: &'a [u8],
     consumer: &'a [u8],
     now_ms: u64,
-    /// With CLAIM, in how many milliseconds an entry may have been idle long enough.
+    /// With CLAIM, the milliseconds until an entry may become claimable.
     next_claim_ms: Option<u64>,
 }
 
 impl Delivery<'_, '_> {
-    /// Delivers from one stream; what changes in it.
+    /// Delivers from one stream, and returns the stream's delta.
     fn from(
         &mut self,
         stream: &Stream,
@@ -201,7 +201,7 @@ impl Delivery<'_, '_> {
         }
         let idle = self.idle_ones((view, pages), group)?;
         let has_new = view.last_id().is_some_and(|last| last > group.last);
-        // Who finds nothing new has not been there, for Redis 7.0: not even a consumer is created.
+        // In Redis 7.0, a read that finds nothing has no effect and creates no consumer.
         if idle.is_empty() && !has_new {
             return Ok(delta);
         }
@@ -225,7 +225,7 @@ impl Delivery<'_, '_> {
         group: &Group,
     ) -> Result<Idle, Fault> {
         let Some(min_idle_ms) = self.request.claim_ms else { return Ok(Idle::new()) };
-        // A consumer's loop asks with every read, and mostly nothing is idle.
+        // Fast path: a consumer's loop sends CLAIM with every read, and usually nothing is idle.
         let max_idle_ms = self.now_ms.saturating_sub(group.earliest_delivery_ms());
         if max_idle_ms < min_idle_ms && group.released_count() == 0 {
             if !group.pending().is_empty() {
@@ -265,7 +265,7 @@ impl Delivery<'_, '_> {
         Ok(())
     }
 
-    /// Delivers idle entries; how many.
+    /// Delivers idle entries, and returns their number.
     fn claim(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
@@ -292,7 +292,8 @@ impl Delivery<'_, '_> {
         Ok(count)
     }
 
-    /// Delivers up to `most` entries (0: all) that the group has not been delivered; how many.
+    /// Delivers up to `most` (0 for all) entries that are new to the group, and returns their
+    /// number.
     fn new_ones(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
@@ -321,7 +322,7 @@ impl Delivery<'_, '_> {
         Ok(ids.len())
     }
 
-    /// The consumer's pending entries once more.
+    /// Delivers the consumer's pending entries again.
     fn again(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
@@ -360,7 +361,7 @@ impl Delivery<'_, '_> {
     }
 }
 
-/// Entries delivered at the same time for the so manieth time, gathered into one change.
+/// Collects entries with the same delivery time and count into one change.
 #[derive(Default)]
 pub struct Batch {
     time_ms: u64,
@@ -369,7 +370,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Adds an entry; those before it become part of `delta` when they are different.
+    /// Adds an entry. If its time or count differs, first flushes the batch to `delta`.
     pub fn add(&mut self, delta: &mut Delta, time_ms: u64, deliveries: u64, id: Id) {
         if (self.time_ms, self.deliveries) != (time_ms, deliveries) {
             self.flush(delta);
@@ -383,7 +384,7 @@ impl Batch {
         self.ids.is_empty()
     }
 
-    /// Makes what was gathered part of `delta`.
+    /// Appends the collected entries to `delta`.
     pub fn flush(&mut self, delta: &mut Delta) {
         if !self.ids.is_empty() {
             delta.deliver(self.time_ms, self.deliveries, &self.ids);

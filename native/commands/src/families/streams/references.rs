@@ -19,7 +19,7 @@ const NOT_FOUND: i64 = -1;
 const DELETED: i64 = 1;
 const REFERENCED: i64 = 2;
 
-/// What becomes of the references of groups to an entry that is to be deleted.
+/// How to treat the groups' references to an entry that is being deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum References {
     /// KEEPREF: it stays pending.
@@ -115,7 +115,7 @@ fn delete(ctx: &mut Context<'_, '_>, key: &[u8], group: Option<&[u8]>, words: Ar
     }
 }
 
-/// What has been decided about the IDs so far, which may be named repeatedly.
+/// The decisions made so far. An ID may be named repeatedly.
 struct Deletion<'a> {
     stream: &'a Stream,
     group: Option<&'a [u8]>,

@@ -17,7 +17,7 @@ use crate::families::as_c_string;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
-/// What becomes of an entry's delivery count.
+/// How an entry's delivery count changes.
 #[derive(Clone, Copy)]
 enum Count {
     /// SILENT: the last delivery is not counted.
@@ -31,7 +31,7 @@ enum Count {
 struct Release {
     count: Count,
     ids: Vec<Id>,
-    /// Entries that are not pending become so.
+    /// FORCE: entries that are not pending become pending.
     force: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the family's replies have in common.
+//! Reply encoding and errors shared by the stream commands.
 
 use std::ops::ControlFlow;
 
@@ -11,7 +11,7 @@ use crate::families::as_c_string;
 use crate::fault::Fault;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
-/// How much may be written in one go.
+/// Tracks a reply's size against the scheduler's limits and the caps.
 pub struct Budget<'c> {
     lookup: Lookup<'c>,
     /// Entries so far.
@@ -21,7 +21,7 @@ pub struct Budget<'c> {
     caps: Caps,
 }
 
-/// MAXCOUNT and MAXSIZE: when a reply from several streams is long enough.
+/// MAXCOUNT and MAXSIZE: limits on a reply across all its streams.
 #[derive(Clone, Copy)]
 pub struct Caps {
     /// The number of entries.
@@ -41,7 +41,7 @@ impl<'c> Budget<'c> {
         Budget { lookup: Lookup::new(ctx), entries: 0, start: ctx.reply.len(), caps: Caps::NONE }
     }
 
-    /// The same for a reply that ends at these caps.
+    /// Applies `caps` to this budget.
     pub fn capped(self, caps: Caps) -> Budget<'c> {
         Budget { caps, ..self }
     }
@@ -53,10 +53,10 @@ impl<'c> Budget<'c> {
             || self.entries > 0 && reply.len() - self.start >= self.caps.bytes
     }
 
-    /// Counts an entry that has been written, or looked at.
+    /// Counts an entry that has been written or examined.
     ///
     /// # Errors
-    /// [`Fault::Rerun`] when that is too much for this scheduler.
+    /// [`Fault::Rerun`] if the work exceeds this scheduler's limit.
     #[inline]
     pub fn spend(&mut self, reply: &Encoder) -> Result<(), Fault> {
         self.entries += 1;
@@ -101,13 +101,13 @@ fn put_contents(reply: &mut Encoder, entry: &Entry<'_>) {
     }
 }
 
-/// Which entries of a stream are replied.
+/// The entries of a stream to return.
 pub struct Selection {
-    /// The least and the greatest ID.
+    /// The minimum and maximum ID.
     pub range: (Id, Id),
-    /// Which of them comes first.
+    /// The direction of the reply.
     pub order: Order,
-    /// How many at most; 0: all.
+    /// Maximum number of entries; 0 for no limit.
     pub most: u64,
 }
 
@@ -118,10 +118,10 @@ impl Selection {
     }
 }
 
-/// An array of entries.
+/// Writes an array of entries.
 ///
 /// # Errors
-/// [`Fault::Rerun`] when that is too much for this scheduler, or a page cannot be read.
+/// [`Fault::Rerun`] if the work exceeds this scheduler's limit, or a page cannot be read.
 pub fn put_entries(
     reply: &mut Encoder,
     budget: &mut Budget<'_>,
@@ -134,7 +134,7 @@ pub fn put_entries(
     Ok(())
 }
 
-/// Has `put` write each selected entry; how many they are.
+/// Writes each selected entry with `put`, and returns their number.
 ///
 /// # Errors
 /// As for [`put_entries`].
@@ -161,12 +161,12 @@ pub fn limit(most: u64) -> usize {
     if most == 0 { usize::MAX } else { usize::try_from(most).unwrap_or(usize::MAX) }
 }
 
-/// An error of words of ours and of the client's.
+/// Concatenates an error from fixed text and client arguments.
 pub fn fault(parts: &[&[u8]]) -> Fault {
     Fault::Bytes(parts.concat())
 }
 
-/// The key or the group is not there; `rest` is what follows that.
+/// The error for a missing key or group. `rest` is appended to the message.
 pub fn no_group(key: &[u8], group: &[u8], rest: &str) -> Fault {
     fault(&[
         b"NOGROUP No such key '",
@@ -178,7 +178,7 @@ pub fn no_group(key: &[u8], group: &[u8], rest: &str) -> Fault {
     ])
 }
 
-/// The group is not there, though the key is.
+/// The error for a missing group of an existing key.
 pub fn no_group_at_key(key: &[u8], group: &[u8]) -> Fault {
     fault(&[
         b"NOGROUP No such consumer group '",
@@ -189,9 +189,9 @@ pub fn no_group_at_key(key: &[u8], group: &[u8]) -> Fault {
     ])
 }
 
-/// The words after a subcommand do not fit it.
+/// The error for invalid arguments of a subcommand.
 pub fn wrong_subcommand(container: &str, subcommand: &[u8]) -> Fault {
-    /// Bytes of the client's word that are quoted.
+    /// Maximum bytes of the client's argument to quote.
     const QUOTED: usize = 128;
     let word = as_c_string(subcommand);
     fault(&[

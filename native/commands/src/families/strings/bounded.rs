@@ -114,7 +114,7 @@ struct Options<'a> {
     upper: Option<&'a [u8]>,
     saturates: bool,
     expiry: Option<Expiry<'a>>,
-    /// ENX: an expiry that the key has already stays.
+    /// ENX: keep the key's existing expiry.
     keeps_expiry: bool,
 }
 
@@ -127,7 +127,8 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Reads the first option, each of which may be given once; how many arguments it takes.
+    /// Parses the first option, and returns the number of arguments consumed. Each option may be
+    /// given once.
     fn read(&mut self, words: Args<'a>) -> Result<usize, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
         let is = |name: &str, is_given: bool| !is_given && is_option(words[0], name);

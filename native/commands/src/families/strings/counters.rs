@@ -13,7 +13,7 @@ const OVERFLOW: Fault = Fault::error("ERR increment or decrement would overflow"
 pub(super) const NOT_A_FLOAT: Fault = Fault::error("ERR value is not a valid float");
 const NOT_FINITE: Fault = Fault::error("ERR increment would produce NaN or Infinity");
 
-/// Bits of a number's whole part that may be printed on a normal scheduler.
+/// Maximum bits in the integer part of a number that is formatted on a normal scheduler.
 pub(super) const MAX_BITS: usize = 4096;
 
 /// `INCR key`

@@ -6,20 +6,20 @@ use crate::arguments::{Unit, invalid_expire_time, parse_i64_or_fault};
 use crate::context::Args;
 use crate::fault::Fault;
 
-/// An option about a key's expiry; at most one kind of them may be given.
+/// An expiry option. At most one kind may be given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry<'a> {
-    /// KEEPTTL: as it was.
+    /// KEEPTTL: keep the current expiry.
     Keep,
-    /// PERSIST: none.
+    /// PERSIST: remove the expiry.
     Persist,
-    /// EX, PX, EXAT, PXAT: at this time, not looked at yet.
+    /// EX, PX, EXAT or PXAT, with its unparsed time.
     At(Unit, &'a [u8]),
 }
 
 impl<'a> Expiry<'a> {
-    /// Reads the option at the front of `words` and says how many words it takes; `None` when it is
-    /// none, when its time is missing, or when it contradicts `earlier`.
+    /// Parses the option at the front of `words`, and returns the number of arguments consumed.
+    /// `None` if it is not an expiry option, lacks its time, or contradicts `earlier`.
     pub fn read(words: Args<'a>, earlier: Option<Expiry<'a>>) -> Option<(Expiry<'a>, usize)> {
         const TIMES: [(&str, Unit); 4] = [
             ("EX", Unit::Seconds),
@@ -50,10 +50,10 @@ impl<'a> Expiry<'a> {
     }
 }
 
-/// The absolute time, in milliseconds since 1970, that `text` means.
+/// Parses a time argument into Unix milliseconds.
 ///
 /// # Errors
-/// When it is not an integer, not positive, or beyond 64 bits; the last two name the `command`.
+/// It is not an integer, is not positive, or overflows 64 bits. The last two errors name `command`.
 pub fn deadline(unit: Unit, text: &[u8], now_ms: u64, command: &str) -> Result<u64, Fault> {
     let time = parse_i64_or_fault(text)?;
     if time <= 0 {

@@ -12,9 +12,9 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit_as};
 
-/// Lengths of values that are sent from their records. A shorter one costs less to copy than to end
-/// a batch for. Of a longer one the socket takes too little, and the rest would be copied on the
-/// event loop.
+/// Lengths of values that are sent directly from their records. Copying a shorter value is cheaper
+/// than ending the batch. The socket accepts too little of a longer one, and the rest would be
+/// copied on the event loop.
 const SENT_IN_PLACE: RangeInclusive<usize> = 32 << 10..=4 << 20;
 
 /// `GET key`
@@ -48,8 +48,8 @@ fn is_sent_in_place(entry: &Entry<'_>) -> bool {
     SENT_IN_PLACE.contains(&entry.value.len()) && string::check(Some(*entry)).is_ok()
 }
 
-/// Lends the value to whoever sends the reply, or copies it if it may still change. The first
-/// lookup has counted the hit and the use.
+/// Pins the value for the sender of the reply, or copies it if it may still change. The first
+/// lookup has counted the hit and the access.
 #[cold]
 fn get_in_place(
     access: &mut Access<'_>,
@@ -111,7 +111,7 @@ pub fn getex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.bulk(entry.value);
     if meta == entry.meta {
         if let Some(Expiry::At(..)) = option {
-            // The moment that it had: for Redis that is a change all the same.
+            // The expiry is unchanged, but Redis counts this as a change anyway.
             locked.claim_change(&key);
             ctx.events.note(Class::Generic, "expire", &key);
         }

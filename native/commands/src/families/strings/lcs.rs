@@ -1,8 +1,8 @@
 //! LCS: the longest common subsequence of two strings.
 //!
-//! The textbook dynamic programme over a table of lengths, walked back from its end. Of the table
-//! only one row is kept, and for the way back one bit a cell: whether it leads up or left. That is
-//! a thirty-second of the memory that Redis needs, but the size at which Redis gives up is kept.
+//! The textbook dynamic programme over a table of lengths, with backtracking from its end. Only one
+//! row of lengths is kept, plus one bit per cell for backtracking: up or left. That is 1/32 of the
+//! memory that Redis needs, but Redis's size limit still applies.
 
 use ferric_values::pattern::is_option;
 use ferric_values::string;
@@ -115,7 +115,7 @@ fn operands(ctx: &mut Context<'_, '_>, a: &[u8], b: &[u8]) -> Result<(Vec<u8>, V
     Ok((operand(&keys[0])?, operand(&keys[1])?))
 }
 
-/// Refuses what Redis refuses: its table would be larger than `limit` bytes.
+/// Refuses inputs for which Redis's table would exceed `limit` bytes, as Redis does.
 fn check_size(a: usize, b: usize, limit: usize) -> Outcome {
     if a > MAX_LENGTH || b > MAX_LENGTH {
         return Err(Fault::error("ERR String too long for LCS"));
@@ -134,7 +134,7 @@ fn length(a: &[u8], b: &[u8]) -> usize {
     rows(a, b, |_, _| ())
 }
 
-/// The length of the longest common subsequence, and the way to it.
+/// The length of the longest common subsequence, and the table for backtracking.
 fn fill(a: &[u8], b: &[u8]) -> (usize, Table) {
     let mut table = Table { width: b.len(), up: vec![0; (a.len() * b.len()).div_ceil(64)] };
     let length = rows(a, b, |i, j| {
@@ -147,7 +147,7 @@ fn fill(a: &[u8], b: &[u8]) -> (usize, Table) {
 /// Computes the table of lengths row by row and calls `up` for the cells, of bytes that differ,
 /// whose length comes from the row above rather than from the left.
 fn rows(a: &[u8], b: &[u8], mut up: impl FnMut(usize, usize)) -> usize {
-    // row[j]: length for what of `a` has been seen and the first j bytes of `b`.
+    // `row[j]`: the length for the part of `a` seen so far and the first `j` bytes of `b`.
     let mut row = vec![0u32; b.len() + 1];
     for (i, &byte) in a.iter().enumerate() {
         let (mut diagonal, mut left) = (0, 0);
@@ -168,7 +168,7 @@ fn rows(a: &[u8], b: &[u8], mut up: impl FnMut(usize, usize)) -> usize {
     row[b.len()] as usize
 }
 
-/// For each pair of positions whether the way back leads up (to the byte of `a` before).
+/// For each pair of positions, whether backtracking moves up, to the previous byte of `a`.
 struct Table {
     width: usize,
     up: Vec<u64>,
@@ -219,11 +219,11 @@ impl Table {
     }
 }
 
-/// A step of the way back.
+/// A backtracking step.
 enum Step {
     /// These positions hold the same byte.
     Equal(usize, usize),
-    /// A byte of one string was passed over.
+    /// A byte of one string was skipped.
     Differ,
 }
 

@@ -27,7 +27,7 @@ pub fn mget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 ctx.reply.bulk(entry.value);
             }
             Ok(None) => ctx.reply.null(),
-            // Something that is not a string counts as nothing here.
+            // A value of another type counts as missing.
             Err(fault) if fault == WRONG_TYPE => ctx.reply.null(),
             Err(fault) => return Err(fault),
         }
@@ -115,7 +115,7 @@ fn pairs<'a>(ctx: &Context<'_, '_>, args: Args<'a>) -> Result<Vec<(Key<'a>, &'a 
     Ok(pairs.iter().map(|[key, value]| (ctx.key(key), *value)).collect())
 }
 
-/// The writes, in the order given: of a key that is named twice, the last value stays.
+/// The writes in the order given, so the last value of a repeated key wins.
 fn puts<'a>(pairs: &[(Key<'a>, &'a [u8])]) -> Vec<Op<'a>> {
     pairs.iter().map(|&(key, value)| Op::Put { key, meta: string::meta(0), value }).collect()
 }

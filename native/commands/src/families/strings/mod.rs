@@ -281,7 +281,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// What commands that read one key in constant time have in common.
+/// Defaults for commands that read one key in constant time.
 const READ: Command = Command {
     name: "",
     arity: 0,
@@ -295,7 +295,7 @@ const READ: Command = Command {
     ..Command::BLANK
 };
 
-/// What commands that change one key in constant time have in common.
+/// Defaults for commands that change one key in constant time.
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
     categories: &["write", "string", "fast"],

@@ -45,7 +45,7 @@ pub fn setrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit_as(&mut locked, ctx.events, (Class::String, "setrange"), key, change)
 }
 
-/// The length of a string that grows, unless that is more than a string may have.
+/// The sum of both lengths, or an error if it exceeds `limit`.
 fn checked_length(from: usize, more: usize, limit: usize) -> Result<usize, Fault> {
     from.checked_add(more)
         .filter(|&length| length <= limit)
@@ -68,7 +68,7 @@ pub fn getrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// The bytes from `start` to `end`, both included; negative positions count from the end.
 fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
-    // Both from the end and in the wrong order: empty, even if both would be cut to position 0.
+    // Two negative positions in the wrong order give nothing, even if both would be clamped to 0.
     if value.is_empty() || (start < 0 && end < 0 && start > end) {
         return b"";
     }

@@ -11,7 +11,7 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 
-/// When a string is stored.
+/// The condition for storing a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition<'a> {
     Always,
@@ -24,7 +24,7 @@ pub(super) enum Condition<'a> {
 }
 
 impl<'a> Condition<'a> {
-    /// Reads the condition at the front of `words`, and says how many arguments it takes.
+    /// Parses the condition at the front of `words`, and returns the number of arguments consumed.
     fn read(words: Args<'a>) -> Option<(Condition<'a>, usize)> {
         match *words {
             [word, ..] if is_option(word, "NX") => Some((Condition::Absent, 1)),
@@ -166,7 +166,7 @@ fn store_for(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
     Ok(())
 }
 
-/// Stores a string without a look at what was there; the expiry is absolute, 0 for none.
+/// Stores a string without reading the old value. The expiry is absolute, 0 for none.
 fn store(ctx: &mut Context<'_, '_>, key: &[u8], value: &[u8], expiry_ms: u64) -> Outcome {
     ctx.bound(value.len(), MAX_COPY)?;
     let key = ctx.key(key);

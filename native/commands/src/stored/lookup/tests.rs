@@ -1,4 +1,4 @@
-//! Long reads: who writes meanwhile gets on, and the reader sees nothing of it.
+//! Long reads do not block concurrent writers, and do not see their changes.
 
 use std::sync::mpsc;
 
@@ -24,7 +24,7 @@ const TYPES: [(&str, &str, &str); 5] = [
     ("stream", "XADD k #-1 f", "XDEL k 5-1"),
 ];
 
-/// Elements of a value: its image is longer than [`super::kept::SHORT`].
+/// Enough elements that a value's image is longer than `SHORT` in `snapshot.rs`.
 const ELEMENTS: usize = 20_000;
 
 fn fill(fixture: &mut Fixture, add: &str) {
@@ -40,7 +40,7 @@ fn fill(fixture: &mut Fixture, add: &str) {
     assert_eq!(progress.next, Next::Read);
 }
 
-/// Runs a command as another client does; fails if it has not got its reply in time.
+/// Runs a command as another client, and fails if the reply does not arrive in time.
 fn meanwhile(server: &Server, command: &str) {
     let peer: Peer = local_peer(7777);
     std::thread::scope(|scope| {

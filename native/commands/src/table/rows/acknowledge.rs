@@ -12,7 +12,7 @@ const ROW: Command = Command {
     ..Command::BLANK
 };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "wait",

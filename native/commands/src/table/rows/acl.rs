@@ -3,7 +3,7 @@
 use crate::table::Flag::{Admin, Loading, NoScript, Stale};
 use crate::table::{Command, Runs};
 
-/// A subcommand that everybody may need.
+/// Defaults for subcommands that any user may need.
 const ROW: Command = Command {
     flags: &[NoScript, Loading, Stale],
     categories: &["slow"],

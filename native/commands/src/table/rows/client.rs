@@ -22,7 +22,7 @@ const ROW: Command = Command {
 /// A subcommand for administrators.
 const ADMIN_ROW: Command = Command { flags: ADMIN, categories: ADMIN_CATEGORIES, ..ROW };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[Command {
     name: "client",
     arity: -2,

@@ -12,7 +12,7 @@ const CLUSTER: Command = Command {
     ..Command::BLANK
 };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "asking",
@@ -50,7 +50,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "sentinel",
-        // Other ports must call it unknown, whatever its arguments are.
+        // Any arity passes, so that other ports always report an unknown command.
         arity: -1,
         flags: &[Loading, Stale],
         categories: &["slow"],
@@ -63,7 +63,7 @@ pub static COMMANDS: &[Command] = &[
 
 const DANGEROUS: &[&str] = &["admin", "slow", "dangerous"];
 
-/// A subcommand that asks about the cluster.
+/// A subcommand that queries the cluster.
 const fn asks(
     name: &'static str,
     arity: i32,
@@ -73,13 +73,13 @@ const fn asks(
     Command { name, arity, flags: &[Stale], categories: &["slow"], tips, summary, ..CLUSTER }
 }
 
-/// One that an administrator asks.
+/// A query subcommand for administrators.
 const fn asks_for_admins(name: &'static str, summary: &'static str) -> Command {
     let row = asks(name, 3, VARIES, summary);
     Command { flags: &[Admin, Stale], categories: DANGEROUS, ..row }
 }
 
-/// One that changes the cluster.
+/// A subcommand that changes the cluster.
 const fn changes(name: &'static str, arity: i32, summary: &'static str) -> Command {
     const FLAGS: &[Flag] = &[Admin, Stale, NoAsyncLoading];
     Command { name, arity, flags: FLAGS, categories: DANGEROUS, summary, ..CLUSTER }
@@ -87,7 +87,7 @@ const fn changes(name: &'static str, arity: i32, summary: &'static str) -> Comma
 
 const VARIES: &[&str] = &["nondeterministic_output"];
 
-/// They are known, so that users can be given them or not.
+/// All subcommands are listed, so that ACL rules can allow or deny them.
 static SUBCOMMANDS: &[Command] = &[
     changes("addslots", -3, "Gives slots to this node."),
     Command {

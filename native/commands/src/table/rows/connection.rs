@@ -3,7 +3,7 @@
 use crate::table::Flag::{AllowBusy, Fast, Loading, NoAuth, NoScript, Stale};
 use crate::table::{Command, Flag, Runs, Trait};
 
-/// Commands that a client may always run.
+/// Flags of commands that a client may always run.
 const ALWAYS: &[Flag] = &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy];
 const CATEGORIES: &[&str] = &["fast", "connection"];
 
@@ -15,7 +15,7 @@ const ROW: Command = Command {
     ..Command::BLANK
 };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "auth",

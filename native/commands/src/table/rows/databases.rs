@@ -6,7 +6,7 @@ use crate::table::{Command, Runs, Trait};
 const WHOLE: &[&str] = &["keyspace", "write", "slow", "dangerous"];
 const TO_ALL: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "select",

@@ -1,4 +1,4 @@
-//! Commands about looking after the store.
+//! Maintenance commands.
 
 use crate::table::Flag::{Admin, Loading, NoMulti, NoScript, Stale};
 use crate::table::{Command, Runs};
@@ -13,10 +13,11 @@ const ROW: Command = Command {
     ..Command::BLANK
 };
 
-/// A command that cannot be part of a transaction: most reply when a thread of the engine has done the work.
+/// A command that cannot be part of a transaction: most reply when a thread of the engine has done
+/// the work.
 const JOB: Command = Command { flags: &[Admin, NoScript, NoMulti], ..ROW };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "ferricstore.archive",

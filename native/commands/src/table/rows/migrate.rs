@@ -2,7 +2,7 @@
 
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[Command {
     name: "migrate",
     arity: -6,

@@ -3,7 +3,7 @@
 use crate::table::Flag::{Admin, Loading, NoScript, Stale};
 use crate::table::{Command, Runs};
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "hotkeys",
@@ -45,7 +45,7 @@ const OF_HOTKEYS: Command = Command {
     categories: &["admin", "slow", "dangerous"],
     tips: &["request_policy:special"],
     since: "8.6.0",
-    // That is where commands on keys run.
+    // Commands on keys run on the leader.
     runs: Runs::Leader,
     ..HELP
 };

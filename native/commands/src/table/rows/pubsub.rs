@@ -20,7 +20,7 @@ const PUBLISH: Command = Command {
     ..ROW
 };
 
-/// Shard channels have a slot like keys, and are none.
+/// Shard channels have a slot like keys, but are not keys.
 const fn shard_channels(last: i32) -> KeySpec {
     KeySpec {
         flags: &["not_key"],
@@ -96,7 +96,7 @@ static SUBCOMMANDS: &[Command] = &[
     },
 ];
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "subscribe",

@@ -9,7 +9,7 @@ use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs, Trait};
 const WRITES: &[Flag] = &[MayReplicate, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys];
 const READS: &[Flag] = &[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys];
 
-/// The keys of a script: their number, and then they themselves.
+/// The keys of a script: their count, followed by the keys.
 const fn keys(flags: &'static [&'static str], notes: &'static str) -> KeySpec {
     KeySpec {
         flags,
@@ -39,7 +39,7 @@ const PART: Command = Command {
     ..Command::BLANK
 };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "eval",

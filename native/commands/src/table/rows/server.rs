@@ -31,7 +31,7 @@ const REPLICAOF: Command = Command {
     ..ADMIN_ROW
 };
 
-/// What a replica of Redis sends to its master.
+/// Defaults for the commands that a Redis replica sends to its master.
 const FROM_REPLICAS: Command = Command {
     flags: &[Admin, NoScript, NoAsyncLoading, NoMulti],
     summary: "Lets a client such as redis-cli --rdb fetch a snapshot. Replicas are refused.",
@@ -47,7 +47,7 @@ const CONTAINER: Command =
 const ABOUT_COMMANDS: Command =
     Command { flags: ANY_TIME, categories: &["slow", "connection"], since: "2.8.13", ..ROW };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "bgrewriteaof",
@@ -283,7 +283,7 @@ static CONFIG: &[Command] = &[
     },
 ];
 
-/// A subcommand of MEMORY about the whole.
+/// A subcommand of MEMORY about the whole server.
 const OF_MEMORY: Command = Command {
     arity: 2,
     categories: &["slow"],

@@ -15,7 +15,7 @@ const ROW: Command = Command {
     ..Command::BLANK
 };
 
-/// Its rows of the command table.
+/// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
         name: "multi",

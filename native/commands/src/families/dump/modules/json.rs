@@ -10,7 +10,7 @@ use minicbor::data::Type;
 
 use super::{Built, MALFORMED, built};
 
-// Of version 0: what a node is.
+// Node types of version 0.
 const NULL: u64 = 0x01;
 const STRING: u64 = 0x02;
 const NUMBER: u64 = 0x04;
@@ -25,7 +25,7 @@ pub(super) fn build(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
         0 => node(data, MAX_DEPTH)?,
         2 | 3 => {
             let root = parse(&data.string()?)?;
-            // The index that it belonged to, if there was one.
+            // Skip the index that the document belonged to, if any.
             if version == 2 && data.unsigned()? > 0 {
                 data.string()?;
                 data.string()?;
@@ -50,7 +50,7 @@ fn double(number: f64) -> Result<Json, Error> {
     if number.is_finite() { Ok(Json::Double(number)) } else { Err(MALFORMED) }
 }
 
-/// A number of 32 bits or fewer: that which has its digits.
+/// Widens a float of up to 32 bits to the double with the same decimal digits.
 fn single(number: f32) -> Result<Json, Error> {
     double(number.to_string().parse().map_err(|_| MALFORMED)?)
 }
@@ -126,7 +126,7 @@ fn of_cbor(input: &mut Decoder<'_>, depth: usize) -> Result<Json, Error> {
             let tag = input.tag().map_err(malformed)?.as_u64();
             Json::array(numbers(tag, input.bytes().map_err(malformed)?)?)
         }
-        // All others that are allowed are integers.
+        // All other valid types are integers.
         _ => {
             let number = i128::from(input.int().map_err(malformed)?);
             match (i64::try_from(number), u64::try_from(number)) {
@@ -142,7 +142,8 @@ fn cbor_text(input: &mut Decoder<'_>) -> Result<String, Error> {
     input.str_iter().and_then(Iterator::collect).map_err(|_| MALFORMED)
 }
 
-/// Whether another element follows; `left` says how many do, unless a mark ends them.
+/// Whether another element follows. `left` is the remaining count, or `None` if a break marker ends
+/// the sequence.
 fn goes_on(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Result<bool, Error> {
     if let Some(left) = left {
         let goes_on = *left > 0;
@@ -156,7 +157,7 @@ fn goes_on(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Result<bool, Erro
     Ok(!ends)
 }
 
-/// A number of 16 bits: a sign, an exponent of five bits, a fraction of ten.
+/// Decodes a half-precision float: a sign, five exponent bits and ten fraction bits.
 fn half(bits: u16) -> f32 {
     let fraction = f32::from(bits & 0x3ff);
     let size = match bits >> 10 & 0x1f {
@@ -168,7 +169,7 @@ fn half(bits: u16) -> f32 {
     if bits >> 15 == 1 { -size } else { size }
 }
 
-/// An array of numbers of one width (RFC 8746), lowest byte first.
+/// Decodes a little-endian typed array (RFC 8746).
 fn numbers(tag: u64, bytes: &[u8]) -> Result<Vec<Json>, Error> {
     fn each<const N: usize>(
         bytes: &[u8],
@@ -197,7 +198,7 @@ fn numbers(tag: u64, bytes: &[u8]) -> Result<Vec<Json>, Error> {
         84 => each(bytes, |two| single(half(u16::from_le_bytes(two)))),
         85 => each(bytes, |four| single(f32::from_le_bytes(four))),
         86 => each(bytes, |eight| double(f64::from_le_bytes(eight))),
-        // RedisJSON's own: the upper half of 32 bits.
+        // RedisJSON's own tag: the upper half of a 32-bit float.
         0x10000 => {
             each(bytes, |two| single(f32::from_bits(u32::from(u16::from_le_bytes(two)) << 16)))
         }

@@ -1,4 +1,4 @@
-//! Payloads as the modules of Redis Stack write them, restored.
+//! RESTORE of payloads written by the Redis Stack modules.
 
 use ferric_rdb::module::ModuleType;
 use ferric_rdb::payload;
@@ -45,7 +45,7 @@ fn restore(fixture: &mut Fixture, payload: &[u8]) -> String {
     }
 }
 
-/// Header and bytes of a filter, as SCANDUMP hands them out: bytes are stored so.
+/// A filter's header and bytes from SCANDUMP. A payload stores the bytes in the same form.
 fn scan(fixture: &mut Fixture, command: &[u8]) -> [Vec<u8>; 2] {
     [&b"0"[..], b"1"].map(|position| {
         let Value::Array(reply) = call(fixture, &[command, b"filter", position]) else {
@@ -143,7 +143,7 @@ fn documents_in_all_their_forms() {
     let typed = b"\x82\xd8\x54\x44\x00\x3c\x01\x80\xda\x00\x01\x00\x00\x42\x20\xc0";
     assert_eq!(restore(&mut fixture, &sealed("ReJSON-RL", 4, &[S(typed)])), "OK");
     assert_eq!(fixture.run("JSON.GET copy"), "$28\r\n[[1.0,-5.9604645e-8],[-2.5]]\r\n");
-    // An array, a map and a text that do not say how long they are.
+    // An array, a map and a text of indefinite length.
     let open = b"\x9f\x01\xbf\x7f\x61a\x61b\xff\x20\xff\xff";
     assert_eq!(restore(&mut fixture, &sealed("ReJSON-RL", 4, &[S(open)])), "OK");
     assert_eq!(fixture.run("JSON.GET copy"), "$13\r\n[1,{\"ab\":-1}]\r\n");
@@ -171,7 +171,7 @@ fn what_is_no_value_of_a_module_is_bad_data() {
     }
 }
 
-/// Commands that make a value of each type, and one that reads it.
+/// For each type, the commands that create a value and one that reads it.
 const SAMPLES: [(&str, &str); 9] = [
     (r#"JSON.SET KEY $ {"b":[1,-0.1,1e300,null],"a":18446744073709551615}"#, "JSON.GET KEY"),
     ("BF.RESERVE KEY 0.01 2; BF.MADD KEY a b c d e f g", "BF.MEXISTS KEY a g x"),

@@ -107,7 +107,7 @@ fn top_k(out: &mut ModuleWriter<'_>, top: &top_k::Parts<'_>) {
 }
 
 fn t_digest(out: &mut ModuleWriter<'_>, mut digest: TDigest) {
-    // The format has no place for unmerged nodes.
+    // The format cannot store unmerged nodes.
     digest.compress();
     let (min, max) = (digest.min().unwrap_or(f64::MAX), digest.max().unwrap_or(-f64::MAX));
     let nodes = digest.centroids();
