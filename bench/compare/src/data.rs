@@ -1,4 +1,4 @@
-//! Pairs of keys and values, made before anything is measured.
+//! Key-value pairs, generated before the measurement starts.
 
 use ferric_harness::dataset::{Values, key};
 
@@ -24,7 +24,7 @@ impl Pairs {
         Pairs { keys: all("key"), values: all("value") }
     }
 
-    /// Some of the pairs.
+    /// The pairs in `range`.
     pub fn part(
         &self,
         range: std::ops::Range<usize>,
@@ -43,7 +43,7 @@ impl Pairs {
     }
 }
 
-/// Loads the keys `0..keys` of the data set, and makes what was loaded settle.
+/// Loads the keys `0..keys` of the data set and waits for the store's background work.
 pub fn load<S: Store>(store: &S, keys: u64, values: Values) -> Result<(), Failure> {
     const CHUNK: u64 = 1000;
     let mut from = 0;
@@ -56,7 +56,7 @@ pub fn load<S: Store>(store: &S, keys: u64, values: Values) -> Result<(), Failur
     store.settle()
 }
 
-/// An error unless all of `total` values were right.
+/// Fails unless all `total` values were correct.
 pub fn expect(right: u64, total: u64) -> Result<(), Failure> {
     if right == total {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The engine beside other embedded key-value stores, on the same machine in the same run.
+//! Compares the engine with other embedded key-value stores, on the same machine in the same run.
 //! `--help` lists the options; README.md says what is measured, and how the peers are set up.
 
 mod data;
@@ -19,7 +19,7 @@ use ferric_harness::server::Scratch;
 use engines::Engine;
 use workloads::{amplification, kilobyte, large, small, synced};
 
-/// Anything that ends the run.
+/// An error that ends the run.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const VALUED: [&str; 11] = [
@@ -42,16 +42,16 @@ const HELP: &str = "peers [--only kilobyte,synced,small,large,amplification (all
       [--large-keys N (10000000)] [--memory BYTES for our cold reads (32 a key, and an eighth of the data)]
       [--overwrite-keys N (200000)] [--overwrites N for each key (10)] [--dir DIR] [--out FILE]";
 
-/// Measures something, and adds a section about it.
+/// Runs a workload and adds its section to the report.
 type Workload = fn(&Plan, &mut Report) -> Result<(), Failure>;
 
-/// What the workloads have in common.
+/// Settings shared by all workloads.
 struct Plan {
     engines: Vec<Engine>,
     runs: u64,
     time: Duration,
     shards: u16,
-    /// Stores are made below this directory, one after another.
+    /// Parent directory of the stores, which are created one after another.
     base: PathBuf,
     large_keys: u64,
     memory: Option<u64>,

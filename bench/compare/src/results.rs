@@ -1,13 +1,13 @@
-//! Figures of several runs, by row and column.
+//! Measurements of several runs, by row and column.
 
 use std::collections::BTreeMap;
 
 use ferric_harness::report::{Report, median};
 
-/// A table that fills up.
+/// A table that collects measurements.
 pub struct Results {
     columns: Vec<String>,
-    /// Names of the rows, in the order in which they came.
+    /// Row names, in insertion order.
     rows: Vec<String>,
     figures: BTreeMap<(usize, usize), Vec<f64>>,
 }
@@ -19,7 +19,7 @@ impl Results {
         Results { columns, rows: Vec::new(), figures: BTreeMap::new() }
     }
 
-    /// Adds the figure of one run.
+    /// Adds the measurement of one run.
     pub fn add(&mut self, row: &str, column: &str, figure: f64) {
         eprintln!("{row}: {column}: {figure:.2}");
         let row = position(&mut self.rows, row);
@@ -45,7 +45,7 @@ impl Results {
     }
 }
 
-/// Where `name` is in `names`; at the end, if it was not there.
+/// The index of `name` in `names`, appending it if it is missing.
 fn position(names: &mut Vec<String>, name: &str) -> usize {
     names.iter().position(|known| known == name).unwrap_or_else(|| {
         names.push(name.to_owned());

@@ -1,4 +1,4 @@
-//! What every store can do, in the words of the workloads.
+//! The interface through which the workloads use a store.
 
 use std::path::Path;
 
@@ -13,18 +13,18 @@ pub struct Setup<'a> {
     pub synced: bool,
     /// Number of shards of a store that has shards.
     pub shards: u16,
-    /// Bytes of memory for a store that can be told; `None` for its default.
+    /// Memory limit in bytes, for stores that have one; `None` for the default.
     pub memory: Option<u64>,
 }
 
 /// A store under measurement. Methods are generic instead of taking trait objects, so that nothing
 /// but the store itself is measured.
 pub trait Store: Sync + Sized {
-    /// Opens an empty store, or the one that is there.
+    /// Opens the store, creating it if needed.
     fn open(setup: &Setup<'_>) -> Result<Self, Failure>;
 
-    /// Writes each pair on its own, one after another: what happens to one does not concern the
-    /// others. When it returns the writes are as durable as [`Setup::synced`] says.
+    /// Writes the pairs in order, each as an independent write. On return the writes are as durable
+    /// as [`Setup::synced`] says.
     fn put_all<'p>(
         &self,
         pairs: impl Iterator<Item = (&'p [u8], &'p [u8])> + Clone,
@@ -38,20 +38,20 @@ pub trait Store: Sync + Sized {
         self.put_all(pairs)
     }
 
-    /// Shows the value of each key to `visit`, with the key's position in `keys`, in any order.
+    /// Passes each key's position in `keys` and its value to `visit`, in any order.
     fn get_all<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
         visit: impl FnMut(usize, Option<&[u8]>),
     ) -> Result<(), Failure>;
 
-    /// Shows every key and value to `visit`.
+    /// Passes every key and value to `visit`.
     fn scan(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<(), Failure>;
 
-    /// Does what would be done in the background sooner or later, as far as the store can be asked.
+    /// Completes pending background work, as far as the store's API allows.
     fn settle(&self) -> Result<(), Failure>;
 
-    /// Reads so far that found their key on disk only, for a store that knows.
+    /// Number of reads so far that had to go to disk, for stores that count them.
     fn cold_reads(&self) -> u64 {
         0
     }

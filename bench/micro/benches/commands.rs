@@ -1,6 +1,6 @@
-//! Commands through decoder, executor and engine, in pipelines, on one thread: a request without its socket. What a
-//! data type costs beside its protocol shows in the difference between commands, and in a profile
-//! (`cargo bench -p ferric-bench --bench commands -- --profile-time 10 lpush`).
+//! Pipelined commands through decoder, executor and engine on one thread, without a socket. The
+//! cost of a data type apart from the protocol shows in the difference between commands, and in a
+//! profile (`cargo bench -p ferric-bench --bench commands -- --profile-time 10 lpush`).
 #![allow(missing_docs)]
 
 use std::hint::black_box;
@@ -11,10 +11,11 @@ use ferric_bench::CommandBed;
 
 /// Commands given to the executor at a time.
 const PIPELINE: usize = 16;
-/// Different elements, fields, members or keys.
+/// Number of distinct elements, fields, members or keys.
 const ELEMENTS: usize = 100_000;
 
-/// Name, the command, and what is written `ELEMENTS` times before; `#` stands for a random number below that.
+/// Name, command, and the command that runs `ELEMENTS` times first to fill the store. `#` stands
+/// for a random number below `ELEMENTS`.
 const COMMANDS: &[(&str, &str, &str)] = &[
     ("ping", "PING", ""),
     ("get", "GET key:#", "SET key:# 0123456789abcdef"),
@@ -44,7 +45,7 @@ fn commands(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("pipeline of 16");
     group.throughput(Throughput::Elements(PIPELINE as u64));
     for (name, command, fill) in COMMANDS {
-        // Made when it is needed: not for those that a filter leaves out.
+        // Built lazily, so that benchmarks excluded by a filter cost nothing.
         let mut ready = None;
         group.bench_function(*name, |bencher| {
             let (bed, pipelines) = ready.get_or_insert_with(|| filled(command, fill));
@@ -58,7 +59,7 @@ fn commands(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A store with what the command needs, and pipelines of it.
+/// Returns a store filled for `command`, and pipelines of that command.
 fn filled(command: &str, fill: &str) -> (CommandBed, Vec<Vec<u8>>) {
     let mut bed = CommandBed::new("ferric-bench-commands", ELEMENTS);
     let filling = if fill.is_empty() { command } else { fill };

@@ -1,16 +1,17 @@
-//! What writers on many processors cost each other at the end of the log, simulated, since few machines for building have
-//! many: `contention [NANOSECONDS]`, the time in which a cache line gets from one processor to another (60 if nothing is
-//! said).
+//! Simulates contention at the log tail between writers on many processors, because few build
+//! machines have that many: `contention [NANOSECONDS]`. The argument is the time to transfer a
+//! cache line between processors (default 60).
 //!
-//! A write is work of the writer's own, and then its turn at what all share. It prints the writes a second of all together,
-//! if they take turns at a lock that is held while the record is copied, at a word that is exchanged if it is still what it
-//! was, or at a word that is added to. It assumes that a line goes to who has asked first; that a lock's holder needs two
-//! lines, the lock's and that of what it protects; and that nobody who waits for the lock sleeps, which flatters it.
+//! A write is private work followed by an update of the shared state. The program prints the total
+//! writes per second for three designs: a lock held while the record is copied, compare-and-swap,
+//! and fetch-and-add. It assumes that a cache line is granted in request order; that a lock holder
+//! needs two lines, one for the lock and one for the data; and that lock waiters never sleep, which
+//! favours the lock.
 
-/// Work of the writer's own, and copying a short record, in nanoseconds.
+/// Nanoseconds for a writer's private work, and for copying a short record.
 const OWN: f64 = 60.0;
 const COPY: f64 = 15.0;
-/// Using a line that is there.
+/// Nanoseconds to access a cache line that the processor already holds.
 const LOCAL: f64 = 5.0;
 const WRITES: u32 = 200_000;
 
@@ -24,9 +25,9 @@ enum Way {
 /// A processor with one writer.
 #[derive(Clone, Copy)]
 struct Writer {
-    /// When it asks for the line.
+    /// The time at which the writer requests the cache line.
     asks: f64,
-    /// The version of the word that it knows, if it has looked.
+    /// The version of the shared word that the writer last read, if any.
     known: Option<u32>,
 }
 
@@ -45,7 +46,7 @@ fn main() {
 /// Million writes a second.
 fn rate(way: Way, processors: usize, transfer: f64) -> f64 {
     let mut random = 1u64;
-    // Up to half more or less than usual, so that the writers do not march in step.
+    // Varies by up to 50% either way, so that the writers do not run in lockstep.
     let mut own = || {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         OWN * (0.5 + (random >> 33) as f64 / f64::from(1u32 << 31))

@@ -1,24 +1,27 @@
-//! Runs one kind of request so many times, without a socket, so that its instructions can be counted:
-//! `valgrind --tool=callgrind --toggle-collect='requests::counted*' target/release/examples/requests eval 2000`.
-//! With `--print` the requests go to the standard output instead, for another server to be counted with the same ones.
-//! Instead of a kind there may be a command, in quotes, in which each `#` is one of 20,000 numbers: `'HSET hash field:# value'`.
-//! It is run often enough before to have all of them there.
-//! A timed benchmark says how fast it is on this machine today; a count is the same each time, whatever else runs.
+//! Runs one kind of request repeatedly, without a socket, so that its instructions can be counted:
+//! `valgrind --tool=callgrind --toggle-collect='requests::counted*'
+//! target/release/examples/requests eval 2000`. Unlike a timing, the count does not depend on the
+//! machine's load.
+//!
+//! `--print` writes the requests to standard output instead, so that another server can be counted
+//! with them. A quoted command may replace the kind; each `#` in it is one of 20,000 numbers:
+//! `'HSET hash field:# value'`. The command first runs often enough to populate those elements.
 
 use std::io::{self, Write};
 
 use ferric_bench::CommandBed;
 use ferric_lua::Digest;
 
-/// How many requests are run before those that are counted.
+/// Number of requests that run before counting starts.
 const WARM_UP: usize = 200;
 
-/// Different fields, members or keys of a command with numbers.
+/// Number of distinct fields, members or keys for a command with `#`.
 const ELEMENTS: usize = 20_000;
 /// Commands in a request that fills a store.
 const PIPELINE: usize = 100;
 
-/// One kind of request: its name, and the commands that it consists of. EVALSHA has the script's text here.
+/// One kind of request: its name, and the commands that it consists of. EVALSHA has the script's
+/// text here.
 const KINDS: &[(&str, &[&[&str]])] = &[
     ("get", &[&["GET", "key:1"]]),
     ("set", &[&["SET", "key:1", "0123456789abcdef"]]),
@@ -64,8 +67,8 @@ const SET_AND_GET: &str = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call
 
 const INCRS: &str = "for _ = 1, 20 do redis.call('INCR', KEYS[1]) end return 1";
 
-/// What a job queue does to add a job: its arguments come packed, its fields become a hash, its number goes to a list, and
-/// an event to a stream that is kept short.
+/// Adds a job as a job queue does: unpacks the arguments, stores the fields in a hash, pushes the
+/// job number to a list and adds an event to a capped stream.
 const JOB: &str = r#"
 local call = redis.call
 local arguments = cmsgpack.unpack(ARGV[1])
@@ -88,15 +91,15 @@ call('RPOP', KEYS[2])
 return id .. ''
 "#;
 
-/// `{"q:job:", "mail", 1700000000000, {attempts = 3, priority = 7}}` as MessagePack, whose bytes above 127 are `?` here: see
-/// [`bytes_of`].
+/// `{"q:job:", "mail", 1700000000000, {attempts = 3, priority = 7}}` as MessagePack, with bytes
+/// escaped for [`bytes_of`].
 const JOB_ARGUMENTS: &str = "<94><a7>q:job:<a4>mail<cf><00><00><01><8b><cf><e5><68><00><82><a8>attempts<03><a8>priority<07>";
 
-/// What a job is about.
+/// A job's payload.
 const DATA: &str =
     r#"{"to":"somebody@example.com","subject":"Hello","lines":[1,2,3,4],"urgent":false}"#;
 
-/// Work on texts and on the libraries that scripts have for it.
+/// Exercises the string and serialization libraries available to scripts.
 const TEXTS: &str = r#"
 local data = cjson.decode(ARGV[1])
 local words = {}
@@ -105,7 +108,7 @@ local text = string.gsub(table.concat(words, ' '), 'o', '0')
 return #cjson.encode(data) + #cmsgpack.pack(data) + #text + (string.find(text, 'urgent', 1, true) or 0)
 "#;
 
-/// A word as it is sent: `<9f>` is the byte with this number.
+/// Unescapes an argument: `<9f>` is the byte 0x9f.
 fn bytes_of(word: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut rest = word.as_bytes();
@@ -119,7 +122,7 @@ fn bytes_of(word: &str) -> Vec<u8> {
     bytes
 }
 
-/// The commands as they are sent; `first` if the server does not know their scripts yet.
+/// Encodes the commands as RESP. `first` means that the server has not cached their scripts yet.
 fn request(commands: &[&[&str]], first: bool) -> Vec<u8> {
     let mut request = Vec::new();
     for words in commands {
@@ -147,7 +150,7 @@ fn counted<'r>(bed: &mut CommandBed, requests: impl Iterator<Item = &'r [u8]>) {
     }
 }
 
-/// Counts a command with numbers, when all of these have been used.
+/// Counts a command with `#`, after a warm-up that populates its elements.
 fn count_numbered(command: &str, count: usize) {
     let mut bed = CommandBed::new("ferric-bench-requests", ELEMENTS);
     for request in bed.pipelines(command, 3 * ELEMENTS / PIPELINE, PIPELINE) {

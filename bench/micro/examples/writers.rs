@@ -1,19 +1,20 @@
-//! Threads that write to one engine at the same time, each to a shard of its own, so that all they share is the end of the
-//! log: `writers append|update THREADS MILLIONS`. It prints the writes a second of all threads together.
+//! Threads that write to one engine concurrently, each to its own shard, so that they share only
+//! the log tail: `writers append|update THREADS MILLIONS`. Prints the total writes per second.
 //!
-//! `append` gives each write a record of its own, `update` most often finds the key's last record still in memory and
-//! writes it anew. Instructions are counted by `valgrind --tool=callgrind --toggle-collect='writers::write*'`.
+//! With `append` each write gets a new record. With `update` most writes find the key's last record
+//! still in memory and overwrite it. To count instructions, use `valgrind --tool=callgrind
+//! --toggle-collect='writers::write*'`.
 
 use std::time::{Duration, Instant};
 
 use ferric_bench::Bed;
 use ferric_engine::{Durability, Engine, Meta};
 
-/// Keys of a thread.
+/// Keys per thread.
 const KEYS: usize = 10_000;
-/// Writes under one access, as a pipeline has them.
+/// Writes per access, as in a pipeline.
 const BATCH: usize = 100;
-/// The lengths that values have in turn: records of different lengths do not take each other's place.
+/// Alternating value lengths: a record cannot overwrite one of a different length.
 const LENGTHS: [usize; 2] = [40, 10];
 
 fn main() {
@@ -41,7 +42,7 @@ fn main() {
     println!("{:.2} million a second", writes as f64 / since.elapsed().as_secs_f64() / 1e6);
 }
 
-/// Writes all keys of a thread, so many times.
+/// Writes all of a thread's keys `rounds` times.
 #[inline(never)]
 fn write(engine: &Engine, thread: u8, rounds: usize, lengths: [usize; 2]) {
     let name = |n: usize| [&[thread], format!("key:{n}").as_bytes()].concat();
@@ -54,7 +55,7 @@ fn write(engine: &Engine, thread: u8, rounds: usize, lengths: [usize; 2]) {
             for name in names {
                 let key = access.key(0, thread.into(), name);
                 while access.lock(&key).put(&key, Meta::default(), value).is_err() {
-                    // Too much waits for the disk.
+                    // Backpressure: too much data is waiting for the disk.
                     std::thread::yield_now();
                 }
             }

@@ -1,4 +1,4 @@
-//! What the benchmarks share: stores on a real disk, alone and below the commands.
+//! Benchmark fixtures: stores on a real disk, with and without the command layer.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ferric_engine::{Durability, Engine, Options};
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::{Next, Progress, Server, ServerOptions, Session};
 
-/// A store in a directory of its own, removed with it.
+/// A store in its own directory, which is removed on drop.
 pub struct Bed {
     /// The store.
     pub engine: Arc<Engine>,
@@ -25,7 +25,7 @@ impl Bed {
         Bed::with_shards(name, durability, 1)
     }
 
-    /// The same with so many shards; the first byte of a key is the number of its shard.
+    /// Opens an empty store with `shards` shards. The first byte of a key selects its shard.
     ///
     /// # Panics
     /// As [`Bed::new`].
@@ -57,8 +57,8 @@ pub struct CommandBed {
 }
 
 impl CommandBed {
-    /// Opens an empty store in the directory for temporary files (`TMPDIR`). The `#` in commands will be one of
-    /// `elements` numbers.
+    /// Opens an empty store in the directory for temporary files (`TMPDIR`). The `#` in commands
+    /// will be one of `elements` numbers.
     ///
     /// # Panics
     /// When the store cannot be opened: there is nothing to measure then.
@@ -78,7 +78,8 @@ impl CommandBed {
         CommandBed { session, server, replies: Vec::new(), elements, random: 1, dir }
     }
 
-    /// Requests of `depth` times the command, whose words are separated by spaces; each `#` is a number of its own.
+    /// Builds `count` pipelines of `depth` commands each. Spaces separate the arguments of
+    /// `command`, and each `#` becomes a random number.
     pub fn pipelines(&mut self, command: &str, count: usize, depth: usize) -> Vec<Vec<u8>> {
         (0..count).map(|_| (0..depth).flat_map(|_| self.request(command)).collect()).collect()
     }
@@ -93,7 +94,8 @@ impl CommandBed {
         request.into_bytes()
     }
 
-    /// The next number of a linear congruential generator (Knuth's MMIX), which is the same in each run.
+    /// The next number of a linear congruential generator (Knuth's MMIX), which is the same in each
+    /// run.
     fn number(&mut self) -> usize {
         self.random = self
             .random
@@ -102,7 +104,8 @@ impl CommandBed {
         (self.random >> 33) as usize % self.elements
     }
 
-    /// Executes all of `request`; returns the length of the replies. Not inlined, so that profiles can begin here.
+    /// Executes all of `request`; returns the length of the replies. Not inlined, so that profiles
+    /// can begin here.
     ///
     /// # Panics
     /// When a reply is an error.

@@ -1,5 +1,5 @@
-//! What connections cost that do nothing, wait for a key, or all want something at once: memory for each, the
-//! server's time, and what another client notices. `--help` lists the options; see bench/README.md.
+//! Measures the cost of many idle, blocked or busy connections: memory per connection, server CPU
+//! time, and the latency of one other client. `--help` lists the options; see bench/README.md.
 
 use std::process::ExitCode;
 use std::thread::{scope, sleep};
@@ -18,13 +18,13 @@ type Failure = Box<dyn std::error::Error>;
 const HELP: &str = "bench-clients [--idle N (10000)] [--busy N (5000)] [--seconds N (3)] [--server PATH|redis] \
                     [--out FILE]";
 
-/// Connections beside the many.
+/// Headroom in the connection limit.
 const SPARE: u64 = 100;
 
-/// What servers are given to settle after many clients have come or gone.
+/// Pause after many clients have connected or disconnected.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Keys of the client that is looked at; nobody waits for them.
+/// Number of keys used by the measured client. No client blocks on them.
 const KEYS: u64 = 1000;
 
 fn main() -> ExitCode {
@@ -90,7 +90,8 @@ fn rows(
     ])
 }
 
-/// Connects clients, each of which sends a command that is not answered yet, if any; what they cost.
+/// Connects `count` clients and measures their cost. Each sends its blocking command, if it has
+/// one.
 fn crowd(
     server: &Server,
     count: u64,
@@ -118,7 +119,8 @@ fn crowd(
     Ok(cells)
 }
 
-/// What another client notices beside clients that send nothing, and what time they cost.
+/// Measures the server's CPU use while the connected clients are silent, then another client's
+/// latency.
 fn beside(server: &Server, time: Duration) -> Result<Vec<String>, Failure> {
     let (began, used) = (Instant::now(), machine::cpu_seconds(server.pid())?);
     sleep(time);
@@ -128,7 +130,7 @@ fn beside(server: &Server, time: Duration) -> Result<Vec<String>, Failure> {
     Ok(vec![none.clone(), format!("{:.1} %", share * 100.0), get, set, none])
 }
 
-/// The same beside clients that all send something, all the time.
+/// Measures another client's latency while `count` clients send requests continuously.
 fn crowded(server: &Server, count: u64, time: Duration) -> Result<Vec<String>, Failure> {
     let request = |number: u64| {
         let (mut request, key) = (Vec::new(), format!("busy:{number}"));
@@ -140,7 +142,7 @@ fn crowded(server: &Server, count: u64, time: Duration) -> Result<Vec<String>, F
     };
     let requests = (0..count).map(request).collect();
     let (rate, latencies) = scope(|scope| {
-        // It connects first, and goes on while the other client is looked at.
+        // The busy clients connect first and keep running while the other client is measured.
         let busy = scope.spawn(|| {
             exchange::rate(server, requests, 4 * time).map_err(|error| error.to_string())
         });

@@ -1,4 +1,4 @@
-//! Instructions of a server in user space, by callgrind(1).
+//! Counts a server's user-space instructions with callgrind(1).
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,17 +10,17 @@ use ferric_harness::server::free_port;
 
 use crate::Failure;
 
-/// A program starts some fifty times slower.
+/// Generous, because a program starts about fifty times slower under callgrind.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A server in callgrind. Dropping it ends it.
+/// A server running under callgrind. Killed on drop.
 pub struct Observed {
     process: Child,
     pub port: u16,
-    /// What the names of callgrind's files begin with.
+    /// Path prefix of callgrind's output files.
     counts: PathBuf,
     dumps: u32,
-    /// Where the profiles go that somebody wants to read.
+    /// Directory in which profiles are kept, if requested.
     profiles: Option<PathBuf>,
 }
 
@@ -58,14 +58,15 @@ impl Observed {
         Ok(observed)
     }
 
-    /// Has callgrind's files copied to a directory.
+    /// Sets the directory to which callgrind's files are copied.
     pub fn keep_profiles(&mut self, dir: Option<PathBuf>) -> Result<(), Failure> {
         dir.iter().try_for_each(fs::create_dir_all)?;
         self.profiles = dir;
         Ok(())
     }
 
-    /// Instructions while `work` is done. A profile of them is kept by this name, if profiles are.
+    /// Counts the instructions executed during `work`. If profiles are kept, saves one under
+    /// `name`.
     pub fn during(
         &mut self,
         name: &str,
@@ -84,7 +85,7 @@ impl Observed {
         PathBuf::from(format!("{}.{}", self.counts.display(), self.dumps))
     }
 
-    /// Instructions since the last time.
+    /// Instructions since the previous dump.
     fn dump(&mut self) -> Result<f64, Failure> {
         let pid = self.process.id().to_string();
         let output = Command::new("callgrind_control").args(["--dump", &pid]).output()?;
@@ -100,7 +101,7 @@ impl Observed {
 
 impl Drop for Observed {
     fn drop(&mut self) {
-        // One that has ended cannot be killed, and need not be.
+        // Fails harmlessly if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

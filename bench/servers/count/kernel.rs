@@ -1,4 +1,4 @@
-//! What a server asks of the kernel, by perf(1).
+//! Counts a server's system calls and context switches with perf(1).
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -7,7 +7,7 @@ use crate::Failure;
 
 const EVENTS: [&str; 2] = ["raw_syscalls:sys_enter", "context-switches"];
 
-/// Counted while something else went on.
+/// Event counts of one measurement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Counted {
     pub calls: f64,
@@ -16,7 +16,8 @@ pub struct Counted {
 
 /// Counts system calls and context switches of a process while `work` is done.
 pub fn during(pid: u32, work: impl FnOnce() -> Result<(), Failure>) -> Result<Counted, Failure> {
-    // perf counts while the program runs that it is given. This one says when it has begun, and ends when we want.
+    // perf counts for as long as its child runs. `cat` echoes a line to show that counting has
+    // started, and exits when its input is closed.
     let mut perf = Command::new("perf")
         .args(["stat", "-x", ",", "-e", &EVENTS.join(","), "-p", &pid.to_string(), "--", "cat"])
         .stdin(Stdio::piped())
@@ -27,7 +28,7 @@ pub fn during(pid: u32, work: impl FnOnce() -> Result<(), Failure>) -> Result<Co
     let (input, output) = (perf.stdin.take(), perf.stdout.take());
     let mut input = input.ok_or("perf has no input")?;
     let mut echo = String::new();
-    // If it has ended already, its own words say why.
+    // If perf has already exited, its stderr gives the reason.
     let begun = input.write_all(b"begin\n");
     if let (Ok(()), Some(output)) = (begun, output) {
         BufReader::new(output).read_line(&mut echo)?;

@@ -1,5 +1,5 @@
-//! What a request costs, in things that can be counted whatever else the machine does. `--help` lists the options; see
-//! bench/README.md.
+//! Measures the cost of a request in counts that do not depend on the machine's load. `--help`
+//! lists the options; see bench/README.md.
 
 mod instructions;
 mod kernel;
@@ -25,10 +25,10 @@ const HELP: &str = "count [--only kernel|instructions] [--requests N (5000)] [--
 /// Numbers of connections.
 const CLIENTS: [usize; 2] = [50, 1];
 
-/// A durable request takes as long as the disk, so there are fewer of them when they come one by one.
+/// Divides the number of durable requests for a single client, because each waits for a disk sync.
 const DURABLE_SHARE: usize = 20;
 
-/// Requests in valgrind.
+/// Number of requests run under valgrind.
 const OBSERVED: usize = 2000;
 
 fn main() -> ExitCode {
@@ -94,7 +94,7 @@ fn kernel(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
     Ok(rows)
 }
 
-/// System calls and context switches for a request: medians of some runs.
+/// System calls and context switches per request: medians of `runs` runs.
 fn count(
     server: &Server,
     clients: usize,
@@ -159,7 +159,8 @@ fn observe(server: &mut Observed, kind: Kind) -> Result<f64, Failure> {
     Ok(count / OBSERVED as f64)
 }
 
-/// Two digits: the third is not the same from run to run, since servers do some work by the clock.
+/// Rounds to two significant digits: the third varies between runs, because servers also do
+/// timer-driven work.
 fn rounded(figure: f64) -> String {
     if !figure.is_finite() {
         return "–".to_owned();

@@ -5,10 +5,10 @@ use ferric_resp::Value;
 
 use crate::Failure;
 
-/// Keys that they are spread over.
+/// Number of keys over which requests are spread.
 const KEYS: usize = 500;
 
-/// Requests that differ: each key gets one value and then another.
+/// Number of distinct requests: each key alternates between two values.
 const REQUESTS: usize = 2 * KEYS;
 
 /// SETs in a transaction.
@@ -16,7 +16,7 @@ const TRANSACTION: usize = 10;
 
 const SCRIPT: &str = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])";
 
-/// A kind of request. Each has keys of its own, and changes what it has written before.
+/// A kind of request. Each kind has its own keys, and modifies the data that it wrote earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Get,
@@ -73,7 +73,7 @@ impl Kind {
     }
 }
 
-/// Some connections that each have one request on its way.
+/// A set of connections, each with one request in flight.
 pub struct Clients {
     clients: Vec<Client>,
     kind: Kind,
@@ -83,7 +83,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Connects, and has every request done once, all together, so that the keys are there.
+    /// Connects and runs every request once, in one pipeline, so that the keys exist.
     pub fn connect(port: u16, clients: usize, kind: Kind) -> Result<Clients, Failure> {
         let clients = (0..clients).map(|_| Client::connect(port)).collect::<Result<Vec<_>, _>>()?;
         let encoded = |number| {
@@ -105,8 +105,8 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Sends at least so many requests: one on each connection, then their replies are awaited, and so on. Returns how
-    /// many.
+    /// Sends at least `requests` requests in rounds: one on each connection, then waits for all
+    /// replies. Returns the number sent.
     pub fn send(&mut self, requests: usize) -> Result<usize, Failure> {
         let mut sent = 0;
         while sent < requests {
@@ -123,7 +123,7 @@ impl Clients {
         Ok(sent)
     }
 
-    /// The replies to the request with this number.
+    /// Reads the replies to request `number`.
     fn await_replies(&mut self, client: usize, number: usize) -> Result<(), Failure> {
         for _ in 0..self.requests[number % REQUESTS].1 {
             if let Value::Error(text) = self.clients[client].reply()?.value {

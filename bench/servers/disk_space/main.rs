@@ -26,8 +26,8 @@ const CLIENTS: u64 = 8;
 /// A pipeline has about this many bytes of values, and at most this many commands.
 const PIPELINE_BYTES: u64 = 160_000;
 const PIPELINE: u64 = 128;
-/// What a key takes on disk beside its value and two copies of its name: the header of its record,
-/// and its entry in the segment's hint.
+/// Per-key overhead on disk, besides the value and two copies of the key: the record header, and
+/// the entry in the segment's hint.
 const RECORD_HEADER: u64 = 32;
 const HINT_ENTRY: u64 = 10;
 /// Keys that are read back at the end.
@@ -151,7 +151,7 @@ fn amplified(server: &Server) -> Result<f64, Failure> {
     Ok(info.field("write_amplification").ok_or("INFO has no write_amplification")?.parse()?)
 }
 
-/// Makes `count` writes; `pick` chooses the key of the n-th.
+/// Performs `count` writes; `pick` chooses the key of the n-th.
 fn write(
     server: &Server,
     count: u64,
@@ -208,7 +208,7 @@ fn show_progress(done: u64, count: u64, elapsed: Duration) {
     );
 }
 
-/// Some keys must have one of the values that were written to them.
+/// Checks that a sample of keys each hold a value that was written to them.
 fn check(server: &Server, keys: u64, values: Values) -> Result<(), Failure> {
     let (mut wire, mut rng) = (Wire::connect(server.port())?, Rng::new(0));
     for number in (0..SAMPLE).map(|_| rng.below(keys)) {

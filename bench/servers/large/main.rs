@@ -1,5 +1,5 @@
-//! A server with far more data than memory, beside redis-server with all of it in memory and beside
-//! what fio reads from the same device. `--help` lists the options; see bench/README.md.
+//! Benchmarks a server with far more data than memory, against redis-server with all data in memory
+//! and against fio's read rate on the same device. `--help` lists the options; see bench/README.md.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -44,10 +44,10 @@ const VALUED: [&str; 18] = [
 /// How long a server may take to stop: it may have gigabytes to sync.
 const STOP_PATIENCE: Duration = Duration::from_secs(300);
 
-/// The smallest memory limit that FerricStore takes.
+/// The smallest memory limit that FerricStore accepts.
 const MIN_MEMORY: u64 = 16 << 20;
 
-/// Bytes that Redis needs for a key beyond the key and its value, about.
+/// Approximate bytes that Redis needs per key, beyond the key and its value.
 const REDIS_OVERHEAD: u64 = 110;
 
 const HELP: &str = "large [--keys N (20000000)] [--shortest N (100)] [--longest N (1000)]
@@ -57,7 +57,7 @@ const HELP: &str = "large [--keys N (20000000)] [--shortest N (100)] [--longest 
       [--memory-field NAME (tier_memory_reads)] [--cold-field NAME (tier_cold_reads)]
       [--fio-bytes N (4294967296)] [--seed N] [--server PATH|redis] [--dir DIR] [--out FILE]";
 
-/// What is to be done.
+/// The benchmark's parameters.
 struct Plan {
     keys: u64,
     values: Values,
@@ -198,7 +198,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Measures what was asked for; says whether every value was right.
+/// Runs the requested measurements. Returns whether every value was correct.
 fn run() -> Result<bool, Failure> {
     let options = Options::from_process(&VALUED, &[])?;
     let plan = Plan::from(&options)?;
@@ -279,8 +279,8 @@ fn redis_keys(plan: &Plan, asked: Option<u64>, report: &mut Report) -> u64 {
     keys
 }
 
-/// Starts a server in a directory of its own, loads it, runs all workloads, and adds a section about
-/// it. Says whether every value was right.
+/// Starts a server in its own directory, loads it, runs all workloads and adds a section to the
+/// report. Returns whether every value was correct.
 fn measure_server(
     plan: &Plan,
     mut settings: Settings,
@@ -335,7 +335,7 @@ fn measure_server(
     Ok(rows.iter().all(|row| row.outcome.wrong + row.outcome.missing == 0))
 }
 
-/// Runs one workload, after some of it that does not count.
+/// Runs one workload after an unmeasured warm-up.
 fn measure(
     plan: &Plan,
     server: &Server,

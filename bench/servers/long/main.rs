@@ -1,5 +1,5 @@
-//! What long commands do to everybody else: the latency of GETs while another client has the server
-//! work through a million elements, again and again. `--help` lists the options; see bench/README.md.
+//! Measures how long commands affect other clients: GET latency while another client repeats a
+//! command over a million elements. `--help` lists the options; see bench/README.md.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,10 +26,10 @@ const KEYS: u64 = 1000;
 /// How long the reply to a long command may take.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Stands behind the reply to a long command.
+/// Marker that follows the reply to a long command.
 const END: &[u8] = b"$16\r\nthe reply's end.\r\n";
 
-/// Long commands; `None` is nothing, for comparison.
+/// The long commands; `None` is the baseline without one.
 const COMMANDS: &[Option<&[&str]>] = &[
     None,
     Some(&["KEYS", "*nothing*"]),
@@ -86,7 +86,7 @@ fn run() -> Result<(), Failure> {
     Ok(())
 }
 
-/// A collection of each type, and short keys.
+/// Creates a collection of each type, and short keys.
 fn fill(server: &Server, count: u64) -> Result<(), Failure> {
     let mut client = Client::connect(server.port())?;
     let kinds = [
@@ -108,7 +108,7 @@ fn fill(server: &Server, count: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The latency of GETs, and of the command beside them, as two cells.
+/// Returns two table cells: the GET latency, and the duration of the concurrent command.
 fn measure(
     server: &Server,
     command: Option<&[&str]>,
@@ -134,7 +134,7 @@ fn milliseconds(time: Duration) -> String {
     format!("{:.2}", time.as_secs_f64() * 1e3)
 }
 
-/// GETs one after another.
+/// Sends GETs one at a time for `time`.
 fn get_for(port: u16, time: Duration) -> Result<Histogram, Failure> {
     let mut client = Client::connect(port)?;
     let mut histogram = Histogram::default();
@@ -150,7 +150,7 @@ fn get_for(port: u16, time: Duration) -> Result<Histogram, Failure> {
     Ok(histogram)
 }
 
-/// Repeats a command until told to stop; the mean time of one.
+/// Repeats a command until `stop` is set. Returns its mean duration.
 fn repeat(port: u16, words: &[&str], stop: &AtomicBool) -> std::io::Result<Duration> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -167,7 +167,7 @@ fn repeat(port: u16, words: &[&str], stop: &AtomicBool) -> std::io::Result<Durat
     Ok(began.elapsed() / times.max(1))
 }
 
-/// Reads, and does not look at, everything up to [`END`], behind which nothing comes.
+/// Reads and discards everything up to [`END`], which is always the last data.
 fn skip_reply(stream: &mut TcpStream, buffer: &mut [u8]) -> std::io::Result<()> {
     let mut kept = 0;
     loop {

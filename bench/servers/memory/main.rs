@@ -1,4 +1,5 @@
-//! Memory for a key, beside redis-server. `--help` lists the options; see bench/README.md.
+//! Measures memory per key, compared with redis-server. `--help` lists the options; see
+//! bench/README.md.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -22,10 +23,10 @@ const HELP: &str = "memory [--keys N,N… (1000000,10000000)] [--value BYTES (64
        | --elements N (1000000): memory for an element of each type of collection, or of --type NAME
        [--limit BYTES (none)] [--server PATH|redis] [--dir DIR] [--out FILE]";
 
-/// What is on its way to the disk gets there, and what is freed is freed, before it is counted.
+/// Pause before measuring, so that pending writes reach the disk and deferred frees complete.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// After overwrites, this time passes as well.
+/// Additional pause after overwrites, for compaction.
 const COMPACT: Duration = Duration::from_secs(7);
 
 /// How long a server may take to stop.
@@ -77,7 +78,7 @@ fn run() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sets random keys, `times` as many as there are, and waits for compaction.
+/// Performs `times * keys` SETs of random keys, then waits for compaction.
 fn overwrite(port: u16, keys: u64, values: Values, times: u64) -> Result<(), Failure> {
     if times == 0 {
         return Ok(());
@@ -98,7 +99,7 @@ fn contestants(limit: Option<u64>, options: &Options) -> [Settings; 2] {
     [ours, Settings::new(Product::Redis, Durability::Never, PathBuf::default())]
 }
 
-/// Memory for an element of each type, in small collections and in a large one.
+/// Measures memory per element of each type, in small collections and in one large collection.
 fn collections(
     elements: u64,
     limit: Option<u64>,
@@ -174,7 +175,7 @@ struct Growth {
 }
 
 impl Growth {
-    /// Bytes for a key: RSS, anonymous, `used_memory`.
+    /// Bytes per key: RSS, anonymous, `used_memory`.
     fn per_key(&self, keys: u64) -> [f64; 3] {
         let grown = |figure: fn(&Figures) -> u64| {
             (figure(&self.after) as f64 - figure(&self.before) as f64) / keys as f64

@@ -1,5 +1,5 @@
-//! A list and a stream far larger than the memory budget, beside small ones. `--help` lists the
-//! options; see bench/README.md.
+//! Benchmarks a list and a stream far larger than the memory budget against small ones. `--help`
+//! lists the options; see bench/README.md.
 
 mod queue;
 
@@ -21,11 +21,11 @@ const HELP: &str =
     "bench-queues [--size BYTES (10 GB)] [--memory BYTES (256 MiB)] [--element BYTES (1000)]
         [--only list|stream] [--durability quorum|async] [--server PATH] [--dir DIR] [--out FILE]";
 
-/// The small queue is filled with this many batches and drained, again and again, until it has
-/// handled one part in `SMALL_PART` of the large one's elements.
+/// The small queue is repeatedly filled with this many batches and drained, until it has handled
+/// 1/`SMALL_PART` of the large queue's elements.
 const SMALL_BATCHES: u64 = 4;
 const SMALL_PART: u64 = 10;
-/// How long a server may take to stop, and how long disk use may stand still before it counts.
+/// How long a server may take to stop, and how long disk usage must not shrink to count as final.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 const DISK_SETTLED: Duration = Duration::from_secs(5);
 

@@ -32,7 +32,7 @@ pub struct Queue {
     key: &'static [u8],
     element: usize,
     noise: Vec<u8>,
-    /// The numbers of the elements that it has.
+    /// The numbers of the elements now in the queue.
     held: Range<u64>,
 }
 
@@ -55,7 +55,7 @@ impl Queue {
         &self.noise[number as usize * self.element % NOISE..][..self.element]
     }
 
-    /// Adds so many batches, one command for each element.
+    /// Adds `batches` batches, one command per element.
     pub fn fill(&mut self, batches: u64) -> Result<Duration, Failure> {
         let (began, mut request) = (Instant::now(), Vec::new());
         for _ in 0..batches {
@@ -76,7 +76,7 @@ impl Queue {
         Ok(began.elapsed())
     }
 
-    /// Takes so many batches: by LPOP, or by XREADGROUP, XACK and XTRIM.
+    /// Removes `batches` batches: by LPOP, or by XREADGROUP, XACK and XTRIM.
     pub fn drain(&mut self, batches: u64) -> Result<Duration, Failure> {
         let (began, mut request) = (Instant::now(), Vec::new());
         for _ in 0..batches {

@@ -6,8 +6,9 @@
 //!            [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]
 //! ```
 //!
-//! The client is redis-benchmark, or one that costs less (`--light`). The servers of a contest run at the same time, and are
-//! measured in turn, so that what else happens on the machine meets all. See the folder's README.
+//! The client is redis-benchmark, or a lighter one (`--light`). The compared servers run at the
+//! same time and are measured in turn, so that background load affects all of them alike. See the
+//! folder's README.
 
 mod matrix;
 mod measure;
@@ -32,7 +33,7 @@ type Failure = Box<dyn std::error::Error>;
 /// Runs of which the median is taken.
 const RUNS: u64 = 3;
 
-/// How long a run takes, about.
+/// Approximate duration of a run.
 const RUN_MS: u64 = 2000;
 
 fn main() -> ExitCode {
@@ -85,7 +86,7 @@ fn run() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a workload is one of those that were asked for, which are all if none was named.
+/// Whether the options select a workload. Without a filter, all are selected.
 fn is_wanted(workload: &Workload, options: &Options) -> bool {
     let depth = workload.pipeline.to_string();
     options

@@ -1,17 +1,17 @@
-//! What is measured.
+//! The workloads and server configurations that are measured.
 
 use ferric_harness::server::Durability;
 
 use crate::types;
 
-/// A setting of both servers.
+/// A pair of durability settings, one for FerricStore and one for the peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contest {
     /// Replies wait for the disk.
     Durable,
-    /// Replies do not wait; the disk has everything about a second later.
+    /// Replies do not wait; writes reach the disk about a second later.
     EverySecond,
-    /// Redis writes nothing to disk; FerricStore does, as in the contest before.
+    /// Redis writes nothing to disk; FerricStore runs as for `EverySecond`.
     Memory,
 }
 
@@ -36,7 +36,7 @@ impl Contest {
         }
     }
 
-    /// Ours and Redis's.
+    /// FerricStore's durability, then Redis's.
     pub fn durabilities(self) -> (Durability, Durability) {
         match self {
             Contest::Durable => (Durability::Synced, Durability::Synced),
@@ -51,12 +51,12 @@ impl Contest {
 pub struct Command {
     /// Its name in the table.
     pub name: &'static str,
-    /// The words; `__rand_int__` and `__data__` in them are replaced.
+    /// The command and its arguments; `__rand_int__` and `__data__` in them are replaced.
     pub words: &'static [&'static str],
-    /// What has to be there: commands that are sent before, so often that each key is hit.
+    /// Commands that create the required data first, repeated often enough to hit each key.
     pub fill: &'static [&'static [&'static str]],
-    /// Takes away what the fill has put there: so that is done before each run, as often as the
-    /// command.
+    /// Whether the command removes the filled data. If so, the fill runs before each run, with as
+    /// many requests as the run.
     pub consumes: bool,
     /// Whether the size of values matters.
     pub sized: bool,
@@ -101,12 +101,12 @@ pub const MSET: Command = command(
     ],
 );
 
-/// Who sends the commands.
+/// The load generator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Client {
-    /// redis-benchmark, which everybody has.
+    /// The standard redis-benchmark.
     RedisBenchmark,
-    /// The one of [`ferric_load`], which costs less.
+    /// The generator in [`ferric_load`], which uses less CPU.
     Light,
 }
 
@@ -121,7 +121,7 @@ pub struct Workload {
     /// Connections.
     pub clients: u32,
     pub client: Client,
-    /// Where the client connects with TLS instead of the plain port.
+    /// The TLS port that the client uses instead of the plain port.
     pub tls_port: Option<u16>,
 }
 
@@ -132,7 +132,7 @@ impl Workload {
     }
 }
 
-/// Values as page and object caches store them.
+/// Workloads with large values, as in page and object caches.
 pub fn large(contest: Contest) -> Vec<Workload> {
     let commands: &[Command] = if contest == Contest::Durable { &[SET] } else { &[GET, SET] };
     let sizes = |&command| [workload(command, 100_000, 1, 50), workload(command, 1_000_000, 1, 10)];

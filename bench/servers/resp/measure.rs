@@ -12,10 +12,10 @@ use ferric_load::{Length, Load};
 use crate::Failure;
 use crate::matrix::{Client, Workload};
 
-/// Pipelines per client in the run that finds out how fast a server is.
+/// Pipelines per client in the calibration run, which estimates a server's speed.
 const TRIAL_PIPELINES: u64 = 20;
 
-/// Fewest and most requests of a run.
+/// Minimum and maximum number of requests in a run.
 const REQUESTS: std::ops::RangeInclusive<u64> = 200..=50_000_000;
 
 /// The result of a run, or the median of several.
@@ -30,7 +30,7 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// The median of each figure.
+    /// The median of each field.
     pub fn median(runs: &[Measured]) -> Measured {
         let median = |field: fn(&Measured) -> f64| {
             let mut values: Vec<f64> = runs.iter().map(field).collect();
@@ -48,15 +48,15 @@ impl Measured {
 /// How many requests take about `time`.
 pub fn requests_for(server: &Server, load: &Workload, time: Duration) -> Result<u64, Failure> {
     let trial = u64::from(load.clients) * u64::from(load.pipeline) * TRIAL_PIPELINES;
-    // Handshakes would dominate a short trial over TLS, and make the runs too short as well. They
-    // take the same time at any depth, so the minimum is one of pipelines.
+    // Handshakes would dominate a short calibration over TLS and so make the runs too short. They
+    // take the same time at any depth, so the minimum is counted in pipelines.
     let fewest = if load.tls_port.is_some() { 20_000 * u64::from(load.pipeline) } else { 2_000 };
     let measured = measure(server, load, trial.max(fewest))?;
     let wanted = measured.rate * time.as_secs_f64();
     Ok((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end()))
 }
 
-/// Puts what a workload needs there: each of its keys is written three times, on average.
+/// Creates the data that a workload needs: each of its keys is written three times, on average.
 pub fn fill(server: &Server, load: &Workload) -> Result<(), Failure> {
     fill_with(server, load, load.keys() * 3)
 }
@@ -80,7 +80,7 @@ pub fn measure(server: &Server, load: &Workload, requests: u64) -> Result<Measur
     Ok(Measured { rate, p99, cpu })
 }
 
-/// Sends `words`; requests a second and the p99 latency.
+/// Sends `words`. Returns requests per second and the p99 latency.
 fn benchmark(
     server: &Server,
     load: &Workload,
@@ -108,8 +108,8 @@ fn redis_benchmark(
     words: &[&str],
     requests: u64,
 ) -> Result<[f64; 2], Failure> {
-    // It ignores -d in a command of ours. The last argument is read from standard input, because a
-    // large one exceeds the system's limit.
+    // redis-benchmark ignores -d for custom commands. The last argument is read from standard
+    // input, because a large one exceeds the system's limit.
     let value = "x".repeat(load.value as usize);
     let mut words: Vec<&str> =
         words.iter().map(|&word| if word == "__data__" { &value } else { word }).collect();

@@ -14,12 +14,12 @@ pub struct Row {
     pub workload: Workload,
     pub ours: Measured,
     pub theirs: Measured,
-    /// Of the rates, with its spread.
+    /// The ratio of the rates, with its spread.
     pub ratio: String,
 }
 
 impl Row {
-    /// One line for people who wait.
+    /// A progress line.
     pub fn summary(&self) -> String {
         let Workload { command, value, pipeline, clients, .. } = self.workload;
         format!(
@@ -48,12 +48,12 @@ impl Report {
         Report { client, runs, time, sections: Vec::new() }
     }
 
-    /// Begins a contest.
+    /// Starts a section for a contest.
     pub fn begin(&mut self, contest: Contest, servers: String) {
         self.sections.push(Section { contest, servers, rows: Vec::new() });
     }
 
-    /// Adds a row to the contest that has begun.
+    /// Adds a row to the current section.
     pub fn add(&mut self, row: Row) {
         if let Some(section) = self.sections.last_mut() {
             section.rows.push(row);

@@ -1,5 +1,5 @@
-//! How long a server with many keys takes to serve again, beside redis-server loading the same data.
-//! `--help` lists the options; see bench/README.md.
+//! Measures how long a server with many keys takes to restart, compared with redis-server loading
+//! the same data. `--help` lists the options; see bench/README.md.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,8 +24,7 @@ const HELP: &str =
 /// How long a server may take to start, to stop, to save or to rewrite its files.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Time for what is acknowledged but not yet synced to get to the disk: each mode syncs at least
-/// once a second.
+/// Time for acknowledged writes to reach the disk: each mode syncs at least once a second.
 const SETTLE: Duration = Duration::from_secs(3);
 
 /// Keys that are read after each start.
@@ -171,7 +170,7 @@ fn redis(plan: &Plan) -> Result<Vec<Row>, Failure> {
     Ok(rows)
 }
 
-/// Stops and starts a server with `settings`, again and again.
+/// Stops the server and starts it with `settings`, once per run.
 fn restarts(
     plan: &Plan,
     mut server: Server,
@@ -187,7 +186,7 @@ fn restarts(
     Ok((server, times))
 }
 
-/// The time that the program alone takes.
+/// The start time with an empty store.
 fn empty_start(settings: &Settings, dir: &Path) -> Result<f64, Failure> {
     let mut settings = settings.clone();
     settings.data_dir = dir.join("empty");
@@ -208,7 +207,7 @@ fn after_kill(plan: &Plan, server: Server) -> Result<(Server, f64), Failure> {
     start(plan, settings)
 }
 
-/// Starts a server that has the data, and checks that it has.
+/// Starts a server on the loaded data and verifies the data.
 fn start(plan: &Plan, settings: Settings) -> Result<(Server, f64), Failure> {
     let (server, time) = timed(settings)?;
     println!("{time:.3} s");
@@ -248,7 +247,7 @@ fn check(plan: &Plan, server: &Server) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has Redis write its append-only file anew, and waits for it.
+/// Triggers a rewrite of Redis's append-only file and waits for it.
 fn rewrite(server: &Server) -> Result<(), Failure> {
     server.connect()?.call(&["BGREWRITEAOF"])?;
     let deadline = Instant::now() + PATIENCE;
@@ -268,7 +267,7 @@ fn rewrite(server: &Server) -> Result<(), Failure> {
     }
 }
 
-/// Has Redis write a snapshot.
+/// Makes Redis write a snapshot.
 fn save(server: &Server) -> Result<(), Failure> {
     let mut client = server.connect()?;
     client.send(b"*1\r\n$4\r\nSAVE\r\n")?;

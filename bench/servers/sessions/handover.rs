@@ -1,4 +1,4 @@
-//! How long an element takes from who pushes it to who waits for it.
+//! Latency from a push to the wake-up of a blocked client.
 
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,10 @@ use ferric_load::Histogram;
 
 use crate::Failure;
 
-/// Time that a client is given to begin to wait: the server does not say when it does.
+/// Time allowed for a client to block: the server does not signal it.
 const SETTLE: Duration = Duration::from_micros(500);
 
-/// From sending RPUSH to the reply of the BLPOP that has waited, in microseconds, the median.
+/// Median microseconds from sending RPUSH to the reply of the blocked BLPOP.
 pub fn median_us(server: &Server, time: Duration) -> Result<f64, Failure> {
     let (mut waiting, mut pushing) =
         (Client::connect(server.port())?, Client::connect(server.port())?);

@@ -1,5 +1,5 @@
-//! What a server does beside single commands on data: transactions, scripts, messages, waiting for a key, and many
-//! connections, on FerricStore and redis-server in turn. `--help` lists the options; see bench/README.md.
+//! Benchmarks transactions, scripts, pub/sub, blocking commands and many connections, on
+//! FerricStore and redis-server in turn. `--help` lists the options; see bench/README.md.
 
 mod handover;
 mod publish;
@@ -25,13 +25,13 @@ const LOOP: &str =
     "for i = 1, 20 do redis.call('INCR', KEYS[1]) end return redis.call('GET', KEYS[1])";
 const SMALL: &str = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])";
 
-/// Settings of both servers: what the section is called, ours, Redis's.
+/// Section title, FerricStore's durability and Redis's durability.
 const CONTESTS: [(&str, Durability, Durability); 2] = [
     ("FerricStore `async`, peers without persistence", Durability::Soon, Durability::Never),
     ("FerricStore `quorum`, peers `appendfsync always`", Durability::Synced, Durability::Synced),
 ];
 
-/// Measures something on a server for about so long: a rate, or a latency in microseconds.
+/// Measures a server for about the given time. Returns a rate, or a latency in microseconds.
 type Measure = Box<dyn Fn(&Server, Duration) -> Result<f64, Failure>>;
 
 /// A row of the table.
@@ -72,7 +72,7 @@ fn compare(servers: &Contestants, runs: u64, time: Duration) -> Result<Vec<Vec<S
     for Workload { name, measure } in workloads() {
         let results = servers.in_turn(runs, |_, server| measure(server, time))?;
         let middle = |runs: &[f64]| median(runs.iter().copied());
-        // Of rates the highest is the best, of latencies the lowest.
+        // Higher is better for rates, lower for latencies.
         let sign = if name.contains("a second") { 1.0 } else { -1.0 };
         let (ours, theirs) = (&results.ours, results.best_peer(|runs| sign * middle(runs)));
         let ratio = paired_ratio(ours.iter().copied(), theirs.iter().copied());
@@ -124,7 +124,7 @@ fn workloads() -> Vec<Workload> {
     ]
 }
 
-/// Many clients that each repeat a request of theirs.
+/// Measures many clients that each repeat their own request.
 fn exchanges(
     clients: usize,
     request: impl Fn(&Server, usize) -> Result<Vec<u8>, Failure> + 'static,
@@ -156,7 +156,7 @@ fn transaction(client: usize) -> Result<Vec<u8>, Failure> {
 }
 
 fn script(command: &str, text: &str, client: usize) -> Result<Vec<u8>, Failure> {
-    // Each kind of script has its own keys: their values are not alike.
+    // Each kind of script has its own keys, because they store different kinds of values.
     request(&[command, text, "1", &format!("{command}:{client}"), "value"])
 }
 

@@ -8,11 +8,11 @@ use ferric_harness::server::Server;
 
 use crate::Failure;
 
-/// Messages that are published before anybody reads: few enough for every output limit.
+/// Messages published before the subscribers read: few enough to stay within every output limit.
 const ROUND: usize = 100;
 const MESSAGE: &str = "a message of 32 bytes, no more..";
 
-/// Messages delivered a second, to all subscribers together.
+/// Messages delivered per second, summed over all subscribers.
 pub fn rate(server: &Server, subscribers: usize, time: Duration) -> Result<f64, Failure> {
     let mut streams = Vec::new();
     for _ in 0..subscribers {

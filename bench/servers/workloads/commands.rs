@@ -1,21 +1,22 @@
-//! Which commands a workload is made of, as the server counts them: those that scripts call, too.
+//! The commands that a workload consists of, as the server counts them, including calls from
+//! scripts.
 
 use ferric_harness::client::Client;
 use ferric_resp::Value;
 
 use crate::Failure;
 
-/// A command.
+/// Statistics of one command.
 #[derive(Debug, PartialEq)]
 pub struct Calls {
     pub name: String,
-    /// How often it is called for an operation of the workload.
+    /// Calls per operation of the workload.
     pub each: f64,
-    /// Microseconds for a call.
+    /// Microseconds per call.
     pub time: f64,
 }
 
-/// What was called since CONFIG RESETSTAT, the most expensive first, without what takes the statistics.
+/// The commands called since CONFIG RESETSTAT, most expensive first, except CONFIG and INFO.
 pub fn called(client: &mut Client, operations: u64) -> Result<Vec<Calls>, Failure> {
     match client.call(&["INFO", "commandstats"])? {
         Value::Bulk(text) | Value::Verbatim { text, .. } => {

@@ -1,5 +1,5 @@
-//! Whole programs as people run them, on FerricStore and redis-server in turn. `--help` lists the options; see
-//! bench/README.md.
+//! Benchmarks real client applications on FerricStore and redis-server in turn. `--help` lists the
+//! options; see bench/README.md.
 
 mod commands;
 mod phase;
@@ -31,13 +31,13 @@ const HELP: &str = "bench-workloads [--only NAME,NAME… | --replay NAME,NAME…
     [--durability async|quorum] [--runs N (3)] [--seconds N (1)] [--out FILE] \
     [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]";
 
-/// Where the traces are.
+/// Directory of the recorded traces.
 const TRACES: &str = "target/workloads";
 
-/// Commands of a workload that are listed, at most.
+/// Maximum number of commands listed per workload.
 const COMMANDS: usize = 12;
 
-/// Settings of both servers: the option, what the section is called, ours, Redis's.
+/// Option value, section title, FerricStore's durability and Redis's durability.
 const CONTESTS: [(&str, &str, Durability, Durability); 2] = [
     (
         "async",
@@ -53,7 +53,7 @@ const CONTESTS: [(&str, &str, Durability, Durability); 2] = [
     ),
 ];
 
-/// What has to be known to measure.
+/// The benchmark's parameters.
 struct Measurement {
     workloads: Vec<&'static Workload>,
     replay: bool,
@@ -104,7 +104,7 @@ fn run() -> Result<(), Failure> {
     Ok(())
 }
 
-/// The workloads with these names, all without.
+/// The workloads with these comma-separated names; all of them for `None`.
 fn chosen(names: Option<&str>) -> Result<Vec<&'static Workload>, String> {
     let Some(names) = names else { return Ok(WORKLOADS.iter().collect()) };
     let find = |name: &str| {
@@ -117,7 +117,7 @@ fn chosen(names: Option<&str>) -> Result<Vec<&'static Workload>, String> {
 }
 
 impl Measurement {
-    /// Adds what the servers make of the workloads.
+    /// Runs the workloads on all servers and adds the results to the report.
     fn compare(&self, servers: &Contestants, report: &mut Report) -> Result<(), Failure> {
         let (mut rows, mut commands) = (Vec::new(), Vec::new());
         for workload in &self.workloads {
@@ -188,9 +188,9 @@ impl Measurement {
         Ok(phases.into_iter().map(|phase| Replayed { phase, calls: Vec::new() }).collect())
     }
 
-    /// Replays traces on a server that somebody else has started, to be looked at meanwhile.
+    /// Replays traces on a server that is already running, so that it can be observed meanwhile.
     fn on_running_server(&self, port: u16) -> Result<(), Failure> {
-        // Every database with a key has a line.
+        // INFO has a line for each non-empty database.
         match Client::connect(port)?.call(&["INFO", "keyspace"])? {
             Value::Bulk(text) if !text.windows(6).any(|part| part == b":keys=") => {}
             Value::Bulk(_) => {

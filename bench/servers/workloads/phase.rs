@@ -1,24 +1,24 @@
-//! What is measured: a program goes through one or more phases, and says when each begins and ends.
+//! Measures the phases of a client program, which reports when each begins and ends.
 
 use std::io;
 use std::time::Instant;
 
 use ferric_harness::machine::cpu_seconds;
 
-/// What came of a phase.
+/// The result of a phase.
 #[derive(Debug, Clone)]
 pub struct Phase {
-    /// What was done, in the plural.
+    /// The name of the operation, in the plural.
     pub name: String,
-    /// How often a second.
+    /// Operations per second.
     pub rate: f64,
-    /// Processor time of the server for each, in microseconds; NaN if it is not known.
+    /// Server CPU time per operation, in microseconds; NaN if unknown.
     pub cpu: f64,
 }
 
-/// Takes the time.
+/// Times phases.
 pub struct Meter {
-    /// The server's process, if it is one of ours.
+    /// The server's process ID, if the benchmark started it.
     server: Option<u32>,
     running: Option<(String, Instant, f64)>,
 }
@@ -34,7 +34,7 @@ impl Meter {
         Ok(())
     }
 
-    /// The result after so many operations; nothing if no phase has begun.
+    /// Ends the phase after `operations` operations. Returns `None` if no phase has begun.
     pub fn end(&mut self, operations: u64) -> io::Result<Option<Phase>> {
         let Some((name, begun, cpu)) = self.running.take() else { return Ok(None) };
         let (seconds, operations) = (begun.elapsed().as_secs_f64(), operations as f64);

@@ -1,4 +1,4 @@
-//! The client programs: they have a folder for each language, whose `run` installs what they need.
+//! The client programs. Each language has a folder, whose `run` script installs the dependencies.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use crate::Failure;
 
-/// How long a program may say nothing: the first has to be installed.
+/// Maximum time without output from a program. It is long because the first run installs
+/// dependencies.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// The status of one that cannot be installed here.
+/// Exit status of a program that cannot be installed on this machine.
 const SKIPPED: i32 = 77;
 
-/// A workload that can be asked for.
+/// A selectable workload.
 pub struct Workload {
     pub name: &'static str,
     folder: &'static str,
@@ -29,32 +30,33 @@ pub const WORKLOADS: [Workload; 6] = [
     Workload { name: "cache", folder: "node", program: "cache.js" },
 ];
 
-/// What a program says.
+/// A line of a program's output.
 pub enum Line<'a> {
     Begin(&'a str),
     End(u64),
 }
 
-/// Kills a program that is still there.
+/// Kills the program on drop.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // One that has ended cannot be killed, and need not be.
+        // Fails harmlessly if the program has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
 impl Workload {
-    /// Runs the program on the server at `port`, with phases of so many seconds. Returns whether it could be installed.
+    /// Runs the program against the server at `port`, with phases of `seconds`. Returns whether it
+    /// could be installed.
     pub fn run(
         &self,
         port: u16,
         seconds: f64,
         mut heard: impl FnMut(Line<'_>) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
-        // `run` becomes the program, which dies with us.
+        // `run` execs the program, which is killed when this process exits.
         let mut child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
             .arg(format!("bench/servers/workloads/{}/run", self.folder))

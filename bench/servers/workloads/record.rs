@@ -1,4 +1,4 @@
-//! Recording a trace: between a program and redis-server stands a proxy that notes what passes.
+//! Records a trace with a proxy between a program and redis-server.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,10 +15,10 @@ use crate::trace::{Event, Writer};
 /// Bytes read at a time.
 const READ: usize = 64 << 10;
 
-/// How long a phase is while it is recorded.
+/// Duration of a phase while recording.
 const SECONDS: f64 = 1.0;
 
-/// The trace, until it is complete.
+/// The shared trace writer; `None` once the trace is complete.
 #[derive(Clone)]
 struct Recorder(Arc<Mutex<Option<Writer>>>);
 
@@ -46,7 +46,7 @@ pub fn record(workload: &Workload, path: &Path) -> Result<bool, Failure> {
     let listener = TcpListener::bind(("127.0.0.1", 0))?;
     let port = listener.local_addr()?.port();
     let (accepting, server_port) = (recorder.clone(), server.port());
-    // It waits for connections until this process ends.
+    // The thread accepts connections until this process exits.
     std::thread::spawn(move || accept(&listener, server_port, &accepting));
     let installed = workload.run(port, SECONDS, |line| {
         let event = match line {
@@ -87,7 +87,7 @@ fn accept(listener: &TcpListener, server_port: u16, recorder: &Recorder) {
     }
 }
 
-/// Passes on what comes, noted first: whatever the receiver does because of it is noted later.
+/// Forwards bytes, recording them first so that the receiver's reaction is recorded after them.
 fn pass(mut from: TcpStream, mut to: TcpStream, mut note: impl FnMut(&[u8]) -> io::Result<()>) {
     let mut buffer = vec![0; READ];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
@@ -99,7 +99,8 @@ fn pass(mut from: TcpStream, mut to: TcpStream, mut note: impl FnMut(&[u8]) -> i
     let _ = to.shutdown(Shutdown::Both);
 }
 
-/// Takes complete replies off `bytes`; how many, and how many errors among them. Push messages are no replies.
+/// Removes the complete replies from `bytes`. Returns their number and how many are errors. Push
+/// messages do not count as replies.
 fn take_replies(bytes: &mut Vec<u8>) -> io::Result<(u64, u64)> {
     let (mut taken, mut replies, mut errors) = (0, 0, 0);
     while let Some((value, used)) = Value::parse(&bytes[taken..]).map_err(io::Error::other)? {

@@ -1,5 +1,5 @@
-//! Saying a trace again to a server: the same commands in the same packets on as many connections, each after the
-//! replies that the client program had when it sent them.
+//! Replays a trace: the same commands in the same packets on the same number of connections, each
+//! sent after the replies that the client program had received by then.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use crate::commands::{self, Calls};
 use crate::phase::{Meter, Phase};
 use crate::trace::Event;
 
-/// What came of a phase, and the commands in it.
+/// The result of a phase, and its command statistics.
 pub struct Replayed {
     pub phase: Phase,
     pub calls: Vec<Calls>,
 }
 
-/// Replays a trace on the server at `port`, which is emptied before.
+/// Empties the server at `port` and replays a trace on it.
 pub fn replay(port: u16, pid: Option<u32>, trace: &[Event<'_>]) -> Result<Vec<Replayed>, Failure> {
     let mut control = Client::connect(port)?;
     for command in [&["FLUSHALL"][..], &["SCRIPT", "FLUSH"]] {

@@ -1,7 +1,7 @@
-//! What a client program said to its server, as a file that can be said again.
+//! A replayable file of the traffic between a client program and its server.
 //!
-//! The file has a line for each event, in the order in which they came about. After `send` follow so many bytes as they
-//! were sent, and a line end.
+//! The file has one line per event, in order. A `send` line is followed by `LENGTH` bytes exactly
+//! as they were sent, and a newline.
 //!
 //! ```text
 //! send CONNECTION LENGTH
@@ -23,15 +23,15 @@ const MAX_CONNECTIONS: usize = 1000;
 pub enum Event<'a> {
     /// Commands, or a part of one, were sent.
     Send { connection: usize, bytes: &'a [u8] },
-    /// The client had so many more replies, of which some were errors, before it went on.
+    /// The client received `replies` more replies, `errors` of them errors, before it continued.
     Wait { connection: usize, replies: u64, errors: u64 },
-    /// What is measured begins.
+    /// A measured phase begins.
     Begin(&'a str),
-    /// It ends, after so many operations.
+    /// The phase ends, after this many operations.
     End(u64),
 }
 
-/// A file that grows.
+/// Appends events to a trace file.
 pub struct Writer(BufWriter<File>);
 
 impl Writer {
@@ -126,7 +126,7 @@ mod tests {
         writer.finish().expect("written");
         let bytes = fs::read(&path).expect("file");
         assert_eq!(parse(&bytes).expect("valid"), events);
-        // A file that was cut is told from a short one, unless it was cut after an event.
+        // Truncation is detected, unless it falls between two events.
         assert!(parse(&bytes[..30]).is_err() && parse(&bytes[..bytes.len() - 1]).is_err());
     }
 

@@ -1,6 +1,6 @@
-//! Ours. One access (epoch and clock) serves a whole call, as it serves a client's pipeline; each
-//! write locks its key's shard. Keys that are on disk only are fetched together, and asked for
-//! again.
+//! FerricStore's engine. One access (epoch and clock) serves a whole call, as it serves a client's
+//! pipeline; each write locks its key's shard. Cold keys are fetched from disk together and then
+//! read again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,7 +19,7 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(100);
 /// Keys visited under one access while scanning.
 const SCAN_BUDGET: usize = 1000;
 
-/// The engine, opened.
+/// An open FerricStore engine.
 pub struct Ferric {
     engine: Arc<Engine>,
     shards: u16,
@@ -130,7 +130,8 @@ impl Ferric {
         access.key(0, route(bytes, self.shards), bytes)
     }
 
-    /// Shows the key's value to `visit`; false if it is on disk only, which is noted.
+    /// Passes the key's value to `visit`. Returns false if the key is cold; `access` records the
+    /// miss.
     fn try_get(
         &self,
         access: &mut Access<'_>,
@@ -145,7 +146,7 @@ impl Ferric {
         }
     }
 
-    /// Ends an access, and waits for what kept a write of it from being done.
+    /// Ends an access and waits until the cause of its failed write, if any, is gone.
     fn overcome(&self, access: Access<'_>, obstacle: Option<WriteError>) -> Result<(), Failure> {
         match obstacle {
             None => drop(access),
@@ -163,7 +164,7 @@ impl Ferric {
         Ok(())
     }
 
-    /// Ends an access and brings what it did not find into memory.
+    /// Ends an access and loads the cold keys that it missed.
     fn fetch(&self, mut access: Access<'_>) {
         let missing = access.take_missing();
         drop(access);
@@ -186,7 +187,7 @@ impl Ferric {
     }
 }
 
-/// Wakes the thread that made it.
+/// Wakes the thread that created it.
 struct Signal {
     thread: Thread,
     given: AtomicBool,
@@ -209,7 +210,7 @@ impl Signal {
     }
 }
 
-/// Fowler, Noll and Vo's hash, variant 1a: cheap, and good enough to choose a shard.
+/// Chooses a shard with FNV-1a, which is cheap and good enough for this.
 fn route(key: &[u8], shards: u16) -> u16 {
     if shards == 1 {
         return 0;

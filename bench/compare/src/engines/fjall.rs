@@ -7,10 +7,10 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use crate::Failure;
 use crate::store::{Setup, Store};
 
-/// How long compactions are waited for.
+/// Maximum wait for compactions.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// fjall, opened.
+/// An open fjall database.
 pub struct Fjall {
     database: Database,
     keys: Keyspace,

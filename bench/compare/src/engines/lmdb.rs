@@ -9,10 +9,10 @@ use crate::store::{Setup, Store};
 /// Address space for the file: more than any workload needs.
 const MAP_BYTES: usize = 64 << 30;
 
-/// Readers at a time, at most.
+/// Maximum number of concurrent readers.
 const READERS: u32 = 256;
 
-/// LMDB, opened.
+/// An open LMDB environment.
 pub struct Lmdb {
     env: Env<WithTls>,
     keys: Database<Bytes, Bytes>,
@@ -23,11 +23,12 @@ impl Store for Lmdb {
         let mut options = EnvOpenOptions::new();
         options.map_size(MAP_BYTES).max_readers(READERS);
         if !setup.synced {
-            // SAFETY: the flag gives up what is promised about a crash of the machine, and no
-            // directory of a benchmark outlives one; within the process nothing changes.
+            // SAFETY: the flag only gives up the guarantees for a machine crash, and no benchmark
+            // directory outlives such a crash; within the process nothing changes.
             unsafe { options.flags(EnvFlags::NO_SYNC) };
         }
-        // SAFETY: the directory is ours alone, so nobody changes or truncates the mapped file.
+        // SAFETY: the directory is private to this run, so nothing else changes or truncates the
+        // mapped file.
         let env = unsafe { options.open(setup.dir)? };
         let mut transaction = env.write_txn()?;
         let keys = env.create_database(&mut transaction, None)?;

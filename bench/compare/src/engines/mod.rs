@@ -15,7 +15,7 @@ pub use rocks::Rocks;
 /// A store's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Engine {
-    /// Ours.
+    /// FerricStore's engine.
     Ferric,
     /// RocksDB through the `rocksdb` crate.
     Rocks,
@@ -28,11 +28,11 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// All of them, ours first.
+    /// All stores, FerricStore first.
     pub const ALL: [Engine; 5] =
         [Engine::Ferric, Engine::Rocks, Engine::Fjall, Engine::Redb, Engine::Lmdb];
 
-    /// As it is written on a command line and in a table.
+    /// The name used on the command line and in tables.
     pub fn name(self) -> &'static str {
         match self {
             Engine::Ferric => "ferric",

@@ -7,7 +7,7 @@ use crate::store::{Setup, Store};
 
 const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("keys");
 
-/// redb, opened.
+/// An open redb database.
 pub struct Redb {
     database: Database,
     durability: Durability,
@@ -18,7 +18,7 @@ impl Store for Redb {
         let database = Database::create(setup.dir.join("store.redb"))?;
         let durability = if setup.synced { Durability::Immediate } else { Durability::None };
         let store = Redb { database, durability };
-        // So that readers find the table.
+        // Creates the table, so that readers find it.
         store.write(std::iter::empty(), Durability::Immediate)?;
         Ok(store)
     }
@@ -68,7 +68,7 @@ impl Store for Redb {
 }
 
 impl Redb {
-    /// One transaction.
+    /// Writes the pairs in one transaction.
     fn write<'p>(
         &self,
         pairs: impl Iterator<Item = (&'p [u8], &'p [u8])>,

@@ -5,7 +5,7 @@ use rocksdb::{DB, FlushOptions, Options, WaitForCompactOptions, WriteOptions};
 use crate::Failure;
 use crate::store::{Setup, Store};
 
-/// RocksDB, opened.
+/// An open RocksDB database.
 pub struct Rocks {
     db: DB,
     write: WriteOptions,

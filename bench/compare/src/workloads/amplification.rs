@@ -1,5 +1,4 @@
-//! Overwriting at random for long: how much more is written than was asked for, and how much more
-//! space is taken than is live.
+//! Write and space amplification under sustained random overwrites.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -19,10 +18,10 @@ use crate::{Failure, Plan};
 
 const VALUES: usize = 1000;
 
-/// How often the size on disk is looked at.
+/// Interval between samples of the size on disk.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Background work is over when nothing was written for this long; it is waited for no longer than
+/// Background work counts as finished after this long without writes. The wait is limited to
 /// `PATIENCE`.
 const QUIET: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(60);

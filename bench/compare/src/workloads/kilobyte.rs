@@ -69,7 +69,7 @@ fn measure<S: Store>(
     Ok(())
 }
 
-/// Visits everything, and looks at the ends of each value.
+/// Scans the whole store and checks both ends of each value.
 fn scan<S: Store>(store: &S, values: Values) -> Result<u64, Failure> {
     let mut right = 0;
     store.scan(|key, value| {

@@ -1,5 +1,5 @@
 //! Many keys in random order: 16 B keys, 100 B values, GET and overwriting SET on one and several
-//! threads; ours also with less memory than data.
+//! threads. FerricStore also runs with less memory than data.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,7 +18,7 @@ use crate::{Failure, Plan};
 
 const VALUES: usize = 100;
 
-/// Our index for a key, about, and with room to spare.
+/// Generous estimate of FerricStore's index size per key.
 const INDEX_BYTES: u64 = 32;
 
 /// Measures all stores, one after another: loading takes most of the time, so there is one run.

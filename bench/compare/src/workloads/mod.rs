@@ -1,4 +1,4 @@
-//! What is measured: one file a table.
+//! The workloads: one file per table.
 
 pub mod amplification;
 pub mod kilobyte;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::store::Setup;
 use crate::{Failure, Plan};
 
-/// Reads or writes in one call of a store, where it says so: as many as a client's pipeline brings.
+/// Reads or writes per batched call to a store, comparable to a client's pipeline.
 const BATCH: usize = 100;
 
 /// Numbers of threads that are tried.
@@ -23,8 +23,8 @@ fn unsynced<'a>(plan: &Plan, dir: &'a Path) -> Setup<'a> {
     Setup { dir, synced: false, shards: plan.shards, memory: None }
 }
 
-/// Has `step` called by `threads` threads for `time`, with the number of the thread and of its
-/// call. It returns how many operations it did; the result is operations a second.
+/// Calls `step` on `threads` threads for `time`, passing the thread number and the call number.
+/// `step` returns how many operations it did; the result is operations per second.
 fn race(
     threads: usize,
     time: Duration,

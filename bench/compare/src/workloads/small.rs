@@ -1,5 +1,5 @@
-//! 10,000 small keys in turn, `key:<n>` with `value:<n>`: GET and overwriting SET on one and several
-//! threads; ours also from sealed segments, and from disk.
+//! 10,000 small keys in turn, `key:<n>` with `value:<n>`: GET and overwriting SET on one and
+//! several threads. FerricStore also reads from sealed segments and from disk.
 
 use std::time::Instant;
 
@@ -16,13 +16,13 @@ use crate::{Failure, Plan};
 
 const KEYS: usize = 10_000;
 
-/// Other data, written after the keys so that their segments are sealed and the oldest: values of
-/// 1,000 bytes, 256 MiB or 1 GiB together.
+/// Filler data, written after the keys so that their segments become sealed and the oldest: values
+/// of 1,000 bytes, 256 MiB or 1 GiB in total.
 const FILLER: usize = 1000;
 const SEALING: u64 = 256 << 20;
 const CHILLING: u64 = 1 << 30;
 
-/// Our memory when the keys are to be on disk.
+/// FerricStore's memory limit for the reads from disk.
 const COLD_MEMORY: u64 = 160 << 20;
 
 /// Measures all stores in turn.
@@ -79,7 +79,7 @@ fn measure<S: Store>(
     store.close()
 }
 
-/// Where a thread's next batch begins: each has its own place in the circle.
+/// The first key of a thread's next batch. Each thread cycles through the keys from its own offset.
 fn begin(thread: usize, threads: usize, call: u64) -> usize {
     let place = KEYS / threads / BATCH * thread + call as usize;
     place % (KEYS / BATCH) * BATCH
@@ -112,7 +112,7 @@ fn get<S: Store>(store: &S, pairs: &Pairs, from: usize) -> Result<u64, Failure> 
     Ok(right)
 }
 
-/// Ours, from segments that are no longer written.
+/// Measures FerricStore's reads from sealed segments.
 fn sealed(plan: &Plan, pairs: &Pairs, results: &mut Results) -> Result<(), Failure> {
     let scratch = Scratch::below(&plan.base, "sealed")?;
     let store = Ferric::open(&unsynced(plan, scratch.path()))?;
@@ -122,7 +122,7 @@ fn sealed(plan: &Plan, pairs: &Pairs, results: &mut Results) -> Result<(), Failu
     store.close()
 }
 
-/// Ours, with far less memory than data.
+/// Measures FerricStore with far less memory than data.
 fn cold(plan: &Plan, pairs: &Pairs, results: &mut Results) -> Result<(), Failure> {
     let scratch = Scratch::below(&plan.base, "cold")?;
     let mut setup = unsynced(plan, scratch.path());

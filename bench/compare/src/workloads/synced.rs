@@ -39,7 +39,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, threads: usize) -> Result<f64, Fai
     let setup = Setup { dir: scratch.path(), synced: true, shards: plan.shards, memory: None };
     let store = S::open(&setup)?;
     let values = Values::of(VALUES);
-    // How often each thread has put; it takes its keys in turn, so this says the version of each.
+    // Puts per thread. A thread writes its keys in turn, so the count gives each key's version.
     let puts: Vec<AtomicU64> = (0..threads).map(|_| AtomicU64::new(0)).collect();
     let own = KEYS / threads as u64;
     let rate = race(threads, plan.time, |thread, call| {
