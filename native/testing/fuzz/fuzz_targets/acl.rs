@@ -1,6 +1,6 @@
-//! Rules of users: whatever ACL SETUSER accepts is written as rules that make the same user again.
+//! ACL rules: a user that ACL SETUSER accepts is listed with rules that recreate the same user.
 //!
-//! The input is the rules, with bytes 0xff between.
+//! The input is the rules, separated by 0xff bytes.
 
 #![no_main]
 
@@ -39,7 +39,7 @@ fn call(words: &[&[u8]]) -> Value {
     })
 }
 
-/// The rules of the one user beside the default one.
+/// The rules that ACL LIST shows for the user `name`.
 fn rules(name: &[u8]) -> Vec<u8> {
     let Value::Array(users) = call(&[b"ACL", b"LIST"]) else { panic!("no list") };
     let prefix = [b"user ", name, b" "].concat();

@@ -1,6 +1,6 @@
-//! JSON documents: images, deltas, texts and paths of any bytes.
+//! JSON documents: arbitrary bytes as images, deltas, texts and paths.
 //!
-//! The input is a delta, the image of a document or its text, and a path, with bytes 0xff between.
+//! The input is a delta, a document's image or text, and a path, separated by 0xff bytes.
 
 #![no_main]
 
@@ -10,14 +10,14 @@ use ferric_values::json::path::{Budget, Path};
 use ferric_values::json::{Document, Draft, Json, MAX_DEPTH, text};
 use libfuzzer_sys::fuzz_target;
 
-/// Steps that a path may take here.
+/// Step budget for evaluating a path.
 const STEPS: usize = 50_000;
 
 fn root(document: &Document) -> Json {
     document.view().to_json().expect("a structure")
 }
 
-/// What is read from an image, or from a text, is written and read again.
+/// Checks that a document round-trips through its image and through its text.
 fn written_and_read(document: &Document) {
     let (image, value) = (document.encode(), root(document));
     assert_eq!(image.len(), document.image_len());

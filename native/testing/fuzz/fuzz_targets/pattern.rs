@@ -1,6 +1,6 @@
 //! Glob patterns, as KEYS, SCAN, PSUBSCRIBE and ACL take them.
 //!
-//! The input is a pattern and a text, with a byte 0xff between.
+//! The input is a pattern and a text, separated by a 0xff byte.
 
 #![no_main]
 
@@ -13,7 +13,7 @@ fuzz_target!(|data: &[u8]| {
     let text = parts.next().unwrap_or_default();
     matches(pattern, text);
     matches_ignoring_case(pattern, text);
-    // A text matches itself when each of its bytes is escaped, and also behind a star.
+    // A text matches its fully escaped form, also as a suffix after a star.
     let literal: Vec<u8> = text.iter().flat_map(|&byte| [b'\\', byte]).collect();
     assert!(matches(&literal, text));
     if !text.is_empty() {

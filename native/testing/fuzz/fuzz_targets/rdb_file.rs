@@ -1,4 +1,4 @@
-//! Files in Redis's serialization format: no panic, and no more bytes read than there are.
+//! RDB files: the reader must not panic or read past the end of the input.
 
 #![no_main]
 
@@ -7,7 +7,7 @@ use ferric_rdb::file::{Item, Reader};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
-    // The beginning is always the same; the fuzzer need not find it.
+    // The header is constant, so the fuzzer need not find it.
     let file = [b"REDIS0012", data].concat();
     let mut reader = Reader::new(&file[..]).expect("a known version");
     while let Ok(Some(item)) = reader.next_item() {

@@ -1,5 +1,5 @@
-//! Values in Redis's serialization format: no panic, whatever the type says. The same bytes are
-//! also compressed, decompressed, and taken for compressed ones.
+//! RDB values: no type byte may cause a panic. The same bytes also make an LZF round trip, and are
+//! decompressed as they are.
 
 #![no_main]
 
@@ -8,7 +8,7 @@ use ferric_rdb::{Discard, payload};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
-    // Whether it can be read is not the question.
+    // Errors are fine; only a panic fails.
     let _ = payload::read(data, &mut Discard);
     let _ = payload::verify(data);
     let sealed = payload::seal_bytes(data.to_vec());

@@ -1,7 +1,7 @@
-//! Recovery of a frame whose checksums are right and whose records say anything at all: no panic,
-//! no key that no record writes, and a store that can be written to.
+//! Recovery of a frame with valid checksums and arbitrary records. It must not panic or produce a
+//! key that no record writes, and the store must be writable afterwards.
 //!
-//! The frame is made here from FORMAT.md alone, by other code than the engine's.
+//! The frame is built from FORMAT.md alone, independently of the engine's code.
 
 #![no_main]
 
@@ -16,7 +16,8 @@ use libfuzzer_sys::fuzz_target;
 
 const SHIFT: u32 = 16;
 const BLOCK: usize = 4096;
-/// PUT, DELTA, BASE and a compressed PUT. A key whose chain leads nowhere exists, and reading it is an error.
+/// PUT, DELTA, BASE and a compressed PUT. A key with a broken chain exists, and reading it is an
+/// error.
 const KINDS_WITH_VALUE: [u8; 4] = [1, 3, 4, 6];
 
 fn options(io: &SimIo) -> Options {
@@ -40,7 +41,8 @@ fn empty_store() -> &'static (SimIo, u64) {
     })
 }
 
-/// Takes numbers and strings from the front of the input; zeros and empty ones when it ends.
+/// Takes numbers and strings from the front of the input; zeros and empty strings once it is
+/// exhausted.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
@@ -55,7 +57,8 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Appends the record that `input` describes; notes its key if it gives that key a value.
+/// Appends the record that `input` describes. Adds its key to `keys` if the record gives it a
+/// value.
 fn add_record(
     frame: &mut Vec<u8>,
     body: &mut u32,
@@ -147,7 +150,7 @@ fuzz_target!(|data: &[u8]| {
             drop(access);
             engine.close().expect("close");
         }
-        // Such records may not make a store, but each of them is intact.
+        // The records may not form a valid store, but none of them is corrupt.
         Err(OpenError::Config(_)) => {}
         Err(error) => panic!("{error}"),
     }

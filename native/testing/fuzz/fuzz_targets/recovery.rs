@@ -1,5 +1,5 @@
-//! Recovery of a store whose segment files were changed in any way, checksums of headers mended or
-//! not: it opens with values that were written, or says which file is damaged.
+//! Recovery from arbitrarily modified segment files, with or without repaired header checksums. The
+//! store must open with values that were written, or name the corrupt file.
 
 #![no_main]
 
@@ -25,7 +25,7 @@ fn value(n: usize) -> Vec<u8> {
     vec![n as u8 | 1; [10, 700, 5_000, 40_000][n % 4]]
 }
 
-/// A store of three segments that was closed, and the same as a crash would leave it.
+/// A store of three segments, after a clean close and as a crash would leave it.
 fn stores() -> &'static [SimIo; 2] {
     static STORES: OnceLock<[SimIo; 2]> = OnceLock::new();
     STORES.get_or_init(|| {
@@ -54,7 +54,8 @@ fn read(io: &SimIo, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// One change, described by eight bytes and what follows them; what is left of the input.
+/// Applies one change, described by eight bytes and the data after them. Returns the remaining
+/// input.
 fn change<'a>(file: &mut Vec<u8>, input: &'a [u8]) -> &'a [u8] {
     let Some((head, rest)) = input.split_first_chunk::<8>() else { return &[] };
     let offset = |at: usize| usize::from(u16::from_le_bytes([head[at], head[at + 1]]));
@@ -78,7 +79,7 @@ fn change<'a>(file: &mut Vec<u8>, input: &'a [u8]) -> &'a [u8] {
     &rest[bytes.len()..]
 }
 
-/// Gives the header in this block, of a segment or a frame, the checksum of its contents.
+/// Recomputes the checksum of the segment or frame header at `at`.
 fn mend(file: &mut [u8], at: usize) {
     let Some(header) = file.get_mut(at..at + 64) else { return };
     let (place, from) = if at == 0 { (8, 12) } else { (4, 8) };
@@ -111,7 +112,7 @@ fuzz_target!(|data: &[u8]| {
                     Err(error) => panic!("{error}"),
                 }
             }
-            // A scan also lists corrupt keys, whose values only a read refuses.
+            // A scan also lists corrupt keys; only reading their values fails.
             for name in names {
                 assert_eq!(name.len(), 1);
                 let key = access.key(0, 0, &name);

@@ -1,5 +1,5 @@
-//! The request decoder: no panic, memory in proportion to the input, and the same commands and the
-//! same error however the input is cut.
+//! The request decoder: no panic, memory proportional to the input, and the same commands and error
+//! however the input is split.
 
 #![no_main]
 
@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 
 type Decoded = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
-/// Decodes `stream` in pieces. With `hesitant`, every command is put back once and the caller stops
+/// Decodes `stream` in chunks. With `hesitant`, every command is unread once and the caller stops
 /// after each.
 fn decode(stream: &[u8], piece: usize, limits: &Limits, hesitant: bool) -> Decoded {
     let mut decoder = Decoder::new();

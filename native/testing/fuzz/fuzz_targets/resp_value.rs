@@ -1,4 +1,4 @@
-//! The reply parser: no panic, no stack overflow, and a complete reply is incomplete at every cut.
+//! The reply parser: no panic, no stack overflow, and a truncated reply is reported as incomplete.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! RESTORE of any payload whose checksum is right: it is refused, or becomes a value whose DUMP is
-//! restored to a value with the same DUMP.
+//! RESTORE of any payload with a valid checksum: it is rejected, or becomes a value that
+//! round-trips through DUMP and RESTORE.
 
 #![no_main]
 
@@ -67,7 +67,7 @@ fuzz_target!(|data: &[u8]| {
     let first = dump(b"a");
     assert_eq!(call(&[b"RESTORE", b"b", b"0", &first, b"REPLACE"]), ok);
     let again = dump(b"b");
-    // Hash tables have no order that a copy would share.
+    // A copy of a hash table may iterate in a different order.
     if !matches!(first[0], 2 | 4 | 24) {
         assert_eq!(again, first);
     }

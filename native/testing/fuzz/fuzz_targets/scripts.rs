@@ -1,4 +1,5 @@
-//! Scripts, and the libraries that they hand bytes to: whatever these are, a script ends within its allowance.
+//! Arbitrary scripts, and arbitrary bytes passed to their libraries: a script must end within its
+//! allowance.
 #![no_main]
 
 use std::time::Duration;
@@ -7,7 +8,8 @@ use ferric_lua::{Allowance, Host, Interpreter, Refused, Run};
 use ferric_resp::{Encoder, Protocol};
 use libfuzzer_sys::fuzz_target;
 
-/// What the first byte chooses: the rest is the argument, or the script itself.
+/// The first byte selects one of these scripts and the rest is its argument. If the byte is out of
+/// range, the rest is the script itself.
 const USES: [&str; 7] = [
     "return cjson.decode(ARGV[1])",
     "return cjson.encode(cjson.decode(ARGV[1]))",
@@ -18,7 +20,7 @@ const USES: [&str; 7] = [
     "return {loadstring(ARGV[1])}",
 ];
 
-/// Replies to every command with the command's first word.
+/// Replies to every command with the command's name.
 struct Echo(Vec<u8>);
 
 impl Host for Echo {
@@ -37,7 +39,7 @@ impl Host for Echo {
 }
 
 thread_local! {
-    /// One for all runs, as scripts have it: none may leave anything behind that harms the next.
+    /// Shared by all runs, as in the server: no run may leave state that harms the next.
     static INTERPRETER: Interpreter = Interpreter::new("7.0.0");
 }
 

@@ -1,4 +1,5 @@
-//! The servers of a benchmark: ours, and the peers with the fastest of which it is compared.
+//! The servers of a benchmark: FerricStore and its peers. Results are compared with the fastest
+//! peer.
 
 use std::error::Error;
 
@@ -7,12 +8,13 @@ use crate::machine;
 use crate::options::Options;
 use crate::server::{Durability, Product, Scratch, Server, Settings};
 
-/// The options that choose them: `--server PATH|redis --io uring|posix --shards N --peers PROGRAM,PROGRAM…`.
+/// The options that select the servers: `--server PATH|redis --io uring|posix --shards N --peers
+/// PROGRAM,PROGRAM…`.
 pub const OPTIONS: &[&str] = &["server", "io", "shards", "peers"];
 
 /// Servers that run at the same time, on the same disk.
 pub struct Contestants {
-    /// Ours is the first.
+    /// FerricStore comes first.
     servers: Vec<Server>,
     /// With `--tls`, the TLS port of each.
     tls_ports: Vec<u16>,
@@ -20,7 +22,7 @@ pub struct Contestants {
 }
 
 impl Contestants {
-    /// Starts them, each kind with its durability.
+    /// Starts FerricStore with the durability `ours`, and the peers with `theirs`.
     ///
     /// # Errors
     /// An option is wrong, or a server does not start.
@@ -56,26 +58,26 @@ impl Contestants {
         self.tls_ports.get(index).copied()
     }
 
-    /// All of them, ours first.
+    /// All servers, FerricStore first.
     pub fn all(&self) -> &[Server] {
         &self.servers
     }
 
-    /// Their names and versions, as a sentence.
+    /// The servers' names and versions, as a sentence.
     ///
     /// # Errors
-    /// One does not answer.
+    /// A server does not answer.
     pub fn describe(&self) -> Result<String, Box<dyn Error>> {
         let names = self.servers.iter().map(machine::server).collect::<Result<Vec<_>, _>>()?;
         let which = if names.len() > 2 { "the fastest in each row of " } else { "" };
         Ok(format!("{} beside {which}{}.", names[0], names[1..].join(", ")))
     }
 
-    /// Measures one after another, so many times, so that what else happens on the machine meets all alike. `measure` gets
-    /// the server's place in [`Contestants::all`], too.
+    /// Measures the servers in turn, `times` times, so that background load affects all of them
+    /// alike. `measure` also gets the server's index in [`Contestants::all`].
     ///
     /// # Errors
-    /// The first one of `measure`.
+    /// The first error from `measure`.
     pub fn in_turn<T, E>(
         &self,
         times: u64,
@@ -93,13 +95,13 @@ impl Contestants {
 
 /// The runs of each server.
 pub struct Results<T> {
-    /// Those of ours.
+    /// FerricStore's runs.
     pub ours: Vec<T>,
     peers: Vec<Vec<T>>,
 }
 
 impl<T> Results<T> {
-    /// Those of the peer with the highest score.
+    /// The runs of the peer with the highest score.
     pub fn best_peer(&self, score: impl Fn(&[T]) -> f64) -> &[T] {
         let best = self.peers.iter().max_by(|one, other| score(one).total_cmp(&score(other)));
         best.map_or(&[], Vec::as_slice)

@@ -1,17 +1,17 @@
-//! Keys and values that everybody can compute: what is read back needs no copy to be compared with.
+//! Deterministic keys and values, so that reads can be verified without a stored copy.
 //!
-//! A value depends on its key's number and on a version, which it begins with. The rest is noise, so
-//! that no compression makes a store look better than it is.
+//! A value depends on its key's number and on a version, which it begins with. The rest is noise,
+//! so that no compression makes a store look better than it is.
 
 use crate::rng::Rng;
 
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 16;
 
-/// Fewest bytes of a value: its version, and something to check it by.
+/// Minimum bytes of a value: its version, and some noise to verify.
 pub const MIN_VALUE: usize = 16;
 
-/// What [`Rng`] adds to its state from one number to the next.
+/// The increment of [`Rng`]'s state per generated number.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The key with number `n`, which must be below 10^12.
@@ -25,7 +25,7 @@ pub fn key(n: u64) -> [u8; KEY_BYTES] {
     key
 }
 
-/// Values between two lengths; which length a key has never changes.
+/// Values with lengths in a range. A given key's length never changes.
 #[derive(Debug, Clone, Copy)]
 pub struct Values {
     shortest: usize,
@@ -75,7 +75,7 @@ impl Values {
         value
     }
 
-    /// The version of key `n` that `value` is; `None` if it is none, every byte considered.
+    /// Verifies every byte of `value` for key `n` and returns its version; `None` if it is invalid.
     pub fn version_of(&self, n: u64, value: &[u8]) -> Option<u64> {
         let version = self.claimed_version(n, value)?;
         let mut noise = Rng::new(seed(n, version));
@@ -83,8 +83,8 @@ impl Values {
         value[8..].chunks(8).all(matches).then_some(version)
     }
 
-    /// As [`Values::version_of`], but looks only at the length and at both ends, for loops in which
-    /// a comparison of all bytes would be most of what is measured.
+    /// As [`Values::version_of`], but checks only the length and both ends, for loops in which a
+    /// full comparison would dominate the measurement.
     pub fn version_by_ends(&self, n: u64, value: &[u8]) -> Option<u64> {
         let version = self.claimed_version(n, value)?;
         let last = (value.len() - 8).div_ceil(8) - 1;
@@ -105,7 +105,7 @@ impl Values {
     }
 }
 
-/// Where the noise of a value begins: far from that of any other key and version.
+/// The seed of a value's noise: far from that of any other key and version.
 fn seed(n: u64, version: u64) -> u64 {
     let mut rng = Rng::new(n);
     Rng::new(rng.bits() ^ version.rotate_left(32)).bits()

@@ -1,10 +1,10 @@
-//! Collections of any type, for what is measured by the element.
+//! Loads collections of any type, for per-element measurements.
 
 use std::io;
 
 use crate::client::{Client, ClientError, encode};
 
-/// Elements of a small collection: its compact encoding in Redis, by default.
+/// Elements in a small collection: few enough for Redis's default compact encoding.
 pub const SMALL: u64 = 20;
 
 /// Elements added by one command.
@@ -13,7 +13,7 @@ const AT_ONCE: u64 = 10;
 /// Commands sent before their replies are read.
 const PIPELINE: u64 = 500;
 
-/// A type, and what its elements look like.
+/// A collection type, with the form of its elements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Strings.
@@ -31,11 +31,11 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Kind; 6] =
         [Kind::List, Kind::Hash, Kind::Set, Kind::IntegerSet, Kind::SortedSet, Kind::Stream];
 
-    /// What it is called in a table.
+    /// The name used in tables.
     pub fn name(self) -> &'static str {
         match self {
             Kind::List => "list",
@@ -85,7 +85,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// What it is called in a table.
+    /// The name used in tables.
     pub fn name(self) -> &'static str {
         match self {
             Shape::Small => "small",

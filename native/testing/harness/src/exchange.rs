@@ -1,4 +1,4 @@
-//! Many connections with a request on its way on each of them.
+//! A load of many connections, each with one request in flight.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,14 +16,14 @@ const THREADS: usize = 2;
 struct Connection {
     stream: TcpStream,
     request: Vec<u8>,
-    /// How many bytes the replies to a request have, once it has been seen.
+    /// Length of the replies to one request, in bytes, as measured on connecting.
     reply: usize,
 }
 
-/// Sends each of `requests` again and again on a connection of its own; requests answered a second.
+/// Repeats each of `requests` on its own connection. Returns the requests answered per second.
 ///
 /// # Errors
-/// When a connection fails, or a request is answered with an error.
+/// A connection fails, or a request is answered with an error.
 pub fn rate(server: &Server, requests: Vec<Vec<u8>>, time: Duration) -> Result<f64, Failure> {
     let connections = requests.into_iter().map(|request| connect(server.port(), request));
     let mut connections = connections.collect::<Result<Vec<_>, _>>()?;
@@ -41,8 +41,8 @@ pub fn rate(server: &Server, requests: Vec<Vec<u8>>, time: Duration) -> Result<f
     counts.into_iter().try_fold(0.0, |sum, rate| Ok(sum + rate??))
 }
 
-/// Connects, and finds out how long the reply is: the request is sent twice, since the first may have created what
-/// later ones find.
+/// Connects and measures the length of the reply. The request is sent twice, because the first may
+/// create data that changes later replies.
 fn connect(port: u16, request: Vec<u8>) -> Result<Connection, Failure> {
     const MARK: &[u8] = b"$8\r\nthe end.\r\n";
     let mut client = Client::connect(port)?;
@@ -57,12 +57,12 @@ fn connect(port: u16, request: Vec<u8>) -> Result<Connection, Failure> {
         }
     }
     let stream = client.sender()?;
-    // What the client has left is that of its last read.
+    // Replaces the timeout left over from the client's last read.
     stream.set_read_timeout(Some(PATIENCE))?;
     Ok(Connection { stream, request, reply })
 }
 
-/// Rounds of requests until the time is over; requests a second.
+/// Sends rounds of requests for `time`. Returns requests per second.
 fn repeat(connections: &mut [Connection], time: Duration) -> std::io::Result<f64> {
     let (began, mut rounds) = (Instant::now(), 0);
     let mut buffer = Vec::new();

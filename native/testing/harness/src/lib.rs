@@ -1,11 +1,11 @@
-//! Tests of whole servers over their sockets: ours, and redis-server beside it.
+//! Tests of whole servers over their sockets: FerricStore, with redis-server for comparison.
 //!
 //! - [`server`] starts, stops and kills servers; [`client`] talks to them.
 //! - [`differential`] sends the same random commands to two servers and compares the replies.
 //! - [`import`] compares imported append-only files with what their writers load.
-//! - [`crash`] kills a server under load and checks what it remembers.
-//! - [`power_cut`] cuts off or fills its disk, which is one of [`disk`].
-//! - [`cluster`] has three nodes under faults, and checks what their clients were told.
+//! - [`crash`] kills a server under load and checks the data that it recovers.
+//! - [`power_cut`] cuts off or fills the server's disk, which [`disk`] provides.
+//! - [`cluster`] runs three nodes under faults, and checks the replies that their clients got.
 //! - [`large`] loads a server with far more data than it has memory for, and measures it.
 //!
 //! Everything random comes from a seed ([`rng`]), which is printed, so that a failure can be run

@@ -1,4 +1,4 @@
-//! Where and with what was measured.
+//! Information about the machine and the servers, for benchmark reports.
 
 use std::fs;
 use std::io;
@@ -50,14 +50,14 @@ pub fn description() -> String {
     format!("Linux {}, {cores} × {model}, {} GB", output("uname", &["-r"]), kilobytes >> 20)
 }
 
-/// What a server says about itself (`INFO everything`).
+/// A server's reply to `INFO everything`.
 pub struct Info(String);
 
 impl Info {
-    /// Asks a server.
+    /// Queries a server. A reply that is not text counts as empty.
     ///
     /// # Errors
-    /// When it does not answer; what is no text counts as empty.
+    /// The server does not answer.
     pub fn of(server: &Server) -> Result<Info, ClientError> {
         let value = server.connect()?.call(&["INFO", "everything"])?;
         let text = if let Value::Bulk(text) = value { text } else { Vec::new() };
@@ -103,10 +103,11 @@ pub fn available_memory() -> u64 {
     kilobytes.unwrap_or(0) << 10
 }
 
-/// Bytes that the files in `dir` take on disk, those below it included.
+/// Bytes that the files in `dir` and its subdirectories take on disk. A file that is deleted
+/// meanwhile is skipped.
 ///
 /// # Errors
-/// When the directory cannot be read. A file that goes meanwhile counts nothing.
+/// The directory cannot be read.
 pub fn disk_usage(dir: &Path) -> io::Result<u64> {
     let mut sum = 0;
     let mut left = vec![dir.to_owned()];

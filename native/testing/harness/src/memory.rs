@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 /// Resident memory in bytes (`/proc/PID/status`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Resident {
-    /// Pages that belong to no file, shared ones included: what the kernel cannot drop.
+    /// Pages without a backing file, shared ones included. The kernel cannot drop them.
     pub anonymous: u64,
     /// Pages of mapped files, which the page cache holds as well.
     pub file: u64,
 }
 
 impl Resident {
-    /// What `pid` has resident now.
+    /// The current resident memory of `pid`.
     ///
     /// # Errors
     /// When there is no such process.
@@ -34,30 +34,30 @@ impl Resident {
         Resident { anonymous: bytes("RssAnon:") + bytes("RssShmem:"), file: bytes("RssFile:") }
     }
 
-    /// Everything.
+    /// The resident set size.
     pub fn total(&self) -> u64 {
         self.anonymous + self.file
     }
 
-    /// The larger of each figure.
+    /// The maximum of each field.
     fn max(self, other: Resident) -> Resident {
         let anonymous = self.anonymous.max(other.anonymous);
         Resident { anonymous, file: self.file.max(other.file) }
     }
 }
 
-/// How often a [`Sampler`] looks, and how often it looks whether it should end.
+/// How often a [`Sampler`] takes a sample, and how often it checks whether to stop.
 const PERIOD: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
 
-/// A thread that looks at a process once a second.
+/// A thread that samples a process's memory once a second.
 pub struct Sampler {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Resident>,
 }
 
 impl Sampler {
-    /// Starts looking at `pid`.
+    /// Starts sampling `pid`.
     pub fn start(pid: u32) -> Sampler {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
@@ -76,10 +76,10 @@ impl Sampler {
         Sampler { stop, thread }
     }
 
-    /// The most that was resident at any look, of each kind.
+    /// Stops sampling and returns the peak of each kind.
     pub fn finish(self) -> Resident {
         self.stop.store(true, Ordering::Relaxed);
-        // It cannot panic; if it did there would be nothing to report.
+        // The thread cannot panic; if it did there would be nothing to report.
         self.thread.join().unwrap_or_default()
     }
 }

@@ -9,7 +9,8 @@ use lexopt::{Arg, Parser, ValueExt};
 
 use crate::server::Product;
 
-/// The `main` of a program: prints `help` if that is what it was asked for, or runs it and says why it has failed.
+/// The `main` of a program: prints `help` on `--help`, and otherwise calls `run` and prints its
+/// error.
 pub fn program<E: Display>(
     name: &str,
     help: &str,
@@ -39,7 +40,7 @@ impl Options {
     /// those that do not.
     ///
     /// # Errors
-    /// A sentence about the first argument that is not one of them.
+    /// A message about the first invalid argument.
     pub fn from_process(valued: &[&str], flags: &[&str]) -> Result<Options, String> {
         Options::parse(std::env::args().skip(1), valued, flags)
     }
@@ -47,7 +48,7 @@ impl Options {
     /// Parses `words` as [`Options::from_process`] does.
     ///
     /// # Errors
-    /// A sentence about the first word that is no option.
+    /// A message about the first invalid argument.
     pub fn parse(
         words: impl Iterator<Item = String>,
         valued: &[&str],
@@ -93,7 +94,7 @@ impl Options {
     /// The number given for `--name`.
     ///
     /// # Errors
-    /// A sentence when it is no number.
+    /// The value is not a whole number.
     pub fn number(&self, name: &str) -> Result<Option<u64>, String> {
         let parse = |text: &str| {
             text.parse().map_err(|_| format!("--{name} must be a whole number, not '{text}'"))

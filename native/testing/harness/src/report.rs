@@ -1,10 +1,10 @@
-//! Results as Markdown, in words and tables.
+//! Results as Markdown text and tables.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-/// A report that grows.
+/// A Markdown report under construction.
 #[derive(Debug, Default)]
 pub struct Report {
     text: String,
@@ -26,7 +26,7 @@ impl Report {
         self.text.push_str(&format!("\n{text}\n"));
     }
 
-    /// Adds a table. The first column is of words, the others are of numbers.
+    /// Adds a table. The first column is text, the others are right-aligned numbers.
     pub fn table<C: AsRef<str>>(&mut self, heading: &[&str], rows: &[Vec<C>]) {
         let line = |cells: &mut dyn Iterator<Item = &str>| {
             format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
@@ -39,7 +39,7 @@ impl Report {
         }
     }
 
-    /// Prints everything, and writes it to `out` if there is such a place.
+    /// Prints the report, and writes it to `out` if that is given.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -55,7 +55,7 @@ impl Report {
     }
 }
 
-/// The middle of some figures, NaN without any.
+/// The median of some values; NaN if there are none.
 pub fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     let mut figures: Vec<f64> = figures.into_iter().collect();
     figures.sort_by(f64::total_cmp);
@@ -77,7 +77,8 @@ pub fn paired_ratio(
     format!("{:.2} ({lowest:.2}–{highest:.2})", median(ratios))
 }
 
-/// A figure with three significant digits, and with a letter for thousands (K) or millions (M).
+/// Formats a number with three significant digits, and with a letter for thousands (K) or millions
+/// (M).
 pub fn short(figure: f64) -> String {
     match figure {
         _ if !figure.is_finite() => "–".to_owned(),

@@ -32,7 +32,7 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    /// Whether something that happens `percent` times in a hundred happens.
+    /// True with a probability of `percent` in a hundred.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
@@ -42,7 +42,8 @@ impl Rng {
         &items[self.below(items.len() as u64) as usize]
     }
 
-    /// One of `items`, each as often as its weight says; at least one weight must not be 0.
+    /// One of `items`, with a probability proportional to its weight. At least one weight must not
+    /// be 0.
     pub fn pick_weighted<'a, T>(&mut self, items: &'a [(u32, T)]) -> &'a T {
         let total: u64 = items.iter().map(|(weight, _)| u64::from(*weight)).sum();
         let mut at = self.below(total);
@@ -66,7 +67,8 @@ impl Rng {
     }
 }
 
-/// A seed for a run that was not given one: the clock's nanoseconds, in a form short enough to type.
+/// A seed for a run that was not given one: the clock's nanoseconds, in a form short enough to
+/// type.
 pub fn fresh_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Rng::new(now.as_nanos() as u64).below(1_000_000_000)

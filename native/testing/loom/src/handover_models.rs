@@ -1,5 +1,5 @@
-//! The committer and those who need it. What gets lost leaves the committer asleep for ever, which
-//! ends the model as a deadlock.
+//! Models of waking the committer. A lost wake-up leaves the committer asleep forever, which loom
+//! reports as a deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use loom::thread;
 use crate::explore;
 use crate::log::handover::{Handover, Rest};
 
-/// The log as far as the hand-over is concerned: writes that wait, under the tail lock.
+/// The part of the log that the hand-over needs: a count of pending writes, under the tail lock.
 #[derive(Default)]
 struct Log {
     handover: Handover,
@@ -30,7 +30,7 @@ impl Log {
         std::mem::take(&mut *self.waiting.lock().expect("no model panics here"))
     }
 
-    /// The committer, until it has seen so many writes or is told to end. Returns how many it saw.
+    /// Runs the committer until it has seen `until` writes or is stopped. Returns how many it saw.
     fn commit(&self, until: u32, rest: Option<Rest>) -> u32 {
         self.handover.begin();
         let mut seen = 0;
@@ -45,7 +45,7 @@ impl Log {
     }
 }
 
-/// An hour: a time-out would only hide what was overlooked.
+/// An hour, because a timeout would only hide a lost wake-up.
 const LONG: Rest = Rest { left: Duration::from_secs(3600), interval: Duration::from_secs(3600) };
 
 fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, tell: fn(&Handover)) {
@@ -67,19 +67,19 @@ fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, tell: fn(&Handove
     });
 }
 
-/// Each write is committed though its writer wakes the committer only when it seems to sleep.
+/// Every write is committed, although writers wake the committer only when it appears to be asleep.
 pub fn every_write_is_committed() {
     with_writers(1, 3, None, Handover::wake);
     with_writers(2, 1, None, Handover::wake);
 }
 
-/// A committer that would rest for an hour works at once for who is in a hurry.
+/// An urgent request wakes a committer that would otherwise rest for an hour.
 pub fn no_hurry_is_overlooked() {
     with_writers(1, 3, Some(LONG), Handover::hurry);
     with_writers(2, 1, Some(LONG), Handover::hurry);
 }
 
-/// The committer ends when told to, resting or not, and after everything that was written before.
+/// The committer stops on request, resting or not, and only after committing all earlier writes.
 pub fn stopping_is_not_overlooked() {
     for rest in [None, Some(LONG)] {
         explore(3, move || {

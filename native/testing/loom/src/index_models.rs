@@ -1,4 +1,4 @@
-//! Readers without the lock beside one writer.
+//! Models of lock-free index readers running concurrently with one writer.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ fn look(reader: &IndexReader, key: Key, guard: &Guard) -> u64 {
     found.map_or(0, |slot| {
         assert!(slot.hash() == key.hash && is_of(key, slot), "another key's entry");
         let version = slot.address() >> 3 & 0x1fff;
-        // Every entry says in its expiry which write it is of, at the least.
+        // An entry's expiry encodes its version, and must be at least as new as its address.
         assert!(u64::from(slot.expiry_s() / 2) >= version, "an address before what is known of it");
         version
     })
@@ -57,7 +57,7 @@ fn remove(index: &mut Index, key: Key) {
     index.remove(place);
 }
 
-/// Fills with keys that are of no interest: one in every slot's place from 2 on.
+/// Inserts filler keys, one for each home slot from 2 on.
 fn fill(index: &mut Index, count: u64) {
     (0..count).for_each(|n| {
         let far = (n as u32 % 2) << (HASH_BITS - 1);
@@ -65,7 +65,8 @@ fn fill(index: &mut Index, count: u64) {
     });
 }
 
-/// Runs `write` beside `read`, which gets a guard of its own, and once more after both.
+/// Runs `write` concurrently with two calls of `read`, each under its own guard, and then checks
+/// the result with `then`.
 fn beside(
     preemptions: usize,
     prepare: fn(&mut Index),
@@ -77,7 +78,7 @@ fn beside(
         let trash = Trash::default();
         let mut index = Index::new(trash.clone());
         prepare(&mut index);
-        // The other handle stays: memory is freed at once when there is none.
+        // Keeps a second handle: without any, memory is freed immediately.
         let (reader, _handle) = (index.reader(), index.reader());
         let thread = loom::thread::spawn(move || {
             let guard = pin();
@@ -91,7 +92,7 @@ fn beside(
     });
 }
 
-/// A key's entry is replaced twice: it is never missed, and never goes back.
+/// A key's entry is replaced twice: it is never missed, and its version never decreases.
 pub fn replaced_entries_are_not_missed() {
     let read = |reader: &IndexReader, guard: &Guard| {
         let first = look(reader, A, guard);
@@ -102,7 +103,7 @@ pub fn replaced_entries_are_not_missed() {
     beside(3, |index| set(index, A, 1), write, read, |_, _| {});
 }
 
-/// A key goes, another takes its slot, and it comes again elsewhere.
+/// A key is removed, another takes its slot, and the first is reinserted elsewhere.
 pub fn a_slot_taken_by_another_key_is_no_entry_of_the_old_one() {
     let prepare = |index: &mut Index| {
         set(index, A, 1);
@@ -115,7 +116,7 @@ pub fn a_slot_taken_by_another_key_is_no_entry_of_the_old_one() {
     };
     let read = |reader: &IndexReader, guard: &Guard| {
         let seen = [A, A, A].map(|key| look(reader, key, guard));
-        // 1, gone, 2: in this order, and no step back.
+        // Version 1, absent, version 2: in this order only.
         let stage = |version: u64| [1, 0, 2].iter().position(|&stage| stage == version);
         assert!(seen.is_sorted_by_key(|&version| stage(version)), "{seen:?}");
         assert_eq!(look(reader, C, guard), 1, "it is there all the time");
@@ -124,7 +125,7 @@ pub fn a_slot_taken_by_another_key_is_no_entry_of_the_old_one() {
     beside(2, prepare, write, read, |_, _| {});
 }
 
-/// The same with a key whose hash is the same: only the record tells them apart.
+/// Slot reuse by a key with the same hash: only the record distinguishes them.
 pub fn a_slot_taken_by_a_key_of_the_same_hash() {
     let write = |index: &mut Index| {
         remove(index, A);
@@ -140,7 +141,7 @@ pub fn a_slot_taken_by_a_key_of_the_same_hash() {
     beside(3, |index| set(index, A, 1), write, read, |_, _| {});
 }
 
-/// A key behind others on its way is found whatever happens to them.
+/// A key is found while the keys before it in its probe sequence are removed and inserted.
 pub fn searches_get_past_entries_that_come_and_go() {
     let prepare = |index: &mut Index| [A, B, C].into_iter().for_each(|key| set(index, key, 1));
     let write = |index: &mut Index| {
@@ -152,12 +153,12 @@ pub fn searches_get_past_entries_that_come_and_go() {
     beside(3, prepare, write, read, |_, _| {});
 }
 
-/// A crowded table is replaced by a clean one; what is written then is seen there.
+/// A crowded table is replaced by a clean one; later writes are visible there.
 pub fn a_rebuilt_table_has_everything() {
     let prepare = |index: &mut Index| {
         [A, B].into_iter().for_each(|key| set(index, key, 1));
         fill(index, 5);
-        // Gone, but in the way: the next key needs a new table.
+        // Leaves a tombstone, so that the next insert needs a new table.
         let place = index.find(3 | 1 << (HASH_BITS - 1), |_| true).expect("filled");
         index.remove(place);
     };
@@ -189,7 +190,7 @@ pub fn split_tables_have_everything() {
     let read = |reader: &IndexReader, guard: &Guard| {
         let (a, far) = (look(reader, A, guard), look(reader, FAR, guard));
         assert!(a >= 1 && far >= 1, "{a} {far}");
-        // What was written later is not seen before what was written earlier.
+        // A later write is never visible before an earlier one.
         assert!(look(reader, FAR, guard) >= a.max(far));
     };
     beside(2, prepare, write, read, |index, trash| {
@@ -222,7 +223,7 @@ pub fn a_shrunk_table_has_everything() {
     beside(2, prepare, write, read, |_, trash| assert_eq!(trash.len(), 1, "the larger table"));
 }
 
-/// An access is noted beside a write, which it does not undo.
+/// Recording an access concurrently with a write does not undo the write.
 pub fn noting_an_access_undoes_nothing() {
     explore(3, || {
         let mut index = Index::new(Trash::default());
@@ -243,7 +244,7 @@ pub fn noting_an_access_undoes_nothing() {
     });
 }
 
-/// An index goes while it is searched.
+/// An index is dropped while it is being searched.
 pub fn a_dropped_index_is_searched_to_the_end() {
     explore(3, || {
         let trash = Trash::default();

@@ -18,8 +18,7 @@ pub mod reservation_models;
 mod sync;
 mod trash;
 
-/// Tries every order of events of `model` with at most `preemptions` of them against the will of
-/// the thread that was running.
+/// Explores every interleaving of `model` with at most `preemptions` preemptions.
 fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {
     let mut builder = loom::model::Builder::new();
     builder.preemption_bound = Some(preemptions);

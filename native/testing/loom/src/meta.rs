@@ -1,6 +1,6 @@
-//! What the index needs to know of values.
+//! The value metadata that the index needs.
 
-/// When a key goes by itself, and why.
+/// When a key expires, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct End {
     pub at_ms: u64,

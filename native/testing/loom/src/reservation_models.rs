@@ -1,7 +1,7 @@
-//! Writers at the end of the log beside the committer.
+//! Models of writers at the log tail running concurrently with the committer.
 //!
-//! A record is one cell or more. loom ends a model when a cell is used by two threads that nothing has put in an order, so
-//! it is enough here that all do what they may.
+//! A record is one or more cells. loom fails a model when two threads access a cell without
+//! synchronization, so it is enough for each thread to make all the accesses that it is allowed to.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,25 +14,25 @@ use crate::explore;
 use crate::log::handover::Handover;
 use crate::log::reservation::{End, Reservation};
 
-/// Cells of the whole log. A frame begins with one that no record has.
+/// Cells in the whole log. A frame begins with one cell that belongs to no record.
 const CELLS: usize = 20;
-/// Cells that a writer takes at most without the lock.
+/// Maximum cells that a writer reserves without the lock.
 const SHORT: u64 = 2;
 
-/// The log as far as its end is concerned.
+/// The part of the log that the tail needs.
 struct Log {
     room: Reservation<SHORT>,
-    /// The tail's lock, with the end of the log. Its `next` counts while the reservation is held.
+    /// The tail lock, with the end of the log. Its `next` is valid while the reservation is held.
     tail: Mutex<End>,
     cells: [UnsafeCell<u32>; CELLS],
     handover: Handover,
 }
 
-// SAFETY: loom looks after the cells.
+// SAFETY: loom checks every access to the cells for races.
 unsafe impl Sync for Log {}
 
 impl Log {
-    /// An empty log for two writers, whose first segment has so many cells.
+    /// An empty log for two writers, whose first segment has `segment` cells.
     fn new(segment: u64) -> Log {
         let end = End { next: 1, frame_start: 0, segment_end: segment };
         Log {
@@ -66,7 +66,8 @@ impl Log {
         result
     }
 
-    /// Appends a record of `len` cells; in a new segment, of all cells that there are, if the open one is full.
+    /// Appends a record of `len` cells. If the open segment is full, starts a new one that spans
+    /// all remaining cells.
     fn append(&self, writer: usize, len: u64, value: u32) -> u64 {
         let claim = self.room.take(writer, len, u64::MAX).unwrap_or_else(|| {
             self.hold(|end| {
@@ -82,7 +83,8 @@ impl Log {
         claim.address
     }
 
-    /// Writes a record of `len` cells anew, `more` cells longer; false if it has been sealed, or is not the last one.
+    /// Overwrites a record of `len` cells, and extends it by `more`. Returns false if it has been
+    /// sealed, or must grow but is not the last one.
     fn update(&self, writer: usize, address: u64, (len, more): (u64, u64), value: u32) -> bool {
         let end = address + len;
         let Some(claim) = self.room.reopen(writer, address) else { return false };
@@ -93,7 +95,8 @@ impl Log {
         true
     }
 
-    /// What the committer takes: the open frame, which nobody changes any more.
+    /// Seals the open frame as the committer does, and returns its contents, which no writer
+    /// changes any more.
     fn take(&self) -> Vec<u32> {
         let frame = self.hold(|end| {
             let frame = end.frame_start + 1..end.next;
@@ -110,7 +113,7 @@ impl Log {
     }
 }
 
-/// Runs `write` for the writers 0 and 1 on threads of their own, beside `take`.
+/// Runs `write` for writers 0 and 1 on their own threads, concurrently with `take`.
 fn beside<T: 'static>(
     preemptions: usize,
     segment: u64,
@@ -130,7 +133,7 @@ fn beside<T: 'static>(
     });
 }
 
-/// Each record is whole in the frame it is in, and there once.
+/// Each record appears exactly once, and complete, in its frame.
 pub fn a_frame_is_taken_when_its_records_are_there() {
     beside(
         3,
@@ -144,7 +147,7 @@ pub fn a_frame_is_taken_when_its_records_are_there() {
     );
 }
 
-/// A record that is written anew is so in the frame that is taken, or else the writer is told that it is too late.
+/// An overwrite is either visible in the sealed frame, or fails because it came too late.
 pub fn what_is_sealed_is_not_written_anew() {
     explore(3, || {
         let log = Arc::new(Log::new(CELLS as u64));
@@ -160,7 +163,7 @@ pub fn what_is_sealed_is_not_written_anew() {
     });
 }
 
-/// The last record becomes longer only if nothing has come behind it, and its frame is open.
+/// A record grows only if no other record follows it and its frame is open.
 pub fn only_the_last_record_becomes_longer() {
     explore(3, || {
         let log = Arc::new(Log::new(CELLS as u64));
@@ -179,11 +182,12 @@ pub fn only_the_last_record_becomes_longer() {
     });
 }
 
-/// No record goes over the end of its segment, also while the next one begins; and none is lost between the two.
+/// No record crosses the end of its segment, even during a segment switch, and none is lost between
+/// the two.
 pub fn records_stay_in_their_segment() {
     beside(
         3,
-        // Two cells in front of the border.
+        // Two cells before the segment boundary.
         2 + 2 * SHORT,
         |log, writer| [1, 2, 1].map(|len| (log.append(writer, len, 1), len)),
         |_| Vec::new(),
@@ -204,7 +208,7 @@ pub fn records_stay_in_their_segment() {
     );
 }
 
-/// The committer sleeps when there is nothing to take, and is woken for each record that comes then.
+/// The committer sleeps when there is no work, and is woken for each record that arrives later.
 pub fn no_record_is_overlooked() {
     beside(
         2,

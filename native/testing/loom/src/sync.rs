@@ -6,14 +6,16 @@ use std::time::Duration;
 pub(crate) use loom::sync::atomic::{AtomicPtr, Ordering, fence};
 use loom::sync::{Condvar, Mutex, atomic};
 
-/// An atomic that is both stored to and exchanged, by different threads.
+/// An atomic that different threads both store to and exchange.
 ///
-/// loom lets a store come before an exchange that has read what the store replaced, though the store is later in the
-/// program, and then shows the exchange's value afterwards: no machine does that. As an exchange the store has its place in
-/// the order of all changes.
+/// loom can order a store before an exchange that has read the value that the store replaced,
+/// although the store is later in the program, and then shows the exchange's value afterwards. No
+/// hardware does that. Implementing the store as a swap gives it its place in the modification
+/// order.
 ///
-/// Nor does it know the one order of all sequentially consistent accesses, only that of fences. So these stand behind such
-/// a store or exchange, and before such a load: of two threads that each store and look then, one sees the other's store.
+/// loom also models the total order of sequentially consistent fences, but not that of accesses. So
+/// a fence follows each such store or exchange and precedes each such load: of two threads that
+/// each store and then load, one sees the other's store.
 macro_rules! exchanged {
     ($name:ident, $value:ty) => {
         #[derive(Default)]
@@ -77,7 +79,7 @@ fn fence_if_consistent(order: Ordering) {
     }
 }
 
-/// There are no cache lines here.
+/// Needs no padding: loom does not model cache lines.
 pub(crate) struct CachePadded<T>(T);
 
 impl<T> CachePadded<T> {
@@ -94,14 +96,14 @@ impl<T> Deref for CachePadded<T> {
     }
 }
 
-/// Lets another thread go on.
+/// Yields to another thread.
 pub(crate) fn pause(_round: u32) {
     loom::thread::yield_now();
 }
 
 type Deferred = Box<dyn FnOnce() + Send>;
 
-/// Guards that are there, and what waits for which of them to go.
+/// The live guards, and the deferred functions with the guards that each waits for.
 #[derive(Default)]
 struct Epoch {
     guards: Vec<u64>,
@@ -113,8 +115,8 @@ loom::lazy_static! {
     static ref EPOCH: Mutex<Epoch> = Mutex::new(Epoch::default());
 }
 
-/// What crossbeam-epoch's guard promises: nothing that is deferred while it is there is run before
-/// it has gone.
+/// Models crossbeam-epoch's guard: nothing that is deferred during its lifetime runs before it is
+/// dropped.
 pub(crate) struct Guard(u64);
 
 pub(crate) fn pin() -> Guard {
@@ -126,14 +128,14 @@ pub(crate) fn pin() -> Guard {
 }
 
 impl Guard {
-    /// Runs `run` once all guards of this moment have gone.
+    /// Runs `run` once all currently live guards have been dropped.
     pub(crate) fn defer(&self, run: impl FnOnce() + Send + 'static) {
         let mut epoch = EPOCH.lock().expect("no model panics here");
         let guards = epoch.guards.clone();
         epoch.deferred.push((guards, Box::new(run)));
     }
 
-    /// What can be run is run when a guard goes; there is nothing to hasten.
+    /// Does nothing: deferred functions already run as soon as a guard is dropped.
     pub(crate) fn flush(&self) {}
 }
 

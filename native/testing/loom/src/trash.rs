@@ -1,12 +1,12 @@
-//! Where freed memory goes.
+//! A stand-in for the engine's deferred free queue.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex};
 
 use crate::index::{Directory, Table};
 
-/// Takes what no reader can be using any more, and makes it useless: tables go empty, directories
-/// lead to an empty table. The memory itself stays until the end.
+/// Takes objects that no reader may use any more, and poisons them: tables are emptied, and
+/// directories point to an empty table. The memory stays allocated until the model ends.
 #[derive(Clone, Default)]
 pub(crate) struct Trash(Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>);
 
@@ -27,7 +27,7 @@ impl Trash {
         self.0.lock().expect("one thread at a time runs in a model").push(thing);
     }
 
-    /// How many things it was given, or keeps for them.
+    /// The number of objects received, plus the empty tables kept for directories.
     pub(crate) fn len(&self) -> usize {
         self.0.lock().expect("one thread at a time runs in a model").len()
     }

@@ -1,4 +1,4 @@
-//! A blocking connection to a server, which shows replies as bytes and as values.
+//! A blocking connection to a server, which returns replies as bytes and as values.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -9,10 +9,10 @@ use ferric_resp::{ParseError, Value};
 /// How long a reply may take before the server counts as hung.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Bytes asked of the socket at a time.
+/// Maximum bytes per read from the socket.
 const READ_SIZE: usize = 64 * 1024;
-/// What has come of a reply is looked through again when it has grown by one part in so many, or when nothing more
-/// comes for a moment.
+/// A partial reply is parsed again once it has grown by one part in this many, or when no more data
+/// arrives within `MOMENT`.
 const LOOKED_THROUGH: usize = 8;
 const MOMENT: Duration = Duration::from_millis(1);
 
@@ -22,10 +22,10 @@ pub enum ClientError {
     /// The server closed the connection.
     #[error("the server closed the connection")]
     Closed,
-    /// Nothing came in time.
+    /// No reply arrived in time.
     #[error("no reply within {0:?}")]
     Timeout(Duration),
-    /// What came is not RESP.
+    /// The reply is not valid RESP.
     #[error("malformed reply: {0}")]
     Malformed(#[from] ParseError),
     /// The connection failed.
@@ -36,9 +36,9 @@ pub enum ClientError {
 /// One reply.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reply {
-    /// As it came.
+    /// The raw bytes.
     pub bytes: Vec<u8>,
-    /// Decoded.
+    /// The decoded value.
     pub value: Value,
 }
 
@@ -55,7 +55,7 @@ impl Client {
     /// Connects to `port` on this machine.
     ///
     /// # Errors
-    /// As the connection attempt.
+    /// The connection attempt fails.
     pub fn connect(port: u16) -> io::Result<Client> {
         Client::new(TcpStream::connect(("127.0.0.1", port))?)
     }
@@ -63,7 +63,7 @@ impl Client {
     /// Connects to `address` within `patience`.
     ///
     /// # Errors
-    /// As the connection attempt.
+    /// The connection attempt fails or times out.
     pub fn connect_to(address: SocketAddr, patience: Duration) -> io::Result<Client> {
         Client::new(TcpStream::connect_timeout(&address, patience)?)
     }
@@ -91,7 +91,7 @@ impl Client {
 
     /// Tells the server that nothing more will be sent.
     pub fn finish(&self) {
-        // A connection that is gone already needs no ending.
+        // Fails harmlessly if the connection is already closed.
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
@@ -131,8 +131,8 @@ impl Client {
         Ok(self.reply()?.value)
     }
 
-    /// Receives until the connection is closed, `enough` says so of what has come, or `patience` is
-    /// over. Returns the bytes and whether the connection was closed.
+    /// Receives until the connection is closed, `enough` accepts the bytes so far, or `patience`
+    /// has elapsed. Returns the bytes and whether the connection was closed.
     pub fn drain(
         &mut self,
         patience: Duration,
@@ -205,7 +205,7 @@ enum Received {
     End,
 }
 
-/// A reset or a broken pipe is how a connection looks whose server is gone.
+/// Treats a reset or a broken pipe as a closed connection: both mean that the server is gone.
 fn lost(error: io::Error) -> ClientError {
     match error.kind() {
         ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::ConnectionAborted => {

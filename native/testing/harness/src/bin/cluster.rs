@@ -1,4 +1,4 @@
-//! Three nodes under faults, and clients that check what they are told.
+//! Runs three nodes under faults, with clients that check their replies.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -42,7 +42,7 @@ are told the truth and nothing that was acknowledged is lost.
 
 Status 77: this machine does not allow it, and nothing was tested.";
 
-/// Time under faults when nothing else is asked for, in seconds.
+/// Default time under faults, in seconds.
 const SECONDS: u64 = 60;
 const CLIENTS: u64 = 8;
 

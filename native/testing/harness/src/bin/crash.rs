@@ -1,4 +1,4 @@
-//! Kills a server under load, again and again, and checks what it remembers.
+//! Repeatedly kills a server under load and checks the data that it recovers.
 //!
 //! ```text
 //! crash [--rounds N] [--seed N] [--durability quorum|async|none] [--server PATH|redis]
@@ -6,14 +6,14 @@
 //!       [--without-maintenance] [--expect-loss]
 //! ```
 //!
-//! Rounds with few keys, with more data than memory, and with lists, hashes and sorted sets take
-//! turns; `--few-keys`, `--larger-than-memory` and `--collections` each make all of one sort. A server
-//! that acknowledges before it writes has rounds of the first sort only.
-//! `--without-maintenance` is for a server that does not know FERRICSTORE.CHECKPOINT and
-//! FERRICSTORE.MERGE: it is neither asked for these nor expected to do them.
+//! Three kinds of rounds alternate: few keys, more data than memory, and collections (lists, hashes
+//! and sorted sets). `--few-keys`, `--larger-than-memory` and `--collections` each select one kind.
+//! A server that acknowledges before it writes gets only the first kind. `--without-maintenance` is
+//! for a server without FERRICSTORE.CHECKPOINT and FERRICSTORE.MERGE: checkpoints and compactions
+//! are neither requested nor expected.
 //!
-//! With `--expect-loss` a server that acknowledges without writing (`--durability none`, Redis
-//! only) is held to the promise of one that syncs, and the test passes when it notices.
+//! With `--expect-loss`, a server that acknowledges without writing (`--durability none`, Redis
+//! only) is checked as if it synced, and the test passes if it detects the loss.
 
 use std::process::ExitCode;
 
@@ -24,14 +24,13 @@ use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
 use ferric_harness::server::{Durability, Product, Scratch};
 
-/// Rounds when nothing else is asked for.
 const DEFAULT_ROUNDS: u64 = 200;
 
-/// Rounds with the same data, after which an empty directory is taken: few keys, then more data than
-/// memory, which take long to load, and collections.
+/// Rounds before a store is replaced by an empty one, for each kind: few keys, more data than
+/// memory (which takes long to load), and collections.
 const ROUNDS_PER_STORE: [u64; 3] = [25, 50, 40];
 
-/// One round of a store in so many ends with SIGTERM.
+/// One in this many rounds of a store ends with SIGTERM.
 const TERMINATE_EVERY: u64 = 6;
 
 fn main() -> ExitCode {
@@ -78,7 +77,7 @@ fn run() -> Result<bool, Box<dyn std::error::Error>> {
     Ok(report(failed, options.has("expect-loss"), run.rounds))
 }
 
-/// Prints the closing line; whether the result is the expected one.
+/// Prints the summary line. Returns whether the result is the expected one.
 fn report(failed: bool, expected: bool, rounds: u64) -> bool {
     match (failed, expected) {
         (false, false) => println!("{rounds} passed, 0 failed"),
@@ -102,7 +101,7 @@ fn plan(options: &Options) -> Result<Plan, String> {
     Ok(Plan { product: options.product("server"), durability, claimed, writers, readers })
 }
 
-/// What a round is about.
+/// The workload of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// All commands, on few keys.
@@ -142,13 +141,13 @@ struct Run {
     plan: Plan,
     rng: Rng,
     total: Outcome,
-    /// Rounds that are over.
+    /// Completed rounds.
     rounds: u64,
-    /// Whether the data of a failure are of interest.
+    /// Whether to keep the data directory after a failure.
     keep: bool,
     /// Whether the server can hold more data than memory.
     has_tiers: bool,
-    /// Whether it is asked for checkpoints and merges.
+    /// Whether checkpoints and compactions are requested.
     maintenance: bool,
 }
 
@@ -174,7 +173,7 @@ impl Run {
             } else {
                 stores[*kind as usize] = Some(store);
             }
-            // What a round left is checked at the beginning of the next with the same store.
+            // A round's data is checked at the start of the next round on the same store.
             self.rounds += 1;
         }
         stores.into_iter().flatten().try_for_each(|store| self.finish(store))
@@ -206,8 +205,8 @@ impl Run {
         result
     }
 
-    /// A run that has never read a cold key, merged or written a checkpoint has tested nothing of
-    /// that.
+    /// Fails if the run never read a cold key, compacted or wrote a checkpoint, which leaves those
+    /// paths untested.
     fn check_tiers(&self) -> Result<(), Failure> {
         let Outcome { large_rounds, cold_reads, merges, checkpoints, .. } = self.total;
         let idle = match () {

@@ -1,14 +1,16 @@
-//! Compares FerricStore with the redis-server of this machine: the same random commands to both, in
-//! the same packets, must give the same bytes.
+//! Compares FerricStore with the local redis-server: the same random commands, sent in the same
+//! packets, must give the same bytes.
 //!
 //! ```text
 //! differential [--seed N] [--count N | --seconds N | --forever] [--server PATH|redis]
 //!              [--follower] [--keep-going] [--report FILE] [--redis-8 PATH | --valkey PATH]
 //! ```
 //!
-//! With `--redis-8` or `--valkey`, that program is compared on what it has added to Redis 7.0.
+//! With `--redis-8` or `--valkey`, that program is the reference for the features it added after
+//! Redis 7.0.
 //!
-//! Sessions have consecutive seeds, so that the seed of a difference runs that session first.
+//! Sessions have consecutive seeds, so rerunning with the seed of a difference runs that session
+//! first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,16 +24,16 @@ use ferric_harness::options::Options;
 use ferric_harness::rng::{Rng, fresh_seed};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 
-/// Sessions when nothing else is asked for.
+/// Default number of sessions.
 const DEFAULT_COUNT: u64 = 200;
 
-/// The tested server is killed and started again after each so manieth session.
+/// Sessions between two kills and restarts of the server under test.
 const REOPENED_EVERY: u64 = 200;
 
-/// Sessions after which a long run says how far it is.
+/// Sessions between two progress reports.
 const TOLD_EVERY: u64 = 1000;
 
-/// Random streams of bytes per session.
+/// Random byte streams per session.
 const CASES_PER_SESSION: u64 = 1;
 
 type Failure = Box<dyn std::error::Error>;
@@ -47,7 +49,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether the servers agreed.
+/// Returns whether the servers' replies matched.
 fn run() -> Result<bool, Failure> {
     let options = Options::from_process(
         &["seed", "count", "seconds", "server", "report", "redis-8", "valkey"],
@@ -97,7 +99,7 @@ struct Test {
     pair: Pair,
     /// `None`: Redis 7.0, the only one that also gets malformed input.
     peer: Option<Peer>,
-    /// Differences by kind, in words.
+    /// A description of each kind of difference found.
     found: BTreeMap<String, String>,
     tally: Tally,
     options: Options,

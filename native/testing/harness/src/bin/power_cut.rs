@@ -1,15 +1,16 @@
-//! Cuts a server's disk off under load, and checks what another server finds on it; or fills it.
+//! Cuts off a server's disk under load and checks what a new server recovers from it, or fills the
+//! disk.
 //!
 //! ```text
 //! power-cut [--rounds N] [--seed N] [--server PATH|redis] [--durability quorum|async|none]
 //!           [--writers N] [--readers N] [--without-maintenance] [--full-disk] [--expect-loss]
 //! ```
 //!
-//! Disks are loop-mounted files, which takes root and loop devices: where these are missing, the
-//! exit status is 77 and nothing has been tested. `--full-disk` fills a small disk instead.
+//! Disks are loop-mounted files, which requires root and loop devices. Without them the exit status
+//! is 77 and nothing is tested. `--full-disk` fills a small disk instead.
 //!
-//! With `--expect-loss` the test passes when the server, which must be one that acknowledges
-//! before it syncs (`--durability async`), is found to lose something.
+//! With `--expect-loss` the test passes if it detects data loss. The server must then acknowledge
+//! before it syncs (`--durability async`).
 
 use std::process::ExitCode;
 
@@ -21,7 +22,7 @@ use ferric_harness::power_cut::full;
 use ferric_harness::rng::{Rng, fresh_seed};
 use ferric_harness::server::{Durability, Product, Scratch};
 
-/// Rounds when nothing else is asked for: two to three minutes.
+/// Takes two to three minutes.
 const DEFAULT_ROUNDS: u64 = 10;
 
 fn main() -> ExitCode {
@@ -75,7 +76,7 @@ fn run() -> Result<bool, Box<dyn std::error::Error>> {
     Ok(report(failed, options.has("expect-loss"), passed))
 }
 
-/// Prints the closing line; whether the result is the expected one.
+/// Prints the summary line. Returns whether the result is the expected one.
 fn report(failed: bool, expected: bool, passed: u64) -> bool {
     match (failed, expected) {
         (false, false) => println!("{passed} passed, 0 failed"),

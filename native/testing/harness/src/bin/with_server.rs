@@ -1,11 +1,12 @@
-//! Runs a command while a fresh server runs, and stops the server after it.
+//! Starts a fresh server, runs a command, and then stops the server.
 //!
 //! ```text
 //! with-server [--server PATH|redis] [--password TEXT] [--durability quorum|async] -- command …
 //! ```
 //!
-//! The command finds the port in `SERVER_PORT`, that for HTTP, which Redis lacks, in `SERVER_HTTP_PORT`, and the product,
-//! `ferricstore` or `redis`, in `SERVER_PRODUCT`. Its exit status becomes ours.
+//! The command gets the port in `SERVER_PORT`, the HTTP port (not for Redis) in `SERVER_HTTP_PORT`,
+//! and the product, `ferricstore` or `redis`, in `SERVER_PRODUCT`. This program exits with the
+//! command's status.
 
 use std::process::{Command, ExitCode};
 use std::time::Duration;

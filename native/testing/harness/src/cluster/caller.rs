@@ -1,4 +1,4 @@
-//! A client that goes from node to node, and knows of each request whether it was carried out.
+//! A client that moves between nodes and classifies each request as executed, refused or unknown.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,38 +11,38 @@ use crate::client::{Client, encode};
 use crate::rng::Rng;
 
 const CONNECT: Duration = Duration::from_millis(500);
-/// How long a reply is waited for: shorter and longer than the cluster needs to find a new leader.
+/// Range of reply timeouts: both shorter and longer than a leader election.
 const REPLY_MS: (u64, u64) = (500, 4000);
 /// How long a cluster without faults may take to answer.
 const READ: Duration = Duration::from_secs(60);
-/// A pause after a request that did not succeed, in milliseconds.
+/// Range of the pause after a failed request, in milliseconds.
 const PAUSE_MS: (u64, u64) = (5, 50);
-/// One request in so many goes through another node, though the last one was served well.
+/// One in this many requests switches to another node even though the last one succeeded.
 const MOVE: u64 = 50;
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug, PartialEq)]
 pub(super) enum Answer {
-    /// It was carried out: the replies to its commands.
+    /// Executed; holds the replies to its commands.
     Done(Vec<Value>),
-    /// It was not, and never will be.
+    /// Not executed, and never will be.
     Refused,
-    /// It may have been, or may still be.
+    /// May have been executed, or may still be.
     Unknown,
 }
 
-/// One connection at a time.
+/// A cluster client with one connection at a time.
 pub(super) struct Caller {
     nodes: Vec<SocketAddr>,
     at: usize,
     client: Option<Client>,
     rng: Rng,
-    /// How long it waits for a reply, and after a request that did not succeed, in milliseconds.
+    /// Ranges of the reply timeout and of the pause after a failed request, in milliseconds.
     reply_ms: (u64, u64),
     pause_ms: (u64, u64),
-    /// Requests that were carried out.
+    /// Number of successful requests.
     pub(super) answered: u64,
-    /// What the nodes have said instead of serving, and how often.
+    /// Error replies from the nodes, with their counts.
     pub(super) refusals: BTreeMap<String, u64>,
 }
 
@@ -61,7 +61,7 @@ impl Caller {
         }
     }
 
-    /// One that hardly waits, so that it finds the next leader as soon as there is one.
+    /// A caller with short timeouts, so that it finds a new leader as soon as there is one.
     pub(super) fn impatient(nodes: &[SocketAddr], rng: Rng) -> Caller {
         Caller { reply_ms: (100, 200), pause_ms: (1, 3), ..Caller::new(nodes, rng) }
     }
@@ -89,10 +89,10 @@ impl Caller {
         answer
     }
 
-    /// Asks a cluster without faults to read something, again if a connection was lost.
+    /// Sends a read to a cluster without faults, retrying if a connection is lost.
     ///
     /// # Errors
-    /// Nobody has answered for a long time.
+    /// No node answered within `READ`.
     pub(super) fn read<W: AsRef<[u8]>>(&mut self, words: Vec<W>) -> Result<Value, String> {
         let (began, commands) = (Instant::now(), [words]);
         while began.elapsed() < READ {
@@ -119,7 +119,7 @@ impl Caller {
         };
         let mut request = Vec::new();
         commands.iter().for_each(|words| encode(&mut request, words));
-        // Some of it may have been sent when this fails.
+        // Part of the request may have been sent when this fails.
         if client.send(&request).is_err() {
             return Answer::Unknown;
         }

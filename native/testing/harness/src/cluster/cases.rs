@@ -1,4 +1,4 @@
-//! Single situations that random faults do not come to, each on a new cluster on ports of this machine.
+//! Scenarios that random faults do not reach. Each runs on a new cluster on loopback ports.
 
 use std::error::Error;
 use std::path::Path;
@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Runs the cases with these names, separated by commas, or `all`.
 ///
 /// # Errors
-/// The first promise that was broken, or what has kept a case from going on.
+/// The first violated guarantee, or an error that stopped a case.
 pub fn run(names: &str, release: &Path, dir: &Path, rng: &mut Rng) -> Result<(), String> {
     let all = CASES.map(|(name, _)| name).join(",");
     for name in if names == "all" { &all } else { names }.split(',') {
@@ -70,7 +70,8 @@ fn crash_writers(nodes: &mut Nodes, rng: Rng) -> Outcome {
     Ok(())
 }
 
-/// Only the leader has a limit and chooses what goes: the next one has just the keys that it has left.
+/// Only the leader has a memory limit and chooses what to evict. The next leader must have exactly
+/// the remaining keys.
 fn eviction(nodes: &mut Nodes, _: Rng) -> Outcome {
     let (_, mut client) = leader(nodes)?;
     ask(&mut client, &["CONFIG", "SET", "maxmemory", "2mb", "maxmemory-policy", "allkeys-random"])?;
@@ -84,7 +85,7 @@ fn eviction(nodes: &mut Nodes, _: Rng) -> Outcome {
     }
 }
 
-/// A node that has lost its disk must not help one to the lead that lacks what the two others had acknowledged.
+/// A node that lost its disk must not help elect a leader that lacks an acknowledged write.
 fn empty_disk(nodes: &mut Nodes, _: Rng) -> Outcome {
     let (first, mut client) = leader(nodes)?;
     let (behind, emptied) = ((first + 1) % NODES, (first + 2) % NODES);
@@ -107,7 +108,7 @@ fn empty_disk(nodes: &mut Nodes, _: Rng) -> Outcome {
     }
 }
 
-/// One command of 600 MB, which takes longer to reach the others than they wait for a sign of life.
+/// One command of 600 MB, which takes longer to replicate than the followers wait for a heartbeat.
 fn huge_frame(nodes: &mut Nodes, _: Rng) -> Outcome {
     let value = "0123456789".repeat(30_000_000);
     ask(&mut leader(nodes)?.1, &["MSET", "a", &value, "b", &value])?;
@@ -126,12 +127,12 @@ fn the_next_leader_has_the_same(nodes: &mut Nodes) -> Outcome {
     }
 }
 
-/// The node that leads once all serve that run, and a connection to it.
+/// Waits until all running nodes serve, then returns the leader and a connection to it.
 fn leader(nodes: &mut Nodes) -> Outcome<(usize, Client)> {
     nodes.wait_until_serving()?;
     let number = nodes.leader().ok_or("nobody leads")?;
     let mut client = Client::connect(nodes.each[number].place.port)?;
-    // What the wait has written.
+    // Removes the key that the wait wrote.
     ask(&mut client, &["DEL", "serving"])?;
     Ok((number, client))
 }

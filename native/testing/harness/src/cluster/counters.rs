@@ -16,19 +16,19 @@ use super::network::Network;
 use super::nodes::Nodes;
 use crate::rng::Rng;
 
-/// Requests that are answered between two kills, however slow the machine is.
+/// Minimum number of requests answered between two kills, however slow the machine is.
 const BETWEEN_KILLS: u64 = 100;
 /// Longer than any outage, and short enough for a long run to stay below `once-max-ids`.
 const ID_SECONDS: &str = "120";
 const SCRIPT: &str = "return redis.call('INCR', KEYS[1])";
 
-/// What is tested.
+/// The test's parameters.
 pub struct Plan<'a> {
     /// The directory of the release.
     pub release: &'a Path,
     /// How often the leader is killed.
     pub kills: u64,
-    /// How many clients there are.
+    /// The number of clients.
     pub clients: usize,
     /// False to check the test: retries without ONCE must be noticed.
     pub uses_once: bool,
@@ -45,7 +45,7 @@ struct Progress {
 /// Runs the test, with files below `dir`.
 ///
 /// # Errors
-/// A counter is wrong, or something has kept the test from going on.
+/// A counter is wrong, or the test could not continue.
 pub fn run(plan: &Plan<'_>, network: Network, dir: &Path, rng: &mut Rng) -> Result<(), Failure> {
     let settings = [("ELECTION_MS", "500")];
     let mut nodes = Nodes::found(network, plan.release, dir, Nodes::data_in(dir), &settings, None)?;
@@ -112,7 +112,7 @@ fn count(
         };
         commands.retain(|command| !command.is_empty());
         let Some(reply) = retry(&mut caller, &commands, progress) else {
-            // The last attempt may have run, so only a complete retry tells.
+            // The last attempt may have run, so only a completed retry gives the final value.
             return finish(&mut caller, &commands, &key, value);
         };
         check(&key, &reply, value)?;

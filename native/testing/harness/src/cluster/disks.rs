@@ -19,7 +19,7 @@ pub(super) fn mount(dir: &Path, size: u64, data: &mut PathBuf) -> Result<Mount, 
     Ok(mount)
 }
 
-/// What a node's syncs do.
+/// The behavior of a node's syncs.
 #[derive(Clone, Copy)]
 pub(super) enum Syncs {
     Work,

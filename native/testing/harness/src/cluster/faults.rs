@@ -1,4 +1,4 @@
-//! What is done to the nodes, and undone.
+//! Injects faults into the nodes and heals them.
 
 use std::fmt;
 use std::fs;
@@ -22,17 +22,17 @@ pub enum Kind {
     KillTwo,
     /// All nodes at once.
     KillAll,
-    /// A node is stopped with SIGSTOP, and goes on.
+    /// A node is suspended with SIGSTOP, and resumed.
     Freeze,
     /// A node is stopped with SIGTERM, and started again.
     Stop,
-    /// One node does not hear another one.
+    /// Traffic from one node to another is dropped, in that direction only.
     OneWay,
-    /// Two nodes do not hear each other; the third one hears both.
+    /// Two nodes cannot reach each other; the third reaches both.
     Link,
-    /// A node and the two others do not hear each other. Clients reach all of them.
+    /// A node is partitioned from the other two. Clients reach all of them.
     Alone,
-    /// There is no room on one node's disk.
+    /// One node's disk is full.
     FullDisk,
     /// A node's syncs fail, until it is restarted.
     FailedDisk,
@@ -41,7 +41,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them, with their names.
+    /// All kinds, with their names.
     pub const ALL: [(&str, Kind); 11] = [
         ("kill", Kind::Kill),
         ("kill-two", Kind::KillTwo),
@@ -62,12 +62,12 @@ impl Kind {
         matches!(self, Kind::FailedDisk | Kind::HungDisk)
     }
 
-    /// Whether it takes a network, or a disk, of the test's own.
+    /// Whether the fault needs a private network or disk.
     pub fn needs_namespaces(self) -> bool {
         matches!(self, Kind::OneWay | Kind::Link | Kind::Alone | Kind::FullDisk)
     }
 
-    /// How long it lasts, in milliseconds.
+    /// Range of the fault's duration, in milliseconds.
     fn lasts(self) -> (u64, u64) {
         match self {
             Kind::Kill | Kind::KillTwo | Kind::KillAll => (0, 4000),
@@ -79,19 +79,19 @@ impl Kind {
     }
 }
 
-/// One in so many faults begins while another one lasts.
+/// A fault that is due while another is active starts with a probability of one in this many.
 const OVERLAP: u64 = 3;
 /// Time without a new fault, in milliseconds.
 const PAUSE: (u64, u64) = (500, 6000);
-/// Requests that are carried out between two faults, however slow the machine is.
+/// Minimum number of successful requests between two faults, however slow the machine is.
 const BETWEEN: u64 = 500;
-/// So many faults in a hundred are aimed at the node that leads.
+/// Percentage of faults aimed at the leader.
 const AT_LEADER: u64 = 50;
 
-/// How far a node's clock is set from the true time, at most.
+/// Maximum offset of a node's clock from the true time.
 pub(super) const CLOCK_ERROR: Duration = Duration::from_secs(5);
 
-/// What has to be undone.
+/// An active fault, with the data needed to undo it.
 pub(super) enum Effect {
     Down(Vec<usize>),
     Stopping(usize),
@@ -122,27 +122,27 @@ impl fmt::Display for Effect {
     }
 }
 
-/// Faults that come and go.
+/// Schedules random faults.
 pub(super) struct Faults {
     kinds: Vec<Kind>,
     rng: Rng,
     began: Instant,
     next: Instant,
     lasting: Vec<(Effect, Instant)>,
-    /// Requests that had been carried out when a fault lasted.
+    /// The number of successful requests when a fault was last active.
     answered: u64,
-    /// How many there were.
+    /// Number of faults injected so far.
     pub(super) count: u64,
 }
 
 impl Faults {
-    /// Faults of these kinds, at least one.
+    /// `kinds` must not be empty.
     pub(super) fn new(kinds: &[Kind], rng: Rng) -> Faults {
         let (began, lasting) = (Instant::now(), Vec::new());
         Faults { kinds: kinds.to_vec(), rng, began, next: began, lasting, answered: 0, count: 0 }
     }
 
-    /// Begins and ends what is due. `answered` counts the requests that were carried out.
+    /// Starts and ends the faults that are due. `answered` counts successful requests.
     pub(super) fn go_on(&mut self, nodes: &mut Nodes, answered: u64) -> Result<(), Failure> {
         while let Some(due) = self.lasting.iter().position(|(_, until)| *until <= Instant::now()) {
             let (effect, _) = self.lasting.swap_remove(due);
@@ -173,7 +173,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Ends all of them, in any order.
+    /// Ends all active faults, in random order.
     pub(super) fn heal(&mut self, nodes: &mut Nodes) -> Result<(), Failure> {
         while !self.lasting.is_empty() {
             let one = self.rng.below(self.lasting.len() as u64) as usize;
@@ -185,7 +185,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Clocks stay as they are set, so that all other faults meet nodes that disagree about the time.
+    /// The offset persists, so that all other faults occur under clock skew.
     fn move_a_clock(&mut self, nodes: &Nodes) -> Result<(), Failure> {
         if nodes.each[0].faketime.is_none() {
             return Ok(());
@@ -200,12 +200,12 @@ impl Faults {
         println!("{:7.1} s  {what}", self.began.elapsed().as_secs_f64());
     }
 
-    /// `None` if no node is in a state for it.
+    /// Returns `None` if the chosen nodes' state does not allow the fault.
     fn begin(&mut self, kind: Kind, nodes: &mut Nodes) -> Result<Option<Effect>, Failure> {
         let leader = if self.rng.chance(AT_LEADER) { nodes.leader() } else { None };
         let node = leader.unwrap_or_else(|| self.rng.below(NODES as u64) as usize);
         let other = (node + 1 + self.rng.below(NODES as u64 - 1) as usize) % NODES;
-        // Half of the times it is the other one that is not heard.
+        // Half of the time, the link is cut in the opposite direction.
         let swap = kind == Kind::OneWay && self.rng.chance(50);
         let (node, other) = if swap { (other, node) } else { (node, other) };
         Effect::begin(kind, node, other, nodes)
@@ -213,7 +213,8 @@ impl Faults {
 }
 
 impl Effect {
-    /// Has a fault happen to `node`, and to `other` if it takes two. `None` if they are in no state for it.
+    /// Applies a fault to `node`, and to `other` if it involves two. Returns `None` if their state
+    /// does not allow it.
     pub(super) fn begin(
         kind: Kind,
         node: usize,
@@ -300,11 +301,11 @@ fn cut(nodes: &mut Nodes, ways: Vec<(usize, usize)>) -> Result<Effect, Failure> 
     Ok(Effect::Cut(ways))
 }
 
-/// Takes all room of a disk, with files in a new directory.
+/// Fills a disk with files in a new directory.
 fn fill(dir: &Path) -> Result<(), Failure> {
-    /// The sizes of the files: each is made until there is no room for another one.
+    /// File sizes. Files of each size are created until no more fit.
     const SIZES: [&str; 6] = ["64M", "16M", "4M", "1M", "64K", "4K"];
-    /// More than there are of one size.
+    /// Upper bound on the number of files of one size.
     const MOST: usize = 64;
     fs::create_dir(dir).map_err(Failure::io("ballast"))?;
     for size in SIZES {

@@ -1,16 +1,16 @@
-//! Keys that are written once: what was acknowledged must be there, from its acknowledgement to the end.
+//! Write-once keys: each must exist from its acknowledgement to the end of the test.
 
 use ferric_resp::Value;
 
 use super::caller::{Answer, Caller};
 use crate::rng::Rng;
 
-/// Bytes that follow a value's beginning at most: enough for the log to get new segments.
+/// Maximum padding after a value's prefix: enough to make the log roll over to new segments.
 const MOST_BYTES: u64 = 3000;
-/// Keys that are asked for at a time.
+/// Keys per MGET.
 const TOGETHER: usize = 200;
 
-/// What became of one key.
+/// The outcome of a key's write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Written,
@@ -32,7 +32,7 @@ impl Keys {
     /// Writes a new key, or reads one that was written.
     ///
     /// # Errors
-    /// The key does not have what it must have.
+    /// The key has a wrong value.
     pub(super) fn operate(&mut self, caller: &mut Caller, rng: &mut Rng) -> Result<(), String> {
         let count = self.states.len();
         if count > 0 && rng.chance(40) {
@@ -76,10 +76,10 @@ impl Keys {
         }
     }
 
-    /// Checks all keys; how many were acknowledged.
+    /// Checks all keys. Returns how many were acknowledged.
     ///
     /// # Errors
-    /// The first that is wrong, or that nobody answered.
+    /// The first wrong key, or no node answered.
     pub(super) fn check_all(&self, caller: &mut Caller) -> Result<usize, String> {
         for start in (0..self.states.len()).step_by(TOGETHER) {
             let numbers = start..self.states.len().min(start + TOGETHER);

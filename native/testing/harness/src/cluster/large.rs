@@ -1,4 +1,5 @@
-//! Long values, written again and again: they fill the log, so that segments end, are merged and go.
+//! Large values that are overwritten repeatedly. They fill the log, so that segments are sealed,
+//! compacted and deleted.
 
 use ferric_resp::Value;
 
@@ -10,19 +11,19 @@ const KEYS: usize = 8;
 /// Lengths in units of 8 bytes.
 const LENGTHS: (u64, u64) = (100, 20_000);
 
-/// The long values of one client. Nobody else writes them.
+/// The large values of one client, which is their only writer.
 pub(super) struct Large {
     client: usize,
     next: u64,
     keys: [Written; KEYS],
 }
 
-/// What a key may have.
+/// The values that a key may hold.
 #[derive(Debug, Clone, Default)]
 struct Written {
     /// The number of the value that was acknowledged last; 0 before there is one.
     last: u64,
-    /// Values of which nobody knows whether they were written. They may still be on their way.
+    /// Values whose write has an unknown outcome. They may still take effect.
     in_doubt: Vec<u64>,
 }
 
@@ -34,7 +35,7 @@ impl Large {
     /// Writes or reads one of the keys.
     ///
     /// # Errors
-    /// The key does not have what it must have.
+    /// The key has a wrong value.
     pub(super) fn operate(&mut self, caller: &mut Caller, rng: &mut Rng) -> Result<(), String> {
         let at = rng.below(KEYS as u64) as usize;
         if rng.chance(50) {
@@ -58,7 +59,7 @@ impl Large {
         format!("large:{}:{at}", self.client)
     }
 
-    /// The value with this number, which begins with it.
+    /// The value with this number. Its first 8 bytes are the number.
     fn value(&self, number: u64) -> Vec<u8> {
         let mut rng = Rng::new(number << 8 | self.client as u64);
         let len = rng.between(LENGTHS.0, LENGTHS.1);
@@ -88,7 +89,7 @@ impl Large {
     /// Checks all keys.
     ///
     /// # Errors
-    /// The first that is wrong, or that nobody answered.
+    /// The first wrong key, or no node answered.
     pub(super) fn check_all(&self, caller: &mut Caller) -> Result<(), String> {
         (0..KEYS).try_for_each(|at| {
             let value = caller.read(vec!["GET".to_owned(), self.key(at)])?;

@@ -1,50 +1,54 @@
-//! Whether there is an order of the operations on one register that explains every reply.
+//! Linearizability checker for one register: searches for an order of the operations that explains
+//! every reply.
 //!
-//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993): take any operation that began before
-//! the first reply among those not taken yet, if its reply fits; go back where none does. As Lowe proposed ("Testing for
-//! linearizability", 2017), what has been tried is remembered: the operations taken, and the value after them.
+//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993): take any
+//! operation that began before the first reply among those not taken yet, if its reply fits;
+//! backtrack when none does. As Lowe proposed ("Testing for linearizability", 2017), visited states
+//! are memoized: the operations taken, and the value after them.
 
 use std::collections::HashSet;
 
-/// What was asked for.
+/// A request on the register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Request {
     Get,
-    /// Each one sets another multiple of [`STEP`].
+    /// Each set writes a distinct multiple of [`STEP`].
     Set(i64),
     /// Adds 1.
     Increment,
 }
 
-/// More than there are increments between two values that are set: each value tells which one it comes from.
+/// Exceeds the number of increments between two sets, so each value identifies the set that it
+/// derives from.
 pub(super) const STEP: i64 = 1_000_000;
 
-/// One operation. What had no effect, or may have had none and told nothing, is left out.
+/// One operation. Those without effect, and those that may have had none and returned nothing, are
+/// omitted.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Operation {
     pub(super) request: Request,
     /// When it was sent.
     pub(super) sent: u64,
-    /// When the reply came, and the register's value after the operation. Without one it was carried out at any time
-    /// since, or not at all.
+    /// The time of the reply, and the register's value after the operation. Without a reply, the
+    /// operation took effect at any time after `sent`, or never.
     pub(super) reply: Option<(u64, Option<i64>)>,
 }
 
-/// What the search has found.
+/// The result of the search.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// There is such an order.
+    /// The history is linearizable.
     Explained,
-    /// There is none: no order explains more than this many replies.
+    /// The history is not linearizable: no order explains more than this many replies.
     Impossible(usize),
-    /// The search was given up.
+    /// The search reached its state limit.
     Undecided,
 }
 
-/// States that are remembered at most: some 100 MB.
+/// Limits the memoized states to about 100 MB.
 const MOST_STATES: usize = 1_000_000;
 
-/// Looks for an order of `operations`, on a register that has no value at first.
+/// Searches for a valid order of `operations`, on a register that is initially empty.
 pub(super) fn check(operations: &[Operation]) -> Verdict {
     let operations = relevant(operations);
     let mut search = Search {
@@ -54,7 +58,7 @@ pub(super) fn check(operations: &[Operation]) -> Verdict {
         operations: &operations,
     };
     let wanted = operations.iter().filter(|it| it.reply.is_some()).count();
-    // What was taken, and the value before it.
+    // The operations taken so far, each with the value before it.
     let mut path: Vec<(usize, Option<i64>)> = Vec::new();
     let (mut seen, mut next, mut best) = (HashSet::new(), 0, 0);
     while search.replies < wanted {
@@ -83,7 +87,8 @@ pub(super) fn check(operations: &[Operation]) -> Verdict {
     Verdict::Explained
 }
 
-/// The operations by the time at which they were sent, without sets that may have been and that nobody saw.
+/// The operations sorted by send time, without unanswered reads and without unanswered sets that no
+/// reply reflects.
 fn relevant(operations: &[Operation]) -> Vec<Operation> {
     let origin = |value: i64| value - value.rem_euclid(STEP);
     let shown = operations.iter().filter_map(|it| it.reply?.1.map(origin));
@@ -103,7 +108,7 @@ struct Search<'o> {
     /// A bit for each operation.
     taken: Vec<u64>,
     value: Option<i64>,
-    /// How many of those that were taken have a reply.
+    /// Number of taken operations that have a reply.
     replies: usize,
 }
 
@@ -119,7 +124,7 @@ impl Search<'_> {
             if self.taken[index / 64] >> (index % 64) & 1 == 1 {
                 continue;
             }
-            // Increments in doubt are all alike: the first one that was sent stands for them.
+            // Unanswered increments are interchangeable, so only the earliest is tried.
             let is_in_doubt = operation.reply.is_none() && operation.request == Request::Increment;
             let stands_behind = is_in_doubt && increments_in_doubt;
             increments_in_doubt |= is_in_doubt;
@@ -131,8 +136,8 @@ impl Search<'_> {
         None
     }
 
-    /// Where to go on when an operation has led nowhere. A read that fits changes nothing, so that what is impossible
-    /// after it is so without it.
+    /// The index at which the search resumes after operation `index` led to a dead end. A read that
+    /// fits changes nothing, so if no order exists after it, none exists without it.
     fn next_after(&self, index: usize) -> usize {
         if self.operations[index].request == Request::Get {
             self.operations.len()
@@ -166,7 +171,7 @@ impl Search<'_> {
     }
 }
 
-/// The operations as text, for whoever looks for the reason.
+/// The operations as text, for diagnosing a failure.
 pub(super) fn describe(operations: &[Operation]) -> String {
     let mut operations = operations.to_vec();
     operations.sort_by_key(|it| it.sent);
@@ -206,7 +211,7 @@ mod tests {
     fn a_stale_read_is_noticed() {
         let set = told(Set(STEP), 0, 10, STEP);
         assert_eq!(check(&[set, told(Get, 11, 12, None)]), Verdict::Impossible(1));
-        // One was shown the new value, and another one later the old one.
+        // One client reads the new value, and another later reads the old one.
         let reads = [told(Get, 1, 2, STEP), told(Get, 3, 4, None)];
         assert!(matches!(check(&[set, reads[0], reads[1]]), Verdict::Impossible(_)));
     }
@@ -233,7 +238,7 @@ mod tests {
         assert!(matches!(check(&back), Verdict::Impossible(_)));
     }
 
-    /// A register with one thread after another, shuffled into overlapping times, is always explained.
+    /// A sequential history whose operations are stretched to overlap is always linearizable.
     #[test]
     fn long_histories_of_a_real_register_are_explained() {
         let mut rng = crate::rng::Rng::new(7);

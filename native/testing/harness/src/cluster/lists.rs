@@ -1,4 +1,5 @@
-//! Lists to which unique numbers are added: each reply says how long the list was, so that their order can be told.
+//! Append-only lists of unique numbers. Each reply gives the list's length, which reveals the order
+//! of the appends.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,18 +12,18 @@ use crate::rng::Rng;
 /// Operations on one list.
 pub(super) const OPERATIONS: u64 = 800;
 
-/// What a client was told of a list.
+/// A client's observation of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Event {
-    /// A number was added, and the list had this length then; `None` if nobody knows whether it was.
+    /// A pushed number and the resulting length; `None` if the outcome is unknown.
     Pushed(u64, Option<u64>),
-    /// This number will never be there.
+    /// A refused push: this number must never appear.
     Refused(u64),
     /// The whole list, as its length and a digest.
     Seen(u64, u64),
 }
 
-/// An event, when it was asked for and when the reply came.
+/// An event, with the times of its request and its reply.
 #[derive(Debug, Clone)]
 pub(super) struct Told {
     pub(super) event: Event,
@@ -30,17 +31,17 @@ pub(super) struct Told {
     pub(super) at: u64,
 }
 
-/// What clients have done, each with the number of its list.
+/// The clients' events, each with the number of its list.
 pub(super) type History = Vec<(u64, Told)>;
 
 pub(super) fn key(list: u64) -> String {
     format!("list:{list}")
 }
 
-/// One operation; `turn` counts those of all clients.
+/// Runs one operation; `turn` counts the operations of all clients.
 ///
 /// # Errors
-/// A reply that makes no sense.
+/// An unexpected reply.
 pub(super) fn operate(
     caller: &mut Caller,
     turn: u64,
@@ -86,7 +87,7 @@ pub(super) fn numbers(reply: &Value) -> Option<Vec<u64>> {
     elements.iter().map(number).collect()
 }
 
-/// The digest of each beginning of a list, the shortest first.
+/// The digest of each prefix of a list, shortest first.
 fn digests(numbers: &[u64]) -> impl Iterator<Item = u64> {
     let add = |digest: &mut u64, number: &u64| {
         *digest = Rng::new(*digest ^ number).bits();
@@ -95,10 +96,10 @@ fn digests(numbers: &[u64]) -> impl Iterator<Item = u64> {
     numbers.iter().scan(1, add)
 }
 
-/// Checks what clients were told against the list as it is at the end.
+/// Checks the clients' observations against the final list.
 ///
 /// # Errors
-/// What does not fit.
+/// The first inconsistency.
 pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
     let digests: Vec<u64> = [0].into_iter().chain(digests(list)).collect();
     let places: HashMap<u64, u64> =
@@ -138,14 +139,15 @@ pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
     in_time(told, &places)
 }
 
-/// Checks that nobody was shown less than somebody else had been shown before.
+/// Checks real-time order: no operation sees a shorter list than one that completed before it was
+/// sent.
 fn in_time(told: &[Told], places: &HashMap<u64, u64>) -> Result<(), String> {
-    // How long the list was after each operation, when that was asked for, and when it was known.
+    // Each observed length, with the times of its request and its reply.
     let mut lengths: Vec<(u64, u64, u64)> = Vec::new();
     for told in told {
         match told.event {
             Event::Seen(len, _) => lengths.push((len, told.sent, told.at)),
-            // An addition comes after all that was known before: a longer list would not do.
+            // A push must be placed after every element that was observed before it was sent.
             Event::Pushed(number, reply) => {
                 let Some(place) = places.get(&number) else { continue };
                 lengths.push((place - 1, told.sent, u64::MAX));
@@ -179,7 +181,7 @@ mod tests {
         Told { event, sent, at }
     }
 
-    /// What a client is shown that reads this list.
+    /// The event of a client that reads `list`.
     fn seen(list: &[u64], sent: u64) -> Told {
         told(
             Event::Seen(list.len() as u64, digests(list).last().unwrap_or_default()),
@@ -199,11 +201,11 @@ mod tests {
         let with = |others: &[Told]| [&pushes[..], others].concat();
         assert_eq!(check(&[5, 6], &with(&[seen(&[5], 4), seen(&[5, 6], 7)])), Ok(()));
         assert_eq!(check(&[5], &with(&[seen(&[], 0)])), Ok(()));
-        // Stale, and taken back.
+        // Stale reads, and a read that was rolled back.
         assert!(check(&[5, 6], &with(&[seen(&[5, 6], 4), seen(&[5], 7)])).is_err());
         assert!(check(&[5, 6], &with(&[seen(&[], 2)])).is_err());
         assert!(check(&[5, 6], &with(&[seen(&[5, 7], 4)])).is_err());
-        // Lost, done twice, done in spite of an error, made up.
+        // Lost, applied twice, applied despite an error, never sent.
         assert!(check(&[], &pushes).is_err());
         assert!(check(&[6, 5], &pushes).is_err());
         assert!(check(&[5, 6, 6], &pushes).is_err());

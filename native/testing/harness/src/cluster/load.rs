@@ -1,4 +1,4 @@
-//! Clients that write and read through all nodes until they are told to stop.
+//! Clients that write and read through all nodes until they are stopped.
 
 use std::mem::{replace, take};
 use std::net::SocketAddr;
@@ -13,17 +13,17 @@ use super::large::Large;
 use super::{Clock, lists, locks, registers};
 use crate::rng::Rng;
 
-/// One operation in so many comes after one of these.
+/// One in this many operations is preceded by one of the `MAINTENANCE` commands.
 const MAINTAINED: u64 = 1000;
 const MAINTENANCE: [&str; 2] = ["FERRICSTORE.CHECKPOINT", "FERRICSTORE.MERGE NOW"];
 
-/// What the clients share.
+/// State shared by all clients.
 pub(super) struct Shared {
     pub(super) clock: Clock,
     /// Operations on lists and on registers, over all rounds.
     lists: AtomicU64,
     registers: AtomicU64,
-    /// Requests that were carried out.
+    /// Number of successful requests.
     answered: AtomicU64,
     stopped: AtomicBool,
 }
@@ -34,7 +34,7 @@ impl Shared {
         Shared { clock, lists, registers, answered, stopped: AtomicBool::new(false) }
     }
 
-    /// Lists and registers of their own for what follows.
+    /// Advances the counters so that the next round uses fresh lists and registers.
     pub(super) fn begin_round(&self) {
         let next =
             |turn: &AtomicU64, each| turn.store(turn.load(Relaxed).next_multiple_of(each), Relaxed);
@@ -42,18 +42,18 @@ impl Shared {
         next(&self.registers, registers::OPERATIONS);
     }
 
-    /// How many requests were carried out so far.
+    /// Number of successful requests so far.
     pub(super) fn answered(&self) -> u64 {
         self.answered.load(Relaxed)
     }
 }
 
-/// One client, between rounds.
+/// A client's state, which persists across rounds.
 pub(super) struct Client {
     pub(super) caller: Caller,
     pub(super) keys: Keys,
     pub(super) large: Large,
-    /// Between two operations.
+    /// Pause between two operations.
     pub(super) pause: Duration,
     rng: Rng,
     pub(super) lists: lists::History,
@@ -81,7 +81,7 @@ impl Client {
             shared.answered.fetch_add(take(&mut caller.answered), Relaxed);
             thread::sleep(self.pause);
             if rng.below(MAINTAINED) == 0 {
-                // How it is answered does not matter: it must change nothing.
+                // The reply does not matter: the command must not change any data.
                 let (command, others) = (rng.pick(&MAINTENANCE), take(&mut caller.refusals));
                 caller.ask(&[command.split(' ').collect()]);
                 for (text, count) in replace(&mut caller.refusals, others) {
@@ -106,7 +106,7 @@ impl Client {
     }
 }
 
-/// Clients at work.
+/// The running client threads.
 pub(super) struct Load {
     shared: Arc<Shared>,
     clients: Vec<JoinHandle<(Client, Result<(), String>)>>,
@@ -125,15 +125,15 @@ impl Load {
         Load { clients: clients.into_iter().map(start).collect(), shared: Arc::clone(shared) }
     }
 
-    /// Whether a client has seen something wrong.
+    /// Whether a client has detected a violation.
     pub(super) fn has_failed(&self) -> bool {
         self.clients.iter().any(JoinHandle::is_finished)
     }
 
-    /// Waits for the replies that are still to come.
+    /// Stops the clients and waits for their outstanding replies.
     ///
     /// # Errors
-    /// What a client has seen.
+    /// The violation that a client detected.
     pub(super) fn stop(self) -> Result<Vec<Client>, String> {
         self.shared.stopped.store(true, Relaxed);
         let ended = self.clients.into_iter().map(|client| {

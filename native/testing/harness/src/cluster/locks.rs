@@ -1,5 +1,5 @@
-//! Locks made with `SET NX PX`, while the nodes' clocks jump: none is given again before its time is over, less what the
-//! clocks may differ by.
+//! Locks taken with `SET NX PX` while the nodes' clocks jump. A lock must not be granted again
+//! before its lease, minus the possible clock skew, has passed.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use super::faults::CLOCK_ERROR;
 use crate::rng::Rng;
 
 const LOCKS: u64 = 32;
-/// For how long a lock is asked for. Nobody gives one back.
+/// Duration of a lock. Clients never release one early.
 const LEASE: Duration = Duration::from_secs(14);
 /// Expiry has whole milliseconds, and libfaketime a coarse clock of its own.
 const ROUNDING: Duration = Duration::from_millis(50);
 
-/// A lock that was given at some moment between two times.
+/// A lock that was granted between `asked` and `answered`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Grant {
     lock: u64,
@@ -24,7 +24,7 @@ pub(super) struct Grant {
     answered: u64,
 }
 
-/// Asks for one of the locks.
+/// Tries to acquire a random lock.
 pub(super) fn operate(caller: &mut Caller, rng: &mut Rng, clock: Clock, grants: &mut Vec<Grant>) {
     let (lock, asked) = (rng.below(LOCKS), clock.now());
     let (key, lease) = (key(lock), LEASE.as_millis().to_string());
@@ -35,7 +35,8 @@ pub(super) fn operate(caller: &mut Caller, rng: &mut Rng, clock: Clock, grants: 
     }
 }
 
-/// Removes all locks: the data of the nodes are compared one after another, and must not change meanwhile.
+/// Deletes all locks: the nodes' data is compared one node after another, and must not change
+/// meanwhile.
 pub(super) fn remove(caller: &mut Caller) -> Result<(), String> {
     caller.read(std::iter::once("DEL".to_owned()).chain((0..LOCKS).map(key)).collect()).map(drop)
 }
@@ -44,7 +45,7 @@ fn key(lock: u64) -> String {
     format!("lock:{lock}")
 }
 
-/// Names a lock that two have had at the same time.
+/// Fails if two clients held a lock at the same time.
 pub(super) fn check(mut grants: Vec<Grant>) -> Result<(), String> {
     grants.sort_unstable();
     for pair in grants.windows(2).filter(|pair| pair[0].lock == pair[1].lock) {

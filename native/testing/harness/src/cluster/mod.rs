@@ -1,13 +1,14 @@
-//! A cluster of three nodes under faults, as whole processes.
+//! Fault tests of a cluster of three real processes.
 //!
-//! Nodes are killed, frozen and stopped, links between them are cut, a disk is filled, clocks jump ([`faults`]), while clients write and
-//! read through all of them ([`load`]). What they were told is checked in three ways: lists by their order ([`lists`]),
-//! registers by a search for an order that explains all replies ([`linear`]), and keys of one client by what was
-//! acknowledged ([`keys`], [`large`]). After each round the faults are healed, and the cluster must serve again; at the end each node leads once,
-//! and all must have the same data ([`mod@test`]).
+//! Nodes are killed, frozen and stopped, links between them are cut, a disk is filled and clocks
+//! jump ([`faults`]), while clients write and read through all nodes ([`load`]). The replies are
+//! checked in three ways: lists by their order ([`lists`]), registers for linearizability
+//! ([`linear`]), and single-writer keys against the acknowledged writes ([`keys`], [`large`]).
+//! After each round the faults are healed, and the cluster must serve again. At the end each node
+//! leads once, and all must have the same data ([`mod@test`]).
 //!
-//! Nodes have addresses of their own in network namespaces ([`network`]), or are on ports of this machine: then links
-//! cannot be cut.
+//! Nodes have their own addresses in network namespaces ([`network`]), or use loopback ports, in
+//! which case links cannot be cut.
 //!
 //! [`lifecycle`] applies the same clients and checks to an operator's work. [`outage`] and
 //! [`replacement`] are benchmarks. [`counters`] tests retries with ONCE.
@@ -39,10 +40,10 @@ use std::time::Instant;
 /// Why a run has ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The cluster has broken a promise.
+    /// The cluster violated a guarantee.
     #[error("{0}")]
     Broken(String),
-    /// Something that the test itself needs has failed.
+    /// An I/O operation of the test itself failed.
     #[error("{0}: {1}")]
     Io(String, io::Error),
     /// A command that the test needs has failed.
@@ -51,7 +52,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// An error of the system while doing `what`.
+    /// Wraps an I/O error that occurred during `what`.
     fn io(what: &str) -> impl FnOnce(io::Error) -> Failure {
         let what = what.to_owned();
         move |error| Failure::Io(what, error)
@@ -68,7 +69,7 @@ pub fn release_of(script: &Path) -> Result<PathBuf, String> {
     release.map(PathBuf::from).ok_or_else(|| format!("there is no {}", script.display()))
 }
 
-/// The one clock of all clients: their replies are compared by time.
+/// The clock shared by all clients, so that their timestamps are comparable.
 #[derive(Debug, Clone, Copy)]
 struct Clock(Instant);
 

@@ -1,10 +1,12 @@
-//! Three nodes with addresses of their own, and links between them that can be cut.
+//! Three nodes with their own addresses, and links between them that can be cut.
 //!
-//! The program runs itself once more in namespaces of its own for networks, mounts and processes. They end with it, however
-//! it ends: nothing is left on the machine. Each node has a network namespace within, connected by a bridge.
+//! The program re-executes itself in private network, mount and PID namespaces. They disappear
+//! however it exits, so nothing is left on the machine. Inside them each node has its own network
+//! namespace, connected by a bridge.
 //!
-//! A link is cut by telling one end a hardware address for the other one that nobody has. What it sends is lost without an
-//! error, as with a broken switch, and the other way stays as it is.
+//! A link is cut by giving one end a neighbor entry with an unused MAC address for the other. Its
+//! packets are then dropped silently, as with a broken switch, and the opposite direction is
+//! unaffected.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -14,29 +16,29 @@ use super::Failure;
 use crate::server::free_port;
 use crate::server::process::tied_to_us;
 
-/// Nodes of a cluster.
+/// Number of nodes in a cluster.
 pub const NODES: usize = 3;
 
-/// Set for the program within its namespaces; the directory that it may use.
+/// Environment variable that is set inside the namespaces. Its value is the scratch directory.
 const INSIDE: &str = "FERRIC_HARNESS_CLUSTER";
 
 const NAMESPACES: [&str; 6] =
     ["--net", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc"];
 
-/// The network's addresses are `10.77.0.x`: the nodes' from 1 on, and the clients' this.
+/// Last octet of the clients' address in `10.77.0.x`. The nodes count from 1.
 const CLIENTS: u8 = 100;
-/// Nobody has this hardware address.
+/// Last byte of a MAC address that no interface has.
 const NOBODY: u8 = 0xff;
 
-/// The directory that this program was given, if it is the one within the namespaces.
+/// The scratch directory, if this process runs inside the namespaces.
 pub fn inside() -> Option<String> {
     std::env::var(INSIDE).ok()
 }
 
-/// Runs this program again, with the same arguments, in namespaces of its own.
+/// Re-executes this program, with the same arguments, in private namespaces.
 ///
 /// # Errors
-/// The machine does not allow that, and why.
+/// The reason why the machine does not allow it.
 pub fn enter(scratch: &Path) -> Result<ExitStatus, String> {
     for tool in ["unshare", "nsenter", "ip"] {
         let found = Command::new(tool).arg("-V").output();
@@ -54,23 +56,23 @@ pub fn enter(scratch: &Path) -> Result<ExitStatus, String> {
     command.status().map_err(|error| error.to_string())
 }
 
-/// Where a node is reached.
+/// A node's address and ports.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     /// Its address.
     pub ip: IpAddr,
-    /// For clients.
+    /// The client port.
     pub port: u16,
-    /// For HTTP.
+    /// The HTTP port.
     pub health: u16,
-    /// For the other nodes.
+    /// The port for the other nodes.
     pub cluster: u16,
     /// The number of its namespace, if it has one.
     namespace: Option<usize>,
 }
 
 impl Place {
-    /// Free ports of this machine.
+    /// Free loopback ports.
     pub(super) fn loopback() -> Result<Place, Failure> {
         let port = || free_port().map_err(Failure::io("free port"));
         let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -82,13 +84,14 @@ impl Place {
         SocketAddr::new(self.ip, self.port)
     }
 
-    /// Where the node listens: for others at its own address, and for clients beside it.
+    /// The addresses that the node binds: its own, and loopback for local clients.
     pub(super) fn bind(&self) -> String {
         let own = self.ip.to_string();
         if self.ip.is_loopback() { own } else { format!("{own}, 127.0.0.1") }
     }
 
-    /// A command that runs a program there, and ends it with the thread that has started it.
+    /// A command that runs `program` in the node's namespace. The process dies with the thread that
+    /// starts it.
     pub fn command(&self, program: &Path) -> Command {
         match self.namespace {
             None => tied_to_us(program),
@@ -101,16 +104,16 @@ impl Place {
     }
 }
 
-/// The nodes' places, and what is cut.
+/// The nodes' endpoints, and the state of their links.
 pub struct Network {
     places: Vec<Place>,
-    /// How many faults cut the way from one node to another.
+    /// Number of active faults that cut each directed link.
     cuts: [[u32; NODES]; NODES],
     has_links: bool,
 }
 
 impl Network {
-    /// Ports of this machine, for nodes whose links are never cut.
+    /// A network of loopback ports, whose links cannot be cut.
     ///
     /// # Errors
     /// There are no free ports.
@@ -119,12 +122,12 @@ impl Network {
         Ok(Network { places, cuts: Default::default(), has_links: false })
     }
 
-    /// Namespaces for the nodes within those of this program, see [`enter`].
+    /// Creates the nodes' namespaces inside those of this program, see [`enter`].
     ///
     /// # Errors
-    /// One of the programs that make them fails.
+    /// One of the setup commands fails.
     pub fn namespaces() -> Result<Network, Failure> {
-        // A /run of our own: `ip` keeps names there, and they go with the mount.
+        // A private /run: `ip` keeps namespace names there, and they disappear with the mount.
         run("mount", "-t tmpfs faults /run")?;
         run("mkdir", "/run/netns")?;
         run("ip", "link set lo up")?;
@@ -159,7 +162,7 @@ impl Network {
         Ok(network)
     }
 
-    /// Where the nodes are.
+    /// The nodes' endpoints.
     pub fn places(&self) -> &[Place] {
         &self.places
     }
@@ -169,7 +172,7 @@ impl Network {
         self.has_links
     }
 
-    /// Loses what `from` sends to `to`, until it was healed as often as it was cut.
+    /// Drops traffic from `from` to `to`, until each cut has been healed.
     ///
     /// # Errors
     /// `ip` fails.
@@ -178,7 +181,7 @@ impl Network {
         self.show(from, to)
     }
 
-    /// Takes one cut back.
+    /// Undoes one cut.
     ///
     /// # Errors
     /// `ip` fails.
@@ -193,12 +196,12 @@ impl Network {
     }
 }
 
-/// All pairs of different nodes.
+/// All ordered pairs of distinct nodes.
 pub fn ways() -> impl Iterator<Item = (usize, usize)> {
     (0..NODES * NODES).map(|pair| (pair / NODES, pair % NODES)).filter(|(from, to)| from != to)
 }
 
-/// Tells a namespace where packets for an address go.
+/// Sets a permanent neighbor (ARP) entry in a namespace.
 fn teach(namespace: &str, device: &str, to: u8, hardware_of: u8) -> Result<(), Failure> {
     let (to, hardware) = (address(to), hardware(hardware_of));
     run(
@@ -211,7 +214,7 @@ fn name(node: usize) -> String {
     format!("node{}", node + 1)
 }
 
-/// A node's part of its addresses.
+/// The last byte of a node's IP and MAC addresses.
 fn digit(node: usize) -> u8 {
     node as u8 + 1
 }
@@ -224,7 +227,7 @@ fn hardware(last: u8) -> String {
     format!("02:00:00:00:00:{last:02x}")
 }
 
-/// Runs a program with words that are separated by spaces.
+/// Runs a program with space-separated arguments.
 fn run(program: &str, words: &str) -> Result<(), Failure> {
     let output = Command::new(program).args(words.split_whitespace()).output();
     let output = output.map_err(Failure::io(program))?;

@@ -1,4 +1,4 @@
-//! One node: its process, its files, and what it says of itself.
+//! One node: its process, its files, and the status that it reports.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use super::disks::{FaultyDisk, Syncs};
 use super::network::Place;
 use crate::server::process::Process;
 
-/// How long a question to a node may take.
+/// Timeout of an HTTP request to a node.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a node may take to stop when it was asked to.
 const STOP_PATIENCE: Duration = Duration::from_secs(100);
@@ -20,12 +20,12 @@ const STOP_PATIENCE: Duration = Duration::from_secs(100);
 /// How long a `cluster` command may take. Most give up by themselves after 60 s without progress.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// How a shell ends that is told to.
+/// Exit status of a shell after SIGTERM.
 const TERMINATED: i32 = 128 + libc::SIGTERM;
-/// Digits of a digest of all data.
+/// Hex digits in a reply to DEBUG DIGEST.
 const DIGEST: usize = 40;
 
-/// What a node's process does.
+/// The state of a node's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Running,
@@ -34,11 +34,11 @@ pub(super) enum State {
     Down,
 }
 
-/// What a node says of the log.
+/// A node's role and log position, from its metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Log {
     pub(super) leads: bool,
-    /// The last frame that it has, and the last that is agreed.
+    /// The node's last frame, and its last committed frame.
     pub(super) frames: u64,
     pub(super) agreed: u64,
 }
@@ -48,12 +48,12 @@ pub(super) struct Node {
     pub(super) place: Place,
     pub(super) data: PathBuf,
     pub(super) state: State,
-    /// The library that gives it a clock of its own.
+    /// The path of libfaketime, which gives the node its own clock.
     pub(super) faketime: Option<PathBuf>,
     /// The directory of the release that its next start runs.
     pub(super) release: PathBuf,
     faulty_disk: Option<FaultyDisk>,
-    /// Its log file; with other endings also its other files.
+    /// Its log file. Its other files have the same name with other extensions.
     log: PathBuf,
     settings: Vec<(String, String)>,
     process: Option<Process>,
@@ -62,7 +62,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// A node that is not started yet, with its files in `dir` and its data in `data`. `release` has the programs.
+    /// A node that is not started yet, with its files in `dir` and its data in `data`. `release`
+    /// has the programs.
     pub(super) fn new(name: &str, place: Place, release: &Path, dir: &Path, data: PathBuf) -> Node {
         let (name, release) = (name.to_owned(), release.to_owned());
         let log = dir.join(format!("{}.log", name.split('@').next().unwrap_or_default()));
@@ -79,12 +80,12 @@ impl Node {
             process: None,
             is_up: false,
         };
-        // The clients are those of the test, in a network of its own, and have no password.
+        // The test's clients are in a private network and have no password.
         node.set(&[("BIND", &place.bind()), ("PROTECTED_MODE", "false")]);
         node
     }
 
-    /// Gives it variables, whose names are written without `FERRICSTORE_`.
+    /// Sets environment variables, named without the `FERRICSTORE_` prefix.
     pub(super) fn set(&mut self, settings: &[(&str, &str)]) {
         let settings = settings.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         self.settings.extend(settings);
@@ -156,7 +157,8 @@ impl Node {
         self.faulty_disk.as_ref().ok_or_else(missing)?.set(syncs)
     }
 
-    /// Runs `bin/ferricstore cluster …` for this node. Returns whether it succeeded, and its output.
+    /// Runs `bin/ferricstore cluster …` for this node. Returns whether it succeeded, and its
+    /// output.
     pub(super) fn try_command(&self, arguments: &[&str]) -> Result<(bool, String), Failure> {
         let failed = || Failure::io("ferricstore cluster");
         let path = self.log.with_extension("command");
@@ -184,7 +186,7 @@ impl Node {
         }
     }
 
-    /// What `cluster status --json` prints.
+    /// The parsed output of `cluster status --json`.
     pub(super) fn status(&self) -> Result<serde_json::Value, Failure> {
         let text = self.command(&["status", "--json"])?;
         serde_json::from_str(&text).map_err(|_| self.broken(&format!("has the status {text}")))
@@ -227,21 +229,21 @@ impl Node {
         }
     }
 
-    /// Waits for the end of a node that was asked to stop.
+    /// Waits for a node to exit after `terminate`.
     pub(super) fn wait(&mut self) -> Result<(), Failure> {
         self.state = State::Down;
         let Some(mut process) = self.process.take() else { return Ok(()) };
         let status = process.wait(STOP_PATIENCE).map_err(Failure::io("a node"))?;
         match status {
             Some(status) if status.success() => Ok(()),
-            // The start script was still at work.
+            // The signal arrived while the start script was still running.
             Some(status) if !self.is_up && status.code() == Some(TERMINATED) => Ok(()),
             Some(status) => Err(self.broken(&format!("ended with {status} after SIGTERM"))),
             None => Err(self.broken(&format!("is there {STOP_PATIENCE:?} after SIGTERM"))),
         }
     }
 
-    /// An error if the process has ended by itself.
+    /// Fails if the process has exited unexpectedly.
     pub(super) fn check_alive(&mut self) -> Result<(), Failure> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if self.state == State::Stopping {
@@ -261,7 +263,7 @@ impl Node {
         SocketAddr::new(self.place.ip, self.place.health)
     }
 
-    /// What it says of the log; `None` if it says nothing.
+    /// Reads the node's log position from its metrics; `None` if they are unavailable.
     pub(super) fn log(&self) -> Option<Log> {
         let text = get(self.health(), "/metrics").ok()?;
         let figure = |name: &str| {
@@ -286,9 +288,9 @@ impl Node {
             && get(self.health(), path).is_ok_and(|reply| reply.starts_with("HTTP/1.1 200 "))
     }
 
-    /// The digest of all data, of a node that leads.
+    /// The digest of all data. The node must be the leader.
     pub(super) fn digest(&self) -> Result<String, Failure> {
-        // DEBUG is for clients on the same machine.
+        // DEBUG is only allowed for local clients.
         let mut command = self.place.command(Path::new("redis-cli"));
         command.args(["-h", "127.0.0.1", "-p", &self.place.port.to_string(), "DEBUG", "DIGEST"]);
         let output = command.output().map_err(Failure::io("redis-cli"))?;
@@ -299,7 +301,7 @@ impl Node {
         }
     }
 
-    /// Has its wall clock show so many seconds more than the machine's, if it runs with libfaketime.
+    /// Offsets the node's wall clock by `seconds`, if it runs with libfaketime.
     pub(super) fn set_clock(&self, seconds: i64) -> Result<(), Failure> {
         let next = self.log.with_extension("next-clock");
         let written = fs::write(&next, format!("{seconds:+}\n"));
@@ -308,14 +310,14 @@ impl Node {
             .map_err(Failure::io("clock"))
     }
 
-    /// The directory of its store: a node's may be one within that of its data.
+    /// The store's directory: the data directory, or one of its subdirectories.
     fn store(&self) -> PathBuf {
         let below = fs::read_dir(&self.data).into_iter().flatten().flatten();
         let mut places = below.map(|entry| entry.path());
         places.find(|path| path.join("STORE").is_file()).unwrap_or_else(|| self.data.clone())
     }
 
-    /// Has the tool look at the files of a node that is down.
+    /// Runs `ferricstore-tool check` on the files of a stopped node.
     pub(super) fn check_files(&self) -> Result<(), Failure> {
         let report = self.log.with_extension("check");
         let file = File::create(&report).map_err(Failure::io("report"))?;
@@ -330,7 +332,7 @@ impl Node {
     }
 }
 
-/// The reply to a request by HTTP.
+/// Sends an HTTP GET and returns the whole response.
 fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;

@@ -1,4 +1,4 @@
-//! The nodes of a cluster together.
+//! Operations on all nodes of a cluster.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,9 +12,10 @@ use super::network::{NODES, Network, Place};
 use super::node::{Log, Node, State};
 use crate::client::{Client, encode};
 
-/// How long a cluster without faults may take until it serves: much longer than it needs on a busy machine.
+/// How long a cluster without faults may take until it serves: much longer than it needs on a busy
+/// machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Time between two looks.
+/// Interval between two polls.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
 const REQUEST: Duration = Duration::from_secs(5);
@@ -23,7 +24,7 @@ const REQUEST: Duration = Duration::from_secs(5);
 pub(super) struct Nodes {
     pub(super) network: Network,
     pub(super) each: Vec<Node>,
-    /// What further nodes are created with, and how many have been.
+    /// Parameters for creating more nodes, and the number created so far.
     release: PathBuf,
     dir: PathBuf,
     settings: Vec<(String, String)>,
@@ -67,7 +68,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// The usual data directories of the first three nodes.
+    /// The default data directories of the first three nodes.
     pub(super) fn data_in(dir: &Path) -> [PathBuf; NODES] {
         [1, 2, 3].map(|number| dir.join(format!("data{number}")))
     }
@@ -78,7 +79,7 @@ impl Nodes {
         self.wait_until_serving().map(drop)
     }
 
-    /// Appends a node on ports of this machine, which is neither started nor a member.
+    /// Appends a node on loopback ports, which is neither started nor a member.
     pub(super) fn append(&mut self) -> Result<(), Failure> {
         self.create(Place::loopback()?, self.dir.join(format!("data{}", self.created + 1)));
         Ok(())
@@ -86,7 +87,7 @@ impl Nodes {
 
     fn create(&mut self, place: Place, data: PathBuf) {
         self.created += 1;
-        // A name for this run alone: a machine's own may have servers of the same kind.
+        // A name unique to this run: the machine may run other servers of the same kind.
         let name = format!("faults{}-{}@{}", std::process::id(), self.created, place.ip);
         let mut node = Node::new(&name, place, &self.release, &self.dir, data);
         node.set(&[("NODE_NAME", &name), ("COOKIE", "faults")]);
@@ -148,13 +149,13 @@ impl Nodes {
         self.each.iter().map(|node| node.place.clients()).collect()
     }
 
-    /// The node that leads, if one does at this moment.
+    /// The current leader, if there is one.
     pub(super) fn leader(&self) -> Option<usize> {
         self.each.iter().position(Node::leads)
     }
 
-    /// Waits until one leads and writes go through all nodes that run. Returns how long that took, and what was missing
-    /// last.
+    /// Waits until there is a leader and writes succeed through all running nodes. Returns how long
+    /// that took, and the last reason for waiting.
     pub(super) fn wait_until_serving(&mut self) -> Result<(Duration, String), Failure> {
         let (began, mut last) = (Instant::now(), String::new());
         loop {
@@ -179,7 +180,8 @@ impl Nodes {
         }
     }
 
-    /// Waits until all nodes have the same frames, all of them agreed. Nobody may write meanwhile.
+    /// Waits until all nodes have the same frames, all committed. There must be no concurrent
+    /// writes.
     pub(super) fn wait_until_equal(&mut self) -> Result<(), Failure> {
         let began = Instant::now();
         loop {
@@ -206,7 +208,7 @@ impl Nodes {
         self.wait_until_serving().map(drop)
     }
 
-    /// Stops all nodes in order, and looks at their files. Their places are free again.
+    /// Shuts all nodes down gracefully and checks their files. Returns the network for reuse.
     pub(super) fn stop(mut self) -> Result<Network, Failure> {
         self.each.iter_mut().for_each(Node::terminate);
         self.each.iter_mut().try_for_each(Node::wait)?;
@@ -214,7 +216,7 @@ impl Nodes {
         Ok(self.network)
     }
 
-    /// How the nodes are, for an error.
+    /// The state of each node, for error messages.
     pub(super) fn describe(&self) -> String {
         let node = |node: &Node| format!("{}: {:?}, {:?}", node.name, node.state, node.log());
         self.each.iter().map(node).collect::<Vec<_>>().join("; ")

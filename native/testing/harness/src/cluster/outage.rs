@@ -1,4 +1,4 @@
-//! How long nobody is served when a node goes.
+//! Measures how long the cluster is unavailable when a node fails.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -14,15 +14,16 @@ use super::{Clock, Failure, disks};
 use crate::dataset::Values;
 use crate::rng::Rng;
 
-/// Clients: some for each node.
+/// Enough clients for several per node.
 const CLIENTS: usize = 6;
-/// Time before a fault, and the least after it.
+/// Time before a fault, and the minimum time after it.
 const CALM: Duration = Duration::from_secs(1);
-/// The size of the disk that is filled, and of the values that use up what is left, in bytes.
+/// The size of the disk that is filled, and of the values that use up its remaining space, in
+/// bytes.
 const DISK: u64 = 1 << 30;
 const VALUE: usize = 64 << 10;
 
-/// When a write was acknowledged last, and the longest time between two.
+/// The time of the last acknowledged write, and the longest gap between two.
 #[derive(Default)]
 struct Served {
     last: AtomicU64,
@@ -48,7 +49,8 @@ impl Served {
     }
 }
 
-/// Strikes the leader, or a follower, so many times, and returns the times without a single acknowledged write, the shortest first.
+/// Injects a fault into the leader, or a follower, `times` times. Returns the periods without any
+/// acknowledged write, shortest first.
 ///
 /// # Errors
 /// The cluster does not serve again.

@@ -15,13 +15,13 @@ use crate::rng::Rng;
 /// Operations on one register.
 pub(super) const OPERATIONS: u64 = 300;
 
-/// What clients have done, each with the number of its register.
+/// The clients' operations, each with the number of its register.
 pub(super) type History = Vec<(u64, Operation)>;
 
-/// One operation; `turn` counts those of all clients.
+/// Runs one operation; `turn` counts the operations of all clients.
 ///
 /// # Errors
-/// Keys that change together were seen apart.
+/// Keys that only change together had different values.
 pub(super) fn operate(
     caller: &mut Caller,
     turn: u64,
@@ -99,17 +99,17 @@ fn value(request: Request, mut replies: Vec<Value>) -> Result<Option<i64>, Strin
     }
 }
 
-/// What was checked.
+/// Counts from a linearizability check.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
     pub(super) registers: usize,
     pub(super) undecided: usize,
 }
 
-/// Looks for an order of the operations on each register. One without leaves its history in `dir`.
+/// Checks each register for linearizability. A failing register's history is written to `dir`.
 ///
 /// # Errors
-/// A register without such an order.
+/// A register is not linearizable.
 pub(super) fn explain(mut history: History, dir: &Path) -> Result<Checked, String> {
     history.sort_by_key(|(register, _)| *register);
     let mut checked = Checked::default();
@@ -122,7 +122,7 @@ pub(super) fn explain(mut history: History, dir: &Path) -> Result<Checked, Strin
             Verdict::Undecided => checked.undecided += 1,
             Verdict::Impossible(explained) => {
                 let path = dir.join(format!("register-{register}"));
-                // The keys' names are said in any case.
+                // The error names the keys even if this write fails.
                 let _ = fs::write(&path, describe(&operations));
                 return Err(format!(
                     "{}: no order of {} operations explains more than {explained} replies; they are in {}",

@@ -1,4 +1,4 @@
-//! The test: rounds of faults under load, each followed by its checks; and what must be true at the end.
+//! The fault test: rounds of faults under load, each followed by its checks, and the final checks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,15 +15,16 @@ use crate::rng::Rng;
 
 /// A round's longest time under faults.
 const ROUND: Duration = Duration::from_secs(20);
-/// Time between two looks at the faults.
+/// Interval at which faults that are due are started and ended.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The size of the disk that is filled, in bytes.
 const DISK: u64 = 1 << 30;
 
-/// The smallest budget there is: most data are read from the disk then.
+/// The smallest allowed memory budget, so that most reads go to disk.
 const LITTLE_MEMORY: &str = "16777216";
 
-/// What error replies say while there are faults: nobody leads, the disk is full, and a merge has ended for one of both.
+/// Parts of the error replies expected during faults: there is no leader, the disk is full, or a
+/// compaction was aborted for one of these reasons.
 const EXPECTED: [&str; 9] = [
     "CLUSTERDOWN",
     "MISCONF",
@@ -37,15 +38,15 @@ const EXPECTED: [&str; 9] = [
     "no longer the leader",
 ];
 
-/// What is tested.
+/// The test's parameters.
 pub struct Plan {
     /// The directory of the release.
     pub release: PathBuf,
     /// Time under faults.
     pub time: Duration,
-    /// Of these kinds.
+    /// The kinds of faults to inject.
     pub kinds: Vec<Kind>,
-    /// How many clients there are.
+    /// The number of clients.
     pub clients: usize,
     /// The path of libfaketime, if the nodes' clocks are to jump.
     pub faketime: Option<PathBuf>,
@@ -56,7 +57,7 @@ pub struct Plan {
 /// Runs the test, with files below `dir`.
 ///
 /// # Errors
-/// The first promise that was broken, or what has kept the test from going on.
+/// The first violated guarantee, or an error that stopped the test.
 pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(), Failure> {
     let mut data = Nodes::data_in(dir);
     let fills = plan.kinds.contains(&Kind::FullDisk);
@@ -105,14 +106,14 @@ fn round(
     }
     faults.heal(nodes)?;
     let healed = nodes.wait_until_serving();
-    // What a client has seen says more than that there is no service.
+    // A client's finding says more than the lack of service, so it is reported first.
     let clients = load.stop().map_err(Failure::Broken)?;
     let (time, last) = healed?;
     println!("           served again after {:.1} s {last}", time.as_secs_f64());
     Ok(clients)
 }
 
-/// Checks what clients were told in a round.
+/// Checks the clients' histories of a round.
 pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Failure> {
     let mut caller = Caller::new(&nodes.addresses(), Rng::new(0));
     let mut told: BTreeMap<u64, Vec<lists::Told>> = BTreeMap::new();
@@ -139,7 +140,7 @@ pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Re
     Ok(())
 }
 
-/// How many acknowledged keys there are, all of them as they were written.
+/// Checks that all acknowledged keys have their values. Returns their number.
 pub(super) fn check_keys(clients: &mut [Client]) -> Result<usize, Failure> {
     let checked = clients.iter_mut().map(|client| {
         client.large.check_all(&mut client.caller)?;
@@ -156,7 +157,7 @@ pub(super) fn check_locks(clients: &mut [Client]) -> Result<usize, Failure> {
     checked.map(|()| count).map_err(Failure::Broken)
 }
 
-/// Has each node lead once: all must have the same data.
+/// Makes each node the leader in turn; all must have the same data.
 pub(super) fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<(), Failure> {
     let mut first = None;
     for node in 0..nodes.each.len() {
@@ -173,10 +174,10 @@ pub(super) fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<()
     Ok(())
 }
 
-/// Prints what nodes have answered instead of serving.
+/// Prints the error replies that clients received.
 ///
 /// # Errors
-/// One of these answers is no consequence of the faults, and contains none of `also`.
+/// One of them is not an expected result of the faults, and contains none of `also`.
 pub(super) fn check_refusals(clients: &[Client], also: &[&str]) -> Result<(), Failure> {
     let mut refusals: BTreeMap<&str, u64> = BTreeMap::new();
     for (text, count) in clients.iter().flat_map(|client| &client.caller.refusals) {

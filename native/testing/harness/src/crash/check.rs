@@ -1,4 +1,4 @@
-//! Whether what a server holds after a kill is what it may hold.
+//! Checks that a server's data after a kill is a state that its history allows.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,25 +11,25 @@ use super::model::{Entry, Key, Model, Place};
 use super::op::{self, Op};
 use crate::text::quote;
 
-/// Most differences that are listed for one failure.
+/// Maximum number of differences listed for one failure.
 const LISTED: usize = 6;
 
-/// What must have survived.
+/// The writes that must have survived.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Promise {
-    /// Everything acknowledged, and everything a reader was shown.
+    /// Every acknowledged write, and every write that a reader saw.
     Everything,
-    /// What was acknowledged before this time.
+    /// Writes acknowledged before this time.
     Before(Instant),
 }
 
 /// The shared keys before the round.
 pub(super) type Shared = BTreeMap<Key, Vec<u8>>;
 
-/// Compares what the server holds with what the writers know.
+/// Compares the server's data with the writers' journals.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A description of the violation.
 pub(super) fn check(
     dump: &Dump,
     journals: &[Journal],
@@ -63,7 +63,7 @@ fn needed(journal: &Journal, load: &Load, promise: Promise) -> usize {
     }
 }
 
-/// The numbers of commands after which the writer's keys are as they are: at least `needed`.
+/// The range of command counts, from `needed` on, that produce the writer's actual keys.
 fn check_writer(
     journal: &Journal,
     actual: &BTreeMap<Place, Entry>,
@@ -89,7 +89,7 @@ fn check_writer(
     }
 }
 
-/// Why no number of commands leads to `actual`.
+/// Explains why no prefix of the commands produces `actual`.
 fn explain(
     journal: &Journal,
     actual: &BTreeMap<Place, Entry>,
@@ -131,7 +131,7 @@ fn explain(
     text
 }
 
-/// The number of commands, fewer than promised, that lead to `actual`.
+/// The length of a prefix, shorter than `needed`, that produces `actual`.
 fn earlier(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) -> Option<usize> {
     let mut model = journal.base.clone();
     let mut found = None;
@@ -144,7 +144,7 @@ fn earlier(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) ->
     found
 }
 
-/// Whether every key, looked at alone, is as some number of commands would leave it.
+/// Whether each key on its own matches some allowed prefix of the commands.
 fn each_key_is_possible(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) -> bool {
     let mut model = journal.base.clone();
     let mut open: Vec<Place> = Vec::new();
@@ -197,7 +197,8 @@ fn check_counter(
     ))
 }
 
-/// The keys of a shared group must have the same value, of a write that no promised write followed.
+/// The keys of a shared group must all hold the value of one write, and no guaranteed write may
+/// have followed it.
 fn check_group(
     index: u64,
     dump: &Dump,
@@ -215,14 +216,14 @@ fn check_group(
         Op::SharedGroup(other, value) if *other == index => Some(value.clone()),
         _ => None,
     };
-    // Of several in a transaction only the last one can be there.
+    // Of several writes in a transaction, only the last can be visible.
     let last = |sent: &Sent| sent.op.parts().iter().rev().find_map(value);
     let writes: Vec<(Vec<u8>, &Sent)> = all.filter_map(|sent| Some((last(sent)?, sent))).collect();
     let written = values[0].and_then(|value| writes.iter().find(|(other, _)| other == value));
     if written.is_none() && values[0] != shared.get(&keys[0]) {
         return Err(format!("group {index} holds {:?}, which nobody has written", values[0]));
     }
-    // A write that is still there cannot have been followed by one that is promised.
+    // The surviving write must not have been followed by a guaranteed one.
     let end = written.map(|(_, sent)| sent.acknowledged);
     let follows = |sent: &Sent| match end {
         None => true,
@@ -250,8 +251,7 @@ mod tests {
     use crate::crash::model::Expiry;
     use crate::crash::together::Way;
 
-    /// A writer that has sent four commands, of which two were acknowledged, and a server that
-    /// holds what all four made.
+    /// A writer that has sent four commands, of which two were acknowledged.
     fn scene() -> (Journal, Load) {
         let mut journal = Journal::new(0);
         let group = [b"w0:g0:a".to_vec(), b"w0:g0:b".to_vec()];

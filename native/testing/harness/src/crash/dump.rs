@@ -1,4 +1,4 @@
-//! Everything a server holds.
+//! Reads all data from a server.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ pub(super) struct Dump {
     pub(super) writers: Vec<BTreeMap<Place, Entry>>,
     /// The keys that writers share.
     pub(super) shared: BTreeMap<Key, Vec<u8>>,
-    /// Keys that nobody can have written.
+    /// Keys that no writer can have written.
     pub(super) strange: Vec<Place>,
 }
 
-/// Reads everything.
+/// Reads all databases and function libraries.
 ///
 /// # Errors
-/// When the server does not answer, or not as it should.
+/// The server does not answer, or gives an unexpected reply.
 pub(super) fn dump(client: &mut Client, writers: usize) -> Result<Dump, ClientError> {
     let mut dump = Dump {
         writers: vec![BTreeMap::new(); writers],
@@ -67,7 +67,7 @@ fn unexpected(what: &str, value: &Value) -> ClientError {
     ClientError::Io(std::io::Error::other(format!("{what} answered with {value:?}")))
 }
 
-/// The keys of the selected database, of which there must be as many as DBSIZE says.
+/// The keys of the selected database. Their number must match DBSIZE.
 fn keys(client: &mut Client) -> Result<Vec<Key>, ClientError> {
     let value = client.call(&["KEYS", "*"])?;
     let Value::Array(keys) = &value else { return Err(unexpected("KEYS", &value)) };

@@ -1,4 +1,4 @@
-//! What a writer has sent, and what of it has been acknowledged.
+//! A writer's record of the commands that it has sent, and of their acknowledgements.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -18,7 +18,7 @@ pub(super) struct Sent {
 
 /// The commands of one writer since the server started.
 pub(super) struct Journal {
-    /// Which writer.
+    /// The writer's number.
     pub(super) writer: usize,
     /// The writer's keys before the first of `sent`.
     pub(super) base: Model,
@@ -37,32 +37,32 @@ impl Journal {
         Journal { writer, base: Model::default(), sent: Vec::new(), acknowledged: 0, next: 1 }
     }
 
-    /// Begins again with what the server holds now.
+    /// Resets the journal, with the server's current data as the base.
     pub(super) fn restart(&mut self, actual: BTreeMap<Place, Entry>) {
         self.base = Model::new(actual);
         self.sent.clear();
         self.acknowledged = 0;
     }
 
-    /// Notes a command before it is sent.
+    /// Records a command before it is sent.
     pub(super) fn pending(&mut self, op: Op) {
         let at = Instant::now();
         self.sent.push(Sent { op, sequence: self.next, at, acknowledged: None });
         self.next += 1;
     }
 
-    /// Notes that the next command has been acknowledged.
+    /// Records the acknowledgement of the oldest outstanding command.
     pub(super) fn acknowledge(&mut self) {
         self.sent[self.acknowledged].acknowledged = Some(Instant::now());
         self.acknowledged += 1;
     }
 
-    /// How many commands, from the first, were acknowledged before `time`.
+    /// The number of commands acknowledged before `time`.
     pub(super) fn acknowledged_before(&self, time: Instant) -> usize {
         self.sent.partition_point(|sent| sent.acknowledged.is_some_and(|at| at < time))
     }
 
-    /// How many commands, from the first, there are up to number `sequence`.
+    /// The number of commands in `sent` up to and including `sequence`.
     pub(super) fn up_to(&self, sequence: u64) -> usize {
         self.sent.partition_point(|sent| sent.sequence <= sequence)
     }

@@ -1,21 +1,22 @@
-//! Functions: each writer has one library of two, which say which of its commands has loaded them.
+//! Function libraries. Each writer has one library with two functions, which return the number of
+//! the command that loaded them.
 //!
-//! For the model a library is a key of a database of its own, with its code for a value.
+//! The model treats a library as a key in a pseudo-database, with its code as the value.
 
 use ferric_resp::Value;
 
 use super::model::Key;
 use crate::client::{Client, ClientError};
 
-/// No database of the server has this number.
+/// The pseudo-database of libraries. No real database has this number.
 pub(super) const DB: u8 = u8::MAX;
 
-/// The library of a writer.
+/// The name of a writer's library.
 pub(super) fn name(writer: usize) -> Key {
     format!("w{writer}").into_bytes()
 }
 
-/// What the names of its functions add to its own.
+/// Suffixes that turn a library's name into the names of its functions.
 const FUNCTIONS: [&str; 2] = ["_a", "_b"];
 
 /// The function that a writer calls.
@@ -23,7 +24,7 @@ pub(super) fn function(writer: usize) -> Vec<u8> {
     [&name(writer), FUNCTIONS[1].as_bytes()].concat()
 }
 
-/// A library whose functions return which command of which writer it is from.
+/// The code of a library whose functions return its writer and command number.
 pub(super) fn code(writer: usize, sequence: u64) -> Vec<u8> {
     let mut code = format!("#!lua name=w{writer}\nlocal value = '{writer}.{sequence}.'\n");
     for function in FUNCTIONS {
@@ -34,15 +35,15 @@ pub(super) fn code(writer: usize, sequence: u64) -> Vec<u8> {
     code.into_bytes()
 }
 
-/// What the functions of a library with this code return.
+/// The value that the functions of a library with this code return.
 pub(super) fn value(code: &[u8]) -> Value {
     code.split(|byte| *byte == b'\'').nth(1).map_or(Value::Null, |text| Value::Bulk(text.to_vec()))
 }
 
-/// All libraries of a server by name, with their code. Each function has been called.
+/// Reads all libraries of a server, as names and code, and calls each function to check it.
 ///
 /// # Errors
-/// When the server does not answer, or has a library of which something is missing.
+/// The server does not answer, or a library is incomplete.
 pub(super) fn read(client: &mut Client) -> Result<Vec<(Key, Vec<u8>)>, ClientError> {
     let reply = client.call(&["FUNCTION", "LIST", "WITHCODE"])?;
     let wrong = || ClientError::Io(std::io::Error::other(format!("FUNCTION LIST was {reply:?}")));

@@ -1,4 +1,4 @@
-//! What the threads of a round share.
+//! State shared by the threads of a round.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -27,7 +27,8 @@ impl Load {
         }
     }
 
-    /// Notes that the server is about to be stopped: from now on connections may end.
+    /// Signals that the server is about to be stopped: from now on, closed connections are
+    /// expected.
     pub(super) fn stop(&self) {
         self.stopped.store(true, Relaxed);
     }
@@ -36,7 +37,7 @@ impl Load {
         self.stopped.load(Relaxed)
     }
 
-    /// Notes that a reader was shown a value that a writer's command wrote.
+    /// Records that a reader saw the value written by a writer's command.
     pub(super) fn show(&self, writer: usize, sequence: u64) {
         if let Some(shown) = self.shown.get(writer) {
             shown.fetch_max(sequence, Relaxed);
@@ -44,7 +45,7 @@ impl Load {
         self.reads.fetch_add(1, Relaxed);
     }
 
-    /// Notes that a reader was shown a shared counter.
+    /// Records a value of a shared counter that a reader saw.
     pub(super) fn show_counter(&self, index: u64, value: u64) {
         if let Some(shown) = self.shown_counters.get(index as usize) {
             shown.fetch_max(value, Relaxed);
@@ -52,17 +53,17 @@ impl Load {
         self.reads.fetch_add(1, Relaxed);
     }
 
-    /// The latest of a writer's commands that a reader was shown.
+    /// The latest of a writer's commands whose value a reader saw.
     pub(super) fn shown(&self, writer: usize) -> u64 {
         self.shown.get(writer).map_or(0, |shown| shown.load(Relaxed))
     }
 
-    /// The highest value of a shared counter that a reader was shown.
+    /// The highest value of a shared counter that a reader saw.
     pub(super) fn shown_counter(&self, index: u64) -> u64 {
         self.shown_counters.get(index as usize).map_or(0, |shown| shown.load(Relaxed))
     }
 
-    /// How many values readers were shown.
+    /// Number of values that readers saw.
     pub(super) fn reads(&self) -> u64 {
         self.reads.load(Relaxed)
     }

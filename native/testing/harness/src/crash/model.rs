@@ -1,4 +1,4 @@
-//! What a writer's commands make of its keys.
+//! The model of a writer's keys.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use ferric_resp::Value;
 use super::library;
 use super::op::Op;
 
-/// A key.
 pub(super) type Key = Vec<u8>;
 
 /// When a key expires, in milliseconds since 1970.
@@ -15,11 +14,11 @@ pub(super) type Key = Vec<u8>;
 pub(super) enum Expiry {
     Never,
     At(i64),
-    /// About then: it was given as a time to live.
+    /// Approximate, because the command gave a time to live.
     Near(i64),
 }
 
-/// How far an expiry that is only known about may be off, in milliseconds.
+/// Tolerance for an approximate expiry, in milliseconds.
 const NEAR_MS: u64 = 30_000;
 
 /// A key's value.
@@ -34,7 +33,7 @@ impl Entry {
         Entry { value: value.to_vec(), expiry: Expiry::Never }
     }
 
-    /// Whether a server that holds `other`, whose expiry is exact, holds this.
+    /// Whether `other`, read from a server with its exact expiry, matches this entry.
     pub(super) fn matches(&self, other: &Entry) -> bool {
         let same_time = match (self.expiry, other.expiry) {
             (Expiry::Near(a), Expiry::At(b)) => a.abs_diff(b) < NEAR_MS,
@@ -44,11 +43,11 @@ impl Entry {
     }
 }
 
-/// What a command must be answered.
+/// The expected reply to a command.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Answer {
     Is(Value),
-    /// An integer that depends on others.
+    /// Any integer: the value depends on other writers.
     Integer,
     Each(Vec<Answer>),
 }
@@ -68,7 +67,7 @@ impl Answer {
     }
 }
 
-/// A place: database and key.
+/// A database number and a key.
 pub(super) type Place = (u8, Key);
 
 /// The keys of one writer.
@@ -97,7 +96,7 @@ impl Model {
             })
     }
 
-    /// Applies a command, and says what it must be answered.
+    /// Applies a command and returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op) -> Answer {
         let reply = match op {
             Op::Together(_, ops) => {

@@ -14,11 +14,11 @@ const GROUPS: u64 = 3;
 /// The members of a group: keys that only one MSET writes, always with the same value.
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
-/// What all writers share.
+/// Numbers of counters and groups that all writers share.
 const SHARED_COUNTERS: u64 = 2;
 const SHARED_GROUPS: u64 = 2;
 
-/// How far away expiry is.
+/// The time to live of SETEX.
 const FAR: Duration = Duration::from_secs(1_000_000);
 
 /// A write.
@@ -26,7 +26,7 @@ const FAR: Duration = Duration::from_secs(1_000_000);
 pub(super) enum Op {
     Select(u8),
     Set(Key, Vec<u8>),
-    /// SETEX; the time is when it will expire, about, in milliseconds since 1970.
+    /// SETEX, with the approximate expiry in milliseconds since 1970.
     SetEx(Key, Vec<u8>, i64),
     GetSet(Key, Vec<u8>),
     Append(Key, Vec<u8>),
@@ -51,12 +51,12 @@ pub(super) enum Op {
     LoadLibrary(Key, Vec<u8>),
     /// FCALL of a function of a library, by the names of both.
     CallFunction(Key, Vec<u8>),
-    /// All of these at once.
+    /// Several commands, applied atomically.
     Together(Way, Vec<Op>),
 }
 
 impl Op {
-    /// What is sent: one command, unless several have to happen at once.
+    /// The requests to send: one, unless several commands are grouped atomically.
     pub(super) fn requests(&self) -> Vec<Words> {
         match self {
             Op::Together(way, ops) => way.requests(ops.iter().map(Op::words).collect()),
@@ -64,7 +64,7 @@ impl Op {
         }
     }
 
-    /// How many replies come to that.
+    /// The number of replies to those requests.
     pub(super) fn replies(&self) -> usize {
         match self {
             Op::Together(way, ops) => way.replies(ops.len()),
@@ -80,7 +80,7 @@ impl Op {
         }
     }
 
-    /// The words of a command by itself.
+    /// The name and arguments of a single command.
     fn words(&self) -> Words {
         let word = |text: &str| text.as_bytes().to_vec();
         let number = |number: i64| number.to_string().into_bytes();
@@ -128,7 +128,7 @@ pub(super) fn own_databases(writer: usize) -> [u8; 2] {
     [first, first + 1]
 }
 
-/// What a writer's keys in a database begin with.
+/// The prefix of a writer's keys.
 pub(super) fn prefix(writer: usize) -> String {
     format!("w{writer}:")
 }
@@ -164,7 +164,7 @@ pub(super) fn group(rng: &mut Rng, writer: usize) -> Vec<Key> {
     MEMBERS.iter().map(|member| format!("{prefix}g{index}:{member}").into_bytes()).collect()
 }
 
-/// A value that says which command of which writer it is from.
+/// A value that identifies its writer and command.
 pub(super) fn value(rng: &mut Rng, writer: usize, sequence: u64) -> Vec<u8> {
     let padding = match rng.below(400) {
         0 => rng.between(1_000, 40_000),
@@ -176,7 +176,7 @@ pub(super) fn value(rng: &mut Rng, writer: usize, sequence: u64) -> Vec<u8> {
     value
 }
 
-/// The writer and the latest command that the bytes of a value are from, if they are such.
+/// The writer and the latest command that produced a value; `None` if it has another format.
 pub(super) fn origin(value: &[u8]) -> Option<(usize, u64)> {
     // Appended values follow one another; the last one is the newest.
     let text = std::str::from_utf8(value).ok()?;
@@ -187,7 +187,7 @@ pub(super) fn origin(value: &[u8]) -> Option<(usize, u64)> {
     text.split('|').filter_map(parse).max_by_key(|(_, sequence)| *sequence)
 }
 
-/// What `writer` does next, as its `sequence`-th command, in database `db`.
+/// Picks `writer`'s command number `sequence`, for database `db`.
 pub(super) fn random(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     match rng.below(200) {
         0 => Op::LoadLibrary(library::name(writer), library::code(writer, sequence)),
@@ -197,7 +197,8 @@ pub(super) fn random(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op 
     }
 }
 
-/// A group's keys, one by one, and some other commands: nobody may ever see a part of it.
+/// An atomic batch that sets a group's keys one by one, mixed with other commands. No client may
+/// ever see it partly applied.
 fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     let way = Way::random(rng);
     let value = value(rng, writer, sequence);
@@ -205,7 +206,7 @@ fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     let mut ops: Vec<Op> = group(rng, writer).into_iter().map(set).collect();
     for _ in 0..rng.below(5) {
         let op = single(rng, writer, sequence, db);
-        // It may be the same group, whose keys must be equal afterwards.
+        // An MSET goes first: it may write the same group, whose keys must be equal afterwards.
         let most = if matches!(op, Op::SetAll(..)) { 0 } else { ops.len() as u64 };
         ops.insert(rng.between(0, most) as usize, op);
     }
@@ -215,7 +216,7 @@ fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     Op::Together(way, ops)
 }
 
-/// A random command by itself.
+/// A random single command.
 fn single(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     let own = own_databases(writer);
     let is_own = db != 0;

@@ -1,4 +1,4 @@
-//! A connection that reads, and notes what it was shown: that must survive.
+//! A reader that records the values it sees, because they must survive a crash.
 
 use ferric_resp::Value;
 
@@ -11,7 +11,7 @@ use crate::rng::Rng;
 /// Longest pipeline.
 const MAX_DEPTH: u64 = 16;
 
-/// Something that is read.
+/// The target of a read.
 enum Read {
     /// A key of a writer.
     Key(Key),
@@ -24,8 +24,7 @@ enum Read {
 /// Reads until the server is gone.
 ///
 /// # Errors
-/// A sentence when the server showed something impossible, or ended a connection while nobody has
-/// stopped it.
+/// An impossible reply, or a closed connection before the load was stopped.
 pub(super) fn read(load: &Load, mut rng: Rng) -> Result<(), String> {
     let mut client = match Client::connect(load.port) {
         Ok(client) => client,
@@ -90,7 +89,7 @@ fn exchange(
     Ok(None)
 }
 
-/// Notes what a reply shows.
+/// Validates a reply and records the writes that it shows.
 fn note(load: &Load, read: &Read, reply: &Value) -> Result<(), String> {
     match (read, reply) {
         (Read::Key(_) | Read::Counter(_), Value::Null) => Ok(()),

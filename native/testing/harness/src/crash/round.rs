@@ -18,23 +18,23 @@ use crate::server::{Durability, Product, Server, ServerError, Settings};
 /// How long a clean stop may take.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
-/// How much of what was acknowledged may be lost when replies do not wait for the disk.
+/// The window of acknowledged writes that may be lost when replies do not wait for the disk.
 const ASYNC_LOSS: Duration = Duration::from_secs(1);
 
 /// The shortest and the longest time under load, in milliseconds.
 const LOAD_MS: (u64, u64) = (5, 2000);
 
-/// How long a start that is interrupted lasts at most, in milliseconds.
+/// Maximum time before an interrupted start is killed, in milliseconds.
 const INTERRUPTED_START_MS: u64 = 1500;
 
-/// What is tested.
+/// The test's parameters.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Which server.
+    /// The server under test.
     pub product: Product,
-    /// When it acknowledges.
+    /// The durability that the server is configured with.
     pub durability: Durability,
-    /// What it is held to.
+    /// The durability that the checks require.
     pub claimed: Durability,
     /// Writing connections, at most [`super::MAX_WRITERS`].
     pub writers: usize,
@@ -62,29 +62,29 @@ impl fmt::Display for Stop {
 
 /// Rounds with one store.
 pub trait Rounds {
-    /// Starts the server, checks what it remembers, and puts it under load until it is stopped.
+    /// Starts the server, checks its recovered data, and puts it under load until it is stopped.
     ///
     /// # Errors
     /// See [`Failure`].
     fn round(&mut self, stop: Stop) -> Result<(), Failure>;
 
-    /// Checks what the last round left, and stops cleanly.
+    /// Checks the last round's data, and stops the server cleanly.
     ///
     /// # Errors
     /// See [`Failure`].
     fn finish(&mut self) -> Result<(), Failure>;
 
-    /// Whether the store has become too large to go on with.
+    /// Whether the store has become too large for more rounds.
     fn is_worn(&self) -> bool;
 
-    /// The figures so far.
+    /// The statistics so far.
     fn outcome(&self) -> Outcome;
 }
 
-/// What went wrong.
+/// Why a round failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The server broke a promise.
+    /// The server violated a guarantee.
     #[error("{0}")]
     Broken(String),
     /// The server did not start or stop.
@@ -92,27 +92,26 @@ pub enum Failure {
     Server(#[from] ServerError),
 }
 
-/// Figures over all rounds.
+/// Statistics over all rounds.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Outcome {
-    /// Acknowledged writes that were looked for.
+    /// Acknowledged writes that were checked.
     pub acknowledged: u64,
     /// Writes that had been sent and not acknowledged when the server was stopped.
     pub in_flight: u64,
-    /// Values that readers were shown.
+    /// Values that readers saw.
     pub reads: u64,
-    /// Starts that were killed before they were over, or right after.
+    /// Starts that were killed before or right after they finished.
     pub interrupted_starts: u64,
     /// Clean stops.
     pub terminated: u64,
-    /// Rounds with data larger than memory, and what the servers said they did in these: records
-    /// read from disk for commands, merges, and checkpoints.
+    /// Rounds with data larger than memory.
     pub large_rounds: u64,
-    /// See above.
+    /// Records read from disk for commands in those rounds.
     pub cold_reads: u64,
-    /// See above.
+    /// Compactions in those rounds.
     pub merges: u64,
-    /// See above.
+    /// Checkpoints in those rounds.
     pub checkpoints: u64,
 }
 
@@ -130,7 +129,7 @@ impl AddAssign for Outcome {
     }
 }
 
-/// A store and what the writers know about it.
+/// A store and its writers' journals.
 pub struct Test {
     plan: Plan,
     data_dir: PathBuf,
@@ -141,7 +140,7 @@ pub struct Test {
     outcome: Outcome,
 }
 
-/// The round before, not checked yet.
+/// The previous round, not yet checked.
 struct Last {
     load: Load,
     promise: Promise,
@@ -174,7 +173,7 @@ impl Test {
         Ok(())
     }
 
-    /// Holds what a server has against what the clients of the last load were told.
+    /// Checks a server's data against the replies that clients got under the last load.
     pub(crate) fn check(&mut self, client: Result<Client, ClientError>) -> Result<(), Failure> {
         let failed = |error| Failure::Broken(format!("reading what survived: {error}"));
         let mut client = client.map_err(failed)?;
@@ -199,7 +198,8 @@ impl Test {
         self.outcome.terminated += u64::from(stop == Stop::Terminate);
     }
 
-    /// Writes and reads at a port for a while, and has `end` stop the server in the middle of that.
+    /// Writes and reads at `port` for a random time, then calls `end` to stop the server under that
+    /// load.
     pub(crate) fn under_load(
         &mut self,
         port: u16,
@@ -254,7 +254,7 @@ impl Rounds for Test {
         end(server, Stop::Terminate)
     }
 
-    /// It has too few keys to grow.
+    /// The store has too few keys to grow.
     fn is_worn(&self) -> bool {
         false
     }
@@ -264,7 +264,7 @@ impl Rounds for Test {
     }
 }
 
-/// Other settings each time, which must not matter.
+/// Random settings for each start; they must not affect the data.
 pub(super) fn random_settings(plan: &Plan, data_dir: &Path, rng: &mut Rng) -> Settings {
     let mut settings = Settings::new(plan.product.clone(), plan.durability, data_dir.to_owned());
     settings.io = *rng.pick(&["auto", "uring", "posix"]);

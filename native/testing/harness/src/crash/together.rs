@@ -1,4 +1,5 @@
-//! Commands that must take effect together or not at all: sent as a transaction, or run by a script.
+//! Commands that must take effect together or not at all: sent as a transaction, or run by a
+//! script.
 
 use ferric_resp::Value;
 
@@ -6,7 +7,8 @@ use crate::client::{Client, ClientError, encode};
 use crate::rng::Rng;
 use crate::text::command_line;
 
-/// Runs the commands that it is given, each as the number of its words and these; their replies are its own.
+/// Runs the commands in ARGV, each given as its argument count followed by its arguments, and
+/// returns their replies.
 const SCRIPT: &str = "\
 local replies, at = {}, 1
 while ARGV[at] do
@@ -16,20 +18,20 @@ while ARGV[at] do
 end
 return replies";
 
-/// What SCRIPT LOAD answers.
+/// The SHA1 that SCRIPT LOAD returns for `SCRIPT`.
 const DIGEST: &str = "047001fdbc03a2df2e92412c290fa61e73ee6a80";
 
-/// A command's words.
+/// A command's name and arguments.
 pub(super) type Words = Vec<Vec<u8>>;
 
-/// How commands are made one.
+/// How commands are grouped atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
     /// MULTI and EXEC.
     Transaction,
     /// EVAL with their keys.
     Script,
-    /// EVALSHA without keys, so that the server learns while it runs which ones are needed.
+    /// EVALSHA without keys, so that the server discovers the keys only while the script runs.
     Keyless,
 }
 
@@ -38,7 +40,7 @@ impl Way {
         *rng.pick(&[Way::Transaction, Way::Script, Way::Keyless])
     }
 
-    /// What is sent for `commands`. Only the reply to the last one says what they did.
+    /// The requests to send for `commands`. Only the reply to the last one carries their results.
     pub(super) fn requests(self, commands: Vec<Words>) -> Vec<Words> {
         let word = |text: &str| text.as_bytes().to_vec();
         let keys: Words = match self {
@@ -62,7 +64,7 @@ impl Way {
         vec![words]
     }
 
-    /// How many replies come to that.
+    /// The number of replies to those requests.
     pub(super) fn replies(self, commands: usize) -> usize {
         match self {
             Way::Transaction => commands + 2,
@@ -83,10 +85,10 @@ fn keys(words: &Words) -> Words {
     }
 }
 
-/// Has the server of a new connection know the script, which it forgets when it stops.
+/// Loads the script on a new connection, because the server forgets it on restart.
 ///
 /// # Errors
-/// When it does not answer.
+/// The server does not answer.
 pub(super) fn prepare(mut client: Client) -> Result<Client, ClientError> {
     match client.call(&["SCRIPT", "LOAD", SCRIPT])? {
         Value::Bulk(digest) if digest == DIGEST.as_bytes() => Ok(client),
@@ -94,12 +96,12 @@ pub(super) fn prepare(mut client: Client) -> Result<Client, ClientError> {
     }
 }
 
-/// Appends what is sent to `out`.
+/// Appends the encoded requests to `out`.
 pub(super) fn encode_all(out: &mut Vec<u8>, requests: &[Words]) {
     requests.iter().for_each(|words| encode(out, words));
 }
 
-/// Receives the last of some replies; those before it announce it.
+/// Receives `replies` replies and returns the last. The earlier ones are only OK and QUEUED.
 ///
 /// # Errors
 /// See [`ClientError`].
@@ -107,14 +109,14 @@ pub(super) fn receive(client: &mut Client, replies: usize) -> Result<Value, Clie
     for _ in 1..replies {
         match client.reply()?.value {
             Value::Simple(_) => {}
-            // EXEC will say no more than that.
+            // The reply to EXEC would add nothing to this error.
             refusal => return Ok(refusal),
         }
     }
     Ok(client.reply()?.value)
 }
 
-/// All of `requests` in a line.
+/// Formats `requests` as one line.
 pub(super) fn line(requests: &[Words]) -> String {
     requests.iter().map(|words| command_line(words)).collect::<Vec<_>>().join("; ")
 }

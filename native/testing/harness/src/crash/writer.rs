@@ -10,11 +10,10 @@ use crate::rng::Rng;
 /// Longest pipeline.
 const MAX_DEPTH: u64 = 64;
 
-/// Writes until the server is gone, and notes everything in `journal`.
+/// Writes until the server is gone, and records every command in `journal`.
 ///
 /// # Errors
-/// A sentence when the server did what it should not: a wrong reply, or the end of a connection
-/// while nobody has stopped it.
+/// A wrong reply, or a closed connection before the load was stopped.
 pub(super) fn write(load: &Load, journal: &mut Journal, mut rng: Rng) -> Result<(), String> {
     let client = Client::connect(load.port).map_err(ClientError::Io);
     let mut client = match client.and_then(together::prepare) {
@@ -46,7 +45,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Notes some commands as pending and encodes them.
+    /// Generates a pipeline, records its commands as pending and encodes them.
     fn batch(&mut self) -> Vec<u8> {
         let depth = match self.rng.below(4) {
             0 => 1,
@@ -79,7 +78,7 @@ impl Writer<'_> {
         self.journal.pending(op);
     }
 
-    /// Receives the replies to everything pending; a sentence about the first wrong one.
+    /// Receives all outstanding replies. Returns a description of the first wrong one.
     fn receive(&mut self, client: &mut Client) -> Result<Option<String>, ClientError> {
         while let Some(sent) = self.journal.sent.get(self.journal.acknowledged) {
             let reply = together::receive(client, sent.op.replies())?;

@@ -1,4 +1,4 @@
-//! When two replies count as the same.
+//! Rules for when two replies count as equal.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::text::{command_line, quote, quote_difference};
 pub struct Mismatch {
     /// Index of the step in its session.
     pub step: usize,
-    /// The command, or the whole pipeline if the replies cannot be told apart.
+    /// The command, or the whole pipeline if the replies cannot be matched to commands.
     pub command: String,
     /// Our reply.
     pub ours: String,
@@ -31,7 +31,7 @@ impl fmt::Display for Mismatch {
 }
 
 impl Mismatch {
-    /// What kind of difference this is: equal for differences that probably have one cause.
+    /// A key for deduplication: equal for differences that probably have the same cause.
     pub fn kind(&self) -> String {
         const TELLING: usize = 12;
         let words = self.command.split(' ').take(2).collect::<Vec<_>>().join(" ");
@@ -42,30 +42,30 @@ impl Mismatch {
     }
 }
 
-/// What may differ in the replies to a command. `docs/reference/compatibility.md` explains it to readers.
+/// How the replies to a command may differ. `docs/reference/compatibility.md` explains it to users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// Nothing.
+    /// No difference is allowed.
     Exact,
-    /// An integer, by so much: it depends on when the command ran.
+    /// An integer may differ by this much, because it depends on when the command ran.
     Near(i64),
     /// The elements' order.
     Unordered,
-    /// The order of names and values that alternate.
+    /// The order of alternating name-value pairs.
     UnorderedPairs,
-    /// Which elements: chance decides. If as many as this are wanted, it is all of them, or all
-    /// pairs.
+    /// The choice of elements, which is random. A count that covers all elements must give the same
+    /// elements or pairs.
     Drawn,
-    /// A scan's cursor and elements, unless both servers say that these are all.
+    /// A scan's cursor and elements, unless both servers completed the scan in one call.
     Scanned,
-    /// Subcommands in the description of a command: Redis lists them in a random order, and knows
-    /// others.
+    /// Subcommands in the description of a command: Redis lists them in a random order, and has
+    /// different ones.
     Subcommands,
-    /// Times of deliveries to consumers, and times since: they depend on when the command ran.
+    /// Delivery times and idle times of consumers: they depend on when the command ran.
     Deliveries,
     /// The fields of HELLO that name the server.
     Greeting,
-    /// Everything but the type: clock, chance, identity or memory decide.
+    /// Everything but the type: the reply depends on the clock, randomness, identity or memory.
     Shape,
 }
 
@@ -77,7 +77,7 @@ fn rule(command: &[Vec<u8>]) -> Rule {
     match (name.as_slice(), sub.as_slice()) {
         (b"ttl" | b"expiretime" | b"httl" | b"hexpiretime", _) => Rule::Near(5),
         (b"pttl" | b"pexpiretime" | b"hpttl" | b"hpexpiretime", _) => Rule::Near(5000),
-        // In a transaction Redis counts the queued command, whose word the value is.
+        // In a transaction Redis also counts the reference from the queued command's argument.
         (b"object", b"refcount") => Rule::Near(1),
         (b"keys" | b"hkeys" | b"hvals" | b"smembers" | b"spop", _)
         | (b"sinter" | b"sunion" | b"sdiff", _) => Rule::Unordered,
@@ -101,14 +101,14 @@ fn rule(command: &[Vec<u8>]) -> Rule {
     }
 }
 
-/// Whether a SORT has a result that is not determined: which elements of the same weight come first
-/// when not all are wanted depends on the algorithm.
+/// Whether a SORT's result is undetermined: with LIMIT, the algorithm decides which elements of
+/// equal weight come first.
 fn leaves_ties(command: &[Vec<u8>]) -> bool {
     let has = |word: &[u8]| command.iter().any(|other| other.eq_ignore_ascii_case(word));
     has(b"alpha") && has(b"by") && has(b"limit")
 }
 
-/// The first difference between what `commands` led to.
+/// The first difference between the two outcomes of `commands`.
 pub(super) fn compare(commands: &[Command], ours: &Outcome, theirs: &Outcome) -> Option<Mismatch> {
     let answered = answered(commands);
     let mut queue: Vec<&[Vec<u8>]> = Vec::new();
@@ -147,8 +147,8 @@ fn mismatch(command: String, ours: String, theirs: String) -> Mismatch {
     Mismatch { step: 0, command, ours, theirs }
 }
 
-/// Indices of the commands that are replied to, as CLIENT REPLY leaves them; after the last one a
-/// reply belongs to the CLIENT REPLY ON with which the runner ends such pipelines.
+/// Indices of the commands that get a reply, given the CLIENT REPLY modes. A reply after the last
+/// one belongs to the CLIENT REPLY ON with which the runner ends such pipelines.
 fn answered(commands: &[Command]) -> Vec<usize> {
     let mut off = false;
     let mut skip = false;
@@ -176,7 +176,7 @@ fn is(command: &[Vec<u8>], name: &[u8]) -> bool {
     command.first().is_some_and(|word| word.eq_ignore_ascii_case(name))
 }
 
-/// Whether two replies to EXEC count as the same: each of its parts, as one to its command.
+/// Whether two replies to EXEC count as equal, comparing each part by the rule for its command.
 fn same_executed(queue: &[&[Vec<u8>]], ours: &Value, theirs: &Value) -> bool {
     let (Value::Array(ours), Value::Array(theirs)) = (ours, theirs) else { return false };
     let lengths = [ours.len(), theirs.len()];
@@ -235,7 +235,7 @@ fn is_newer(command: &[Vec<u8>]) -> bool {
     }
 }
 
-/// Whether both are times, and about the same; -1 and -2 are not times.
+/// Whether both are times within the tolerance; -1 and -2 are not times.
 fn near(a: &Value, b: &Value, tolerance: i64) -> bool {
     match (a, b) {
         (Value::Integer(a), Value::Integer(b)) => {
@@ -248,8 +248,8 @@ fn near(a: &Value, b: &Value, tolerance: i64) -> bool {
     }
 }
 
-/// Whether two replies are the same but for times: those after `idle` and `seen-time`, and those in
-/// front of the number of deliveries of a pending entry.
+/// Whether two replies are equal except for times: those after `idle` and `seen-time`, and the one
+/// before a pending entry's delivery count.
 fn same_deliveries(a: &Value, b: &Value) -> bool {
     const TOLERANCE_MS: i64 = 2000;
     match (a, b) {
@@ -282,8 +282,9 @@ fn has_field(value: &Value, name: &[u8]) -> bool {
     }
 }
 
-/// A description of a stream without the fields that Redis 7.0 lacks, those of Redis 8 at their
-/// defaults, which we omit, and against other peers those that we count as Redis 8 does.
+/// A stream description without the fields that cannot be compared: those that Redis 7.0 lacks,
+/// Redis 8's fields at their defaults (which FerricStore omits), and, against other peers, those
+/// that FerricStore counts as Redis 8 does.
 fn comparable(value: &Value, is_redis_8: bool) -> Value {
     let is_omitted = |name: &Value, value: Option<&Value>| {
         let Value::Bulk(name) = name else { return false };
@@ -360,7 +361,7 @@ fn sorted_pairs(value: &Value) -> Option<Vec<(String, String)>> {
     Some(pairs)
 }
 
-/// Whether as many elements were drawn, and the same ones where there was no choice.
+/// Whether the same number of elements was drawn, and the same elements if all were requested.
 fn drawn(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
     const ALL: &[u8] = b"5000";
     let count = |value: &Value| texts(value).map(|texts| texts.len());
@@ -374,8 +375,8 @@ fn drawn(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
     sorted(a) == sorted(b)
 }
 
-/// Whether two scans have visited the same elements; when they went on from somewhere or were not
-/// complete, that cannot be told.
+/// Whether two scans returned the same elements. Resumed or incomplete scans cannot be compared,
+/// and count as equal.
 fn scanned(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
     let parts = |value: &Value| match value {
         Value::Array(items) => match items.as_slice() {

@@ -1,4 +1,4 @@
-//! Reducing a session to what its difference needs.
+//! Shrinks a session to the steps that reproduce its difference.
 
 use std::time::{Duration, Instant};
 
@@ -6,14 +6,14 @@ use super::pair::PairError;
 use super::session::{Session, Step};
 use super::{Mismatch, Pair};
 
-/// Time spent on one difference.
+/// Time limit for shrinking one session.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Removes from `session` what is not needed for the servers to differ. Returns the shorter session
-/// and its difference.
+/// Removes the steps that are not needed for the servers to differ. Returns the shorter session and
+/// its difference.
 ///
 /// # Errors
-/// When a server stops answering.
+/// A server stops answering.
 pub fn minimise(
     pair: &mut Pair,
     session: Session,
@@ -88,8 +88,8 @@ impl Search<'_> {
         self.try_out(candidate).map(|_| ())
     }
 
-    /// Tries to do without each run of `size` steps. Pauses stay: without them, a key's expiry is a
-    /// matter of chance.
+    /// Tries to remove each run of `size` steps. Pauses stay: without them, a key's expiry is a
+    /// race.
     fn remove_runs(&mut self, size: usize) -> Result<bool, PairError> {
         let mut shortened = false;
         let mut start = 0;

@@ -9,7 +9,7 @@ use super::session::{PASSWORD, Session, Step};
 use crate::client::{Client, ClientError, PATIENCE};
 use crate::server::{Server, ServerError};
 
-/// What every session starts with, beside empty databases.
+/// The configuration that is restored before every session.
 const DEFAULTS: &[&str] = &[
     "CONFIG",
     "SET",
@@ -75,12 +75,12 @@ impl Pair {
         (self.ours.server.port(), self.theirs.server.port())
     }
 
-    /// What the tested server has written, to explain a failure.
+    /// The tested server's log output, to explain a failure.
     pub fn output(&self) -> String {
         self.ours.server.output()
     }
 
-    /// Empties both servers and sets what sessions rely on.
+    /// Empties both servers and restores the configuration that sessions rely on.
     ///
     /// # Errors
     /// See [`PairError`].
@@ -109,8 +109,8 @@ impl Pair {
         self.compare_contents(session.steps.len())
     }
 
-    /// Makes what the tested server holds durable, kills it, and compares what it holds when it is back
-    /// with what the other does.
+    /// Makes the tested server's data durable, kills and restarts it, and compares its data with
+    /// the other server's.
     ///
     /// # Errors
     /// See [`PairError`].
@@ -122,7 +122,7 @@ impl Pair {
         self.compare_contents(0)
     }
 
-    /// Compares all that the servers hold, as a step after the last.
+    /// Compares the servers' digests, as a step after the last.
     fn compare_contents(&mut self, step: usize) -> Result<Option<Mismatch>, PairError> {
         const DIGEST: [&str; 2] = ["DEBUG", "DIGEST"];
         let [ours, theirs] = [&mut self.ours, &mut self.theirs].map(|side| side.ask(&DIGEST));
@@ -172,7 +172,7 @@ fn run_step(
             Ok(compare(&ours_restored, &ours, &theirs))
         }
         Step::Pipeline { connection, commands, cuts } => {
-            // Both are sent to before either is read, so that little time lies between them.
+            // Sends to both before reading from either, to minimize the time between them.
             theirs.send(*connection, commands, cuts).map_err(failed("redis"))?;
             ours.send(*connection, commands, cuts).map_err(failed("ours"))?;
             let theirs = theirs.receive(*connection).map_err(failed("redis"))?;
@@ -182,7 +182,7 @@ fn run_step(
     }
 }
 
-/// Commands that restore a dumped value beside its original, and look at both.
+/// Commands that restore a dumped value next to its original, and inspect both.
 fn restored(key: &[u8], dump: &[u8]) -> Vec<Command> {
     const COPY: &[u8] = b"restored";
     [
@@ -209,8 +209,8 @@ impl Side {
         self.prepare(&["CONFIG", "SET", "requirepass", password])
     }
 
-    /// Waits until the connections of what was run before are gone: a server may still have commands of
-    /// theirs to do after they were closed.
+    /// Waits until the previous run's connections are gone: a server may still execute their
+    /// commands after they were closed.
     fn wait_until_alone(&mut self) -> Result<(), PairError> {
         let deadline = Instant::now() + PATIENCE;
         loop {

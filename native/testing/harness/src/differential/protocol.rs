@@ -1,7 +1,7 @@
-//! Requests below the level of commands: malformed, enormous, cut in odd places.
+//! Protocol-level requests: malformed, enormous, or split at odd places.
 //!
-//! A case is a stream of bytes on a fresh connection. Compared are all bytes that come back, and
-//! whether the connection is closed.
+//! A case is a stream of bytes on a fresh connection. The test compares all bytes that come back,
+//! and whether the connection is closed.
 
 use std::io::Write;
 use std::thread::sleep;
@@ -15,23 +15,23 @@ use crate::client::{Client, ClientError, encode};
 use crate::rng::Rng;
 use crate::text::{quote, quote_difference};
 
-/// Silence after which Redis has probably said everything.
+/// Silence after which Redis has probably sent its whole response.
 const QUIET: Duration = Duration::from_millis(12);
 
-/// Time for the other server to say the same, and for both when they seem to differ.
+/// Time for the other server to send as much, and extra time for both when they seem to differ.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Time for bytes too many.
+/// Time to wait for unexpected extra bytes.
 const SURPLUS: Duration = Duration::from_millis(2);
 
 /// A stream whose results differ.
 #[derive(Debug)]
 pub struct Difference {
-    /// What was sent, and how.
+    /// The packets that were sent.
     pub sent: String,
-    /// What we did.
+    /// FerricStore's response.
     pub ours: String,
-    /// What Redis did.
+    /// Redis's response.
     pub theirs: String,
 }
 
@@ -301,7 +301,7 @@ impl Pair {
         if is_same(&got, &expected) {
             return Ok(None);
         }
-        // A machine under load may have kept either of them busy.
+        // On a loaded machine either server may simply have been slow.
         more(&mut theirs, &mut expected, PATIENCE);
         more(&mut ours, &mut got, SURPLUS);
         let differ = !is_same(&got, &expected);
@@ -313,7 +313,7 @@ impl Pair {
 type Received = (Vec<u8>, bool);
 
 fn send(client: &mut Client, packets: &[Vec<u8>]) {
-    // Closing the connection early is a result, seen when reading.
+    // An early close is a valid result, and is detected when reading.
     let Ok(mut stream) = client.sender() else { return };
     for (index, packet) in packets.iter().enumerate() {
         if index > 0 {
@@ -344,7 +344,7 @@ fn more(client: &mut Client, received: &mut Received, patience: Duration) {
     }
 }
 
-/// Whether both are the same, but for the fields of HELLO that name the server and the connection.
+/// Whether both are equal, except for the fields of HELLO that name the server and the connection.
 fn is_same(ours: &Received, theirs: &Received) -> bool {
     ours == theirs || (ours.1 == theirs.1 && anonymous(&ours.0) == anonymous(&theirs.0))
 }

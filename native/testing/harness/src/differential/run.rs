@@ -11,8 +11,8 @@ use super::Command;
 use super::session::CONNECTIONS;
 use crate::client::{Client, ClientError, PATIENCE, Reply, encode};
 
-/// The reply to HELLO with this as an option, which it is not, marks the end of a pipeline's replies.
-/// HELLO is allowed on connections that are not authenticated, and a mistake changes nothing.
+/// An invalid HELLO option, whose error reply marks the end of a pipeline's replies. HELLO is
+/// allowed on unauthenticated connections, and an error changes nothing.
 const SENTINEL: &str = "end-of-the-pipeline";
 
 /// Time between packets, so that the server sees them one by one.
@@ -21,7 +21,7 @@ const PACKET_GAP: Duration = Duration::from_micros(300);
 /// Rounds after which an iteration counts as endless.
 const MAX_SCAN_ROUNDS: usize = 10_000;
 
-/// What a step led to.
+/// The result of a step.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
     /// The replies, without the sentinel's.
@@ -45,7 +45,7 @@ impl Runner {
     /// Sends a pipeline in packets cut at `cuts`.
     ///
     /// # Errors
-    /// When the connection fails otherwise than by being closed.
+    /// The connection fails other than by being closed.
     pub fn send(
         &mut self,
         connection: usize,
@@ -59,7 +59,7 @@ impl Runner {
         for cut in cuts {
             let cut = bytes.len() * usize::from(*cut) / 1000;
             if cut > at {
-                // A server that has closed says so when its replies are read.
+                // A closed connection is detected when the replies are read.
                 let _ = stream.write_all(&bytes[at..cut]);
                 at = cut;
                 sleep(PACKET_GAP);
@@ -69,10 +69,10 @@ impl Runner {
         Ok(())
     }
 
-    /// Receives what a pipeline led to.
+    /// Receives the replies to a pipeline.
     ///
     /// # Errors
-    /// When no reply comes, or no valid one.
+    /// No reply arrives, or an invalid one.
     pub fn receive(&mut self, connection: usize) -> Result<Outcome, ClientError> {
         let client = self.client(connection)?;
         let mut replies = Vec::new();
@@ -91,7 +91,7 @@ impl Runner {
         }
     }
 
-    /// Sends a pipeline and receives what it led to.
+    /// Sends a pipeline and receives its replies.
     ///
     /// # Errors
     /// See [`Runner::send`] and [`Runner::receive`].
@@ -100,10 +100,10 @@ impl Runner {
         self.receive(connection)
     }
 
-    /// What DUMP makes of a value; nothing if there is none.
+    /// The DUMP of a key; empty if there is no value.
     ///
     /// # Errors
-    /// When the connection fails.
+    /// The connection fails.
     pub fn dump(&mut self, connection: usize, key: &[u8]) -> Result<Vec<u8>, ClientError> {
         match self.client(connection)?.call(&[b"DUMP", key])? {
             Value::Bulk(dump) => Ok(dump),
@@ -111,12 +111,12 @@ impl Runner {
         }
     }
 
-    /// Sends commands that may wait, one on each of the first connections, and `meanwhile` on the last
-    /// one; then wakes those that still wait. All are in the first database at the start. Returns what
-    /// each command that may wait led to, and last the outcome of the others.
+    /// Sends blocking commands, one on each of the first connections, and `meanwhile` on the last
+    /// one; then unblocks the clients that still wait. All start in database 0. Returns the outcome
+    /// of each blocking command, followed by that of `meanwhile`.
     ///
     /// # Errors
-    /// When a connection fails.
+    /// A connection fails.
     pub fn waits(
         &mut self,
         waiting: &[Command],
@@ -150,7 +150,7 @@ impl Runner {
         Ok(outcomes)
     }
 
-    /// Waits until the client `id` has its reply, which is returned, or waits for a key, as `observer` sees.
+    /// Waits until client `id` gets its reply, which is returned, or `observer` sees it blocked.
     fn until_settled(
         &mut self,
         connection: usize,
@@ -174,10 +174,10 @@ impl Runner {
         Err(ClientError::Timeout(PATIENCE))
     }
 
-    /// Iterates over all keys; what is found comes sorted, without duplicates, as one reply.
+    /// Runs a full SCAN. Returns the keys sorted and without duplicates, as one reply.
     ///
     /// # Errors
-    /// When the connection fails.
+    /// The connection fails.
     pub fn scan_all(
         &mut self,
         connection: usize,
@@ -212,8 +212,8 @@ impl Runner {
     }
 }
 
-/// A pipeline's bytes: the commands, replies switched on again if they were switched off, the end of a
-/// transaction that may have begun, and the sentinel.
+/// A pipeline's bytes: the commands, CLIENT REPLY ON if replies may be off, DISCARD if a
+/// transaction may be open, and the sentinel.
 fn request(commands: &[Command]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for command in commands {
@@ -230,7 +230,7 @@ fn request(commands: &[Command]) -> Vec<u8> {
     bytes
 }
 
-/// Whether a line of CLIENT LIST is about a client that waits for a key.
+/// Whether a line of CLIENT LIST shows a blocked client.
 fn is_blocked(line: &[u8]) -> bool {
     const FLAGS: &[u8] = b" flags=";
     let at = line.windows(FLAGS.len()).position(|part| part == FLAGS);

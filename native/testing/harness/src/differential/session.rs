@@ -1,4 +1,4 @@
-//! What is sent in one session, and how it is shown to people.
+//! The steps of a session, and their text form for reports.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,40 +12,40 @@ pub const CONNECTIONS: usize = 3;
 /// The password of sessions in which the servers have one.
 pub const PASSWORD: &str = "sesame";
 
-/// One thing that happens in a session.
+/// One step of a session.
 #[derive(Debug, Clone)]
 pub enum Step {
     /// Commands sent at once on a connection.
     Pipeline {
-        /// Which connection.
+        /// Index of the connection.
         connection: usize,
-        /// What is sent.
+        /// The commands to send.
         commands: Vec<Command>,
         /// Where the bytes are cut into packets, in thousandths of their length.
         cuts: Vec<u16>,
     },
     /// A whole iteration: SCAN with these options until its cursor is 0.
     ScanAll {
-        /// Which connection.
+        /// Index of the connection.
         connection: usize,
-        /// The words after the cursor.
+        /// The arguments after the cursor.
         options: Command,
     },
-    /// Clients wait while another goes on; then those that still wait are woken.
+    /// Some clients block while another runs commands; then those still blocked are unblocked.
     Waits {
-        /// What each of the first connections sends: a command that may wait without end.
+        /// One command for each of the first connections, which may block indefinitely.
         waiting: Vec<Command>,
-        /// What the last connection sends then.
+        /// The commands that the last connection then sends.
         meanwhile: Vec<Command>,
     },
-    /// Each server restores what the other has dumped.
+    /// Each server restores the other's DUMP.
     Exchange {
-        /// Which connection.
+        /// Index of the connection.
         connection: usize,
         /// The value's key.
         key: Vec<u8>,
     },
-    /// Time passes.
+    /// Sleeps for this long.
     Pause(Duration),
 }
 
@@ -54,7 +54,7 @@ pub enum Step {
 pub struct Session {
     /// Whether clients need [`PASSWORD`].
     pub password: bool,
-    /// What happens.
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 

@@ -1,4 +1,4 @@
-//! A disk whose content can be copied as it is at one moment.
+//! A disk of which a point-in-time copy can be taken.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -9,11 +9,12 @@ use super::mount::{Mount, failed, make_image};
 use super::program::output;
 use super::{DiskError, program};
 
-/// Room around the inner image, in bytes: for the file system that holds it.
+/// Extra space for the outer file system, which holds the inner image, in bytes.
 const AROUND: u64 = 128 << 20;
 
-/// Freezes the file system at `$1` while `$2` is copied to `$3`. A frozen file system would keep
-/// everything above it from ending, so the shell ignores the signals that may end us, and thaws.
+/// Freezes the file system at `$1` while `$2` is copied to `$3`. A file system left frozen would
+/// keep everything that uses it from exiting, so the shell ignores the signals that may end the
+/// test, and always thaws.
 const FREEZE_AND_COPY: &str = r#"
     trap "" HUP INT TERM
     fsfreeze --freeze "$1" || exit
@@ -23,20 +24,20 @@ const FREEZE_AND_COPY: &str = r#"
     exit "$status"
 "#;
 
-/// A file system in an image, which is a file of a file system of its own.
+/// A file system in an image file, which is itself on a dedicated file system.
 ///
-/// The inner one, which is used, sits on a loop device with direct I/O: what it has not written to
-/// its device is not in the image. The outer one is there to be frozen (FIFREEZE) while the image
-/// is copied, which holds back every write of the loop device. Without it the copy would be taken
-/// over a time in which the inner file system goes on writing, and a journal copied later than the
-/// blocks it describes is no state of any disk. Freezing the inner one itself would write out what
-/// it has in memory: what a power cut takes away.
+/// The server uses the inner one. It is on a loop device with direct I/O, so data that it has not
+/// written to its device is not in the image. The outer one is frozen (FIFREEZE) while the image is
+/// copied, which holds back every write of the loop device. Otherwise the inner file system would
+/// keep writing during the copy, and a journal copied later than the blocks it describes is not a
+/// state that any disk can be in. Freezing the inner one instead would flush its cached data, which
+/// is exactly what a power cut loses.
 ///
-/// What this shows: which writes had been given to the device. A device with a cache of its own
-/// may lose those that were not followed by a flush, and may write in another order; here it never
-/// does. A server that syncs, but whose syncs do not reach the device, would not be noticed.
+/// The copy shows which writes had been submitted to the device. A real device with a cache may
+/// lose writes that were not followed by a flush, and may reorder them; this one never does. So a
+/// server whose syncs do not reach the device would not be detected.
 pub struct CuttableDisk {
-    // In this order they are unmounted.
+    // Dropped, and so unmounted, in this order.
     inner: Mount,
     outer: Mount,
     image: PathBuf,
@@ -51,7 +52,8 @@ impl CuttableDisk {
         let below = scratch.join("below.img");
         make_image(&below, size + AROUND)?;
         let outer = Mount::fast(&below, &scratch.join("below"))?;
-        // The mount has it open; without a name its room comes back however we end.
+        // The mount keeps the file open. Once it is unlinked, its space is freed however the test
+        // exits.
         fs::remove_file(&below).map_err(failed(&below))?;
         let image = outer.path().join("disk.img");
         make_image(&image, size)?;
@@ -59,32 +61,32 @@ impl CuttableDisk {
         Ok(CuttableDisk { inner, outer, image })
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         self.inner.path()
     }
 
-    /// Writes everything that has been written to files to the device.
+    /// Flushes the file system to its device.
     ///
     /// # Errors
-    /// When that fails.
+    /// `sync` fails.
     pub fn sync(&self) -> Result<(), DiskError> {
         let words = ["--file-system".as_ref(), self.path().as_os_str()];
         program::run("sync", &words).map(drop)
     }
 
-    /// Copies what the device has been given so far to a file, and lets the file system there
-    /// recover as after a power cut.
+    /// Copies the device's current content to a file, and runs file system recovery on the copy, as
+    /// after a power cut.
     ///
     /// # Errors
-    /// When there is no room, or the file system of the copy is beyond repair.
+    /// There is no space, or the copy's file system is beyond repair.
     pub fn copy(&self, to: &Path) -> Result<(), DiskError> {
         let mut command = Command::new("sh");
         command.args(["-c", FREEZE_AND_COPY, "sh"]).arg(self.outer.path());
         command.arg(&self.image).arg(to).process_group(0);
         output(command)?;
         let status = Command::new("e2fsck").arg("-p").arg(to).output().map_err(failed(to))?;
-        // 1: it had something to repair, which replaying the journal may be.
+        // Status 1 means that e2fsck repaired something, which can be just a journal replay.
         match status.status.code() {
             Some(0 | 1) => Ok(()),
             _ => Err(DiskError::Failed(format!(

@@ -1,8 +1,8 @@
-//! Disks made of files: loop-mounted file systems that can be copied as they are, and filled.
+//! File-backed disks: loop-mounted file systems that can be snapshotted and filled.
 //!
-//! Everything happens in a mount namespace of this process ([`enter`]). A loop device is told to
-//! go away with the mount that uses it, and the kernel takes the mounts away with the last process
-//! of the namespace; servers die with us. So nothing stays mounted however the program ends.
+//! Everything happens in a private mount namespace ([`enter`]). Each loop device is set to detach
+//! with its mount, the kernel removes the mounts when the namespace's last process exits, and
+//! servers die with this process. So nothing stays mounted however the program ends.
 
 mod cuttable;
 mod mount;
@@ -11,13 +11,13 @@ mod program;
 pub use cuttable::CuttableDisk;
 pub use mount::{Mount, enter, make_image};
 
-/// The exit status of a program that could not test anything because the machine does not let it.
+/// The exit status of a program that tested nothing because the machine does not allow it.
 pub const NOT_ALLOWED_STATUS: u8 = 77;
 
-/// Why there is no disk.
+/// Why a disk operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
-    /// Nothing has been tested.
+    /// The machine does not allow loop mounts; nothing was tested.
     #[error("this machine does not allow it: {0}")]
     NotAllowed(String),
     /// A step failed that has worked before.

@@ -10,16 +10,15 @@ use std::time::Duration;
 use super::DiskError;
 use super::program::run;
 
-/// How often unmounting is tried while the processes that were using the disk go away, and how
-/// long it is waited in between.
+/// Unmount attempts while the processes that used the disk exit, and the pause between them.
 const UNMOUNT_ATTEMPTS: u32 = 50;
 const UNMOUNT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The size of the image with which it is tried whether there are loop devices, in bytes.
+/// Size of the image that probes for loop device support, in bytes.
 const TRIAL_SIZE: u64 = 8 << 20;
 
-/// Gives this process, which must not have other threads yet, mounts of its own, and tries whether
-/// it can mount an image, in the directory `scratch`.
+/// Moves this process, which must still be single-threaded, into a private mount namespace, and
+/// checks that it can mount an image in the directory `scratch`.
 ///
 /// # Errors
 /// [`DiskError::NotAllowed`] when it cannot.
@@ -48,20 +47,20 @@ fn try_a_mount(scratch: &Path) -> Result<(), DiskError> {
     let image = scratch.join("trial.img");
     make_image(&image, TRIAL_SIZE)?;
     let mount = Mount::direct(&image, &scratch.join("trial"));
-    // The mount, if there is one, has it open.
+    // A successful mount keeps the file open.
     fs::remove_file(&image).map_err(failed(&image))?;
     mount.map(drop)
 }
 
-/// Creates a file of `size` bytes, most of which take no room yet, with an ext4 file system.
+/// Creates a sparse file of `size` bytes with an ext4 file system.
 ///
 /// # Errors
-/// When there is no room or no mkfs.ext4.
+/// There is no space, or no mkfs.ext4.
 pub fn make_image(path: &Path, size: u64) -> Result<(), DiskError> {
     let file = fs::File::create(path).map_err(failed(path))?;
     file.set_len(size).map_err(failed(path))?;
-    // No blocks are kept back for root, who we are, and nothing is left to be initialised later,
-    // beside what is tested.
+    // No blocks are reserved for root, as which the test runs, and no lazy initialisation is left
+    // to run during the test.
     let settings = ["-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"];
     let words = settings.iter().map(OsStr::new).chain([path.as_os_str()]);
     run("mkfs.ext4", &words.collect::<Vec<_>>()).map(drop)
@@ -73,17 +72,17 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Mounts `image` at `dir`, which is created. What the file system writes goes past the page
-    /// cache into the image, which so holds what a disk would have been given, and no more.
+    /// Mounts `image` at `dir`, which is created. The file system's writes bypass the page cache,
+    /// so the image holds exactly what a disk would have received.
     ///
     /// # Errors
-    /// When the machine does not let us, or the image is damaged.
+    /// The machine does not allow it, or the image is corrupt.
     pub fn direct(image: &Path, dir: &Path) -> Result<Mount, DiskError> {
         Mount::new(image, dir, &["--direct-io=on"], "rw")
     }
 
-    /// Mounts `image` at `dir` without ever waiting for the disk below: for a file system that
-    /// need not survive anything.
+    /// Mounts `image` at `dir` without write barriers, for a file system that need not survive a
+    /// crash.
     ///
     /// # Errors
     /// See [`Mount::direct`].
@@ -97,14 +96,14 @@ impl Mount {
         let device = run("losetup", &words.chain([image.as_os_str()]).collect::<Vec<_>>())?;
         let words = ["-t", "ext4", "-o", how, &device].map(OsStr::new).into_iter();
         let mounted = run("mount", &words.chain([dir.as_os_str()]).collect::<Vec<_>>());
-        // In use it is only marked: the kernel detaches it with the last user.
+        // A device in use is only marked: the kernel detaches it when its last user is gone.
         let detached = run("losetup", &["--detach", &device]);
         mounted?;
         let mount = Mount { dir: dir.to_owned() };
         detached.map(|_| mount)
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         &self.dir
     }
@@ -118,7 +117,7 @@ impl Drop for Mount {
             }
             thread::sleep(UNMOUNT_PAUSE);
         }
-        // The namespace, which ends with us, would take it away as well.
+        // The mount would also disappear with the namespace when this process exits.
         if let Err(error) = run("umount", &[OsStr::new("--lazy"), self.dir.as_os_str()]) {
             eprintln!("{} stays mounted until we end: {error}", self.dir.display());
         }

@@ -5,11 +5,11 @@ use std::process::Command;
 
 use super::DiskError;
 
-/// Runs `program`, which must end with status 0. Returns its standard output without the line's
-/// end.
+/// Runs `program`, which must exit with status 0. Returns its standard output without the trailing
+/// newline.
 ///
 /// # Errors
-/// What it wrote to standard error.
+/// The program failed; the error contains its standard error.
 pub(super) fn run<W: AsRef<OsStr>>(program: &str, words: &[W]) -> Result<String, DiskError> {
     let mut command = Command::new(program);
     command.args(words);

@@ -44,7 +44,8 @@ const STEPS: &[&str] = &[
     "HPEXPIRE $h $ms FIELDS 2 $f $f",
     "HPEXPIRE $h $ms GT FIELDS 2 $f $f",
     "HPEXPIRE $h $ms FIELDS 1 $f NX",
-    // One field at a time: Redis also logs those that had expired, which no reader can tell.
+    // One field at a time: Redis also logs fields that had expired, and a reader of the log cannot
+    // tell which.
     "HSETEX $h PX $ms FIELDS 1 a $n; HPERSIST $same FIELDS 1 a; HPERSIST $same FIELDS 1 $f",
     "HSETEX $h FIELDS 1 $f $n PX $ms",
     "HSETEX $h FXX KEEPTTL FIELDS 1 $f $n",

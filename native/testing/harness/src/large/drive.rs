@@ -1,4 +1,4 @@
-//! The measured work: clients that read and write random keys, and check what they read.
+//! The measured workload: clients that read and write random keys, and verify their reads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,42 +12,42 @@ use crate::client::ClientError;
 use crate::dataset::{Values, key};
 use crate::rng::Rng;
 
-/// What is to be done.
+/// The parameters of a workload.
 pub struct Work<'a> {
-    /// The server.
+    /// The server's port.
     pub port: u16,
     /// Connections, a thread each.
     pub clients: u64,
-    /// Commands that each of them has on their way at a time.
+    /// Commands in flight per connection.
     pub pipeline: u64,
-    /// For how long.
+    /// Duration of the run.
     pub time: Duration,
-    /// Of a hundred commands, how many are SET; the others are GET.
+    /// Percentage of commands that are SET; the others are GET.
     pub write_percent: u64,
-    /// Which keys.
+    /// The key distribution.
     pub picks: &'a Picks,
-    /// Which values.
+    /// The value generator.
     pub values: Values,
-    /// What has been written so far.
+    /// The versions written so far.
     pub versions: &'a Versions,
-    /// Where chance begins.
+    /// Seed of the random number generators.
     pub seed: u64,
 }
 
-/// What happened.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Commands answered.
     pub commands: u64,
-    /// Of these, GET.
+    /// How many of the commands were GET.
     pub reads: u64,
-    /// Values that were not what they had to be.
+    /// Reads that returned a wrong value.
     pub wrong: u64,
-    /// Values that were not there.
+    /// Reads that found no value.
     pub missing: u64,
-    /// From a pipeline's sending to each of its replies.
+    /// Time from sending a pipeline to each of its replies.
     pub latency: Histogram,
-    /// How long it took.
+    /// Duration of the run.
     pub time: Duration,
 }
 
@@ -66,10 +66,10 @@ impl Outcome {
     }
 }
 
-/// Does the work.
+/// Runs the workload.
 ///
 /// # Errors
-/// See [`WireError`]; wrong values are none, they are counted.
+/// See [`WireError`]. Wrong values are counted, and are not errors.
 pub fn drive(work: &Work<'_>) -> Result<Outcome, WireError> {
     let failed = AtomicBool::new(false);
     let started = Instant::now();
@@ -95,7 +95,7 @@ pub fn drive(work: &Work<'_>) -> Result<Outcome, WireError> {
     Ok(total)
 }
 
-/// A command on its way: a read and the oldest version it may see, or a write and its version.
+/// A command in flight: a read and the oldest version it may see, or a write and its version.
 #[derive(Clone, Copy)]
 enum Sent {
     Get { key: u64, oldest: u64 },
@@ -165,7 +165,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Counts what is wrong with the answer to a command.
+/// Checks the reply to a command, and counts wrong and missing values.
 fn check(
     work: &Work<'_>,
     sent: Sent,

@@ -1,17 +1,17 @@
-//! What the device gives to fio(1): random reads of 4 KiB past the page cache.
+//! Measures the device with fio(1): random reads of 4 KiB that bypass the page cache.
 
 use std::path::Path;
 
 use crate::server::process::tied_to_us;
 
-/// What fio measured.
+/// The device's performance, as measured by fio.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Device {
     /// Reads a second.
     pub reads: f64,
-    /// Latency in microseconds, median and 99th percentile.
+    /// Median latency in microseconds.
     pub p50: f64,
-    /// See `p50`.
+    /// 99th percentile latency in microseconds.
     pub p99: f64,
 }
 
@@ -19,10 +19,10 @@ pub struct Device {
 const READS: usize = 7;
 const PERCENTILES: std::ops::Range<usize> = 17..37;
 
-/// Lays a file of `bytes` out in `dir`, and reads from it at `depth` for `seconds`.
+/// Creates a file of `bytes` in `dir`, and reads from it at queue depth `depth` for `seconds`.
 ///
 /// # Errors
-/// A sentence: fio is missing, has failed, or has said what we do not understand.
+/// fio is missing, has failed, or its output cannot be parsed.
 pub fn random_reads(dir: &Path, bytes: u64, depth: u64, seconds: u64) -> Result<Device, String> {
     let output = tied_to_us(Path::new("fio"))
         .args(["--name=cold", "--rw=randread", "--bs=4k", "--direct=1", "--ioengine=io_uring"])

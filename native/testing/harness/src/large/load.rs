@@ -10,7 +10,7 @@ use crate::dataset::{Values, key};
 /// Connections that load at the same time.
 const CLIENTS: u64 = 4;
 
-/// Writes on their way at a time, for each connection.
+/// Writes in flight per connection.
 const PIPELINE: u64 = 256;
 
 /// Writes version 0 of the keys `0..keys`, each connection a part of them, and returns how long it
@@ -31,7 +31,7 @@ pub fn load(port: u16, keys: u64, values: Values) -> Result<Duration, WireError>
     })
 }
 
-/// One connection: takes the next keys that nobody has taken, until there are none.
+/// Runs one connection, which claims and writes batches of keys until none are left.
 fn client(port: u16, keys: u64, values: Values, next: &AtomicU64) -> Result<(), WireError> {
     let mut wire = Wire::connect(port).map_err(ClientError::Io)?;
     let mut value = Vec::new();

@@ -1,10 +1,10 @@
 //! Far more data than memory: loads a server, reads and overwrites at random, checks every value
 //! that comes back, and measures.
 //!
-//! - [`wire`] is a connection for many small commands, [`load`] fills a server through it.
-//! - [`drive`] is the measured work; [`picks`] says which keys it takes, [`versions`] which values
-//!   it may meet.
-//! - [`fio`] asks the device what it could do at best.
+//! - [`wire`] is a connection for many small commands; [`load`] fills a server through it.
+//! - [`drive`] is the measured workload; [`picks`] chooses its keys, and [`versions`] tracks which
+//!   values a read may return.
+//! - [`fio`] measures the device's upper bound.
 
 pub mod drive;
 pub mod fio;

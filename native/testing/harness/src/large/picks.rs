@@ -1,8 +1,8 @@
-//! Which keys a random load takes.
+//! Key distributions for random workloads.
 
 use crate::rng::Rng;
 
-/// How often each key is taken.
+/// How often each key is picked.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Distribution {
     /// Every key as often as any other.
@@ -15,8 +15,8 @@ pub enum Distribution {
 #[derive(Debug, Clone)]
 pub struct Picks {
     keys: u64,
-    /// Ranks are spread over the keys by a multiplication modulo `keys` with this number, which has
-    /// no divisor in common with it, so that popular keys are no neighbours in the store.
+    /// A multiplier coprime to `keys`. It maps ranks to keys modulo `keys`, so that popular keys
+    /// are not neighbours in the store.
     spread: u64,
     zipf: Option<Zipf>,
 }
@@ -67,13 +67,13 @@ impl Picks {
         Picks { keys, spread, zipf }
     }
 
-    /// A key.
+    /// Picks a key.
     pub fn pick(&self, rng: &mut Rng) -> u64 {
         self.key(self.rank(rng))
     }
 
-    /// A key of those which belong to the `owner`-th of `owners` alone: about as popular as a key
-    /// from [`Picks::pick`] would have been.
+    /// Picks a key from the exclusive share of `owner`, one of `owners`. It is about as popular as
+    /// a key from [`Picks::pick`].
     pub fn pick_own(&self, rng: &mut Rng, owner: u64, owners: u64) -> u64 {
         let rank = self.rank(rng);
         let own = rank - rank % owners + owner;

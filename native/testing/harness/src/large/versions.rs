@@ -1,4 +1,4 @@
-//! Which versions of a key a reader may meet.
+//! Tracks which versions of a key a read may return.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,12 +16,12 @@ impl Versions {
         Versions { sent: zeros(), acknowledged: zeros() }
     }
 
-    /// Notes that the next version of key `n` is about to be sent, and returns it.
+    /// Records that the next version of key `n` is about to be sent, and returns it.
     pub fn send(&self, n: u64) -> u64 {
         u64::from(self.sent[n as usize].fetch_add(1, Ordering::Relaxed)) + 1
     }
 
-    /// Notes that `version` of key `n` was acknowledged.
+    /// Records that `version` of key `n` was acknowledged.
     pub fn acknowledge(&self, n: u64, version: u64) {
         self.acknowledged[n as usize].store(version as u32, Ordering::Release);
     }
@@ -31,7 +31,8 @@ impl Versions {
         u64::from(self.acknowledged[n as usize].load(Ordering::Acquire))
     }
 
-    /// What a read of key `n` may have seen that began when `oldest` was the oldest, and has ended.
+    /// The versions that a completed read of key `n` may have returned, given `oldest` from its
+    /// start.
     pub fn allowed(&self, n: u64, oldest: u64) -> RangeInclusive<u64> {
         oldest..=u64::from(self.sent[n as usize].load(Ordering::Acquire))
     }

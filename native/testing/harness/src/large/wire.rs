@@ -1,24 +1,24 @@
-//! A connection for pipelines of GET and SET that costs the machine as little as it can: the server
-//! shares its processors. [`crate::client`] is the one for everything else.
+//! A minimal-overhead connection for pipelines of GET and SET, because the client shares the
+//! processors with the server. Use [`crate::client`] for everything else.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use crate::client::{ClientError, PATIENCE};
 
-/// Bytes asked of the socket at a time, at least.
+/// Minimum buffer space for one read from the socket, in bytes.
 const READ_SIZE: usize = 64 * 1024;
 
 /// Longest reply: longer than any value that is written here.
 const MAX_REPLY: usize = 16 << 20;
 
-/// What went wrong.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     /// The connection failed.
     #[error("{0}")]
     Client(#[from] ClientError),
-    /// The server refused, or answered something that GET and SET do not.
+    /// The server returned an error, or a reply that GET and SET never give.
     #[error("unexpected reply: {0}")]
     Unexpected(String),
 }
@@ -26,11 +26,11 @@ pub enum WireError {
 /// A reply to GET or SET.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// The write was done.
+    /// The SET succeeded.
     Done,
     /// The value.
     Value(&'a [u8]),
-    /// There is none.
+    /// The key does not exist.
     Missing,
 }
 
@@ -39,7 +39,7 @@ pub struct Wire {
     stream: TcpStream,
     output: Vec<u8>,
     input: Vec<u8>,
-    /// Where the replies not yet taken begin and end in `input`.
+    /// The range of `input` that holds unconsumed replies.
     start: usize,
     end: usize,
 }
@@ -48,7 +48,7 @@ impl Wire {
     /// Connects to `port` on this machine.
     ///
     /// # Errors
-    /// As the connection attempt.
+    /// The connection attempt fails.
     pub fn connect(port: u16) -> io::Result<Wire> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;

@@ -15,23 +15,23 @@ const DISK_SIZE: u64 = 1 << 30;
 /// Keys of all writers together, with 2,050 bytes each.
 const KEYS: u32 = 24_000;
 
-/// Rounds with the same disk: what has been written to it is copied in every round.
+/// Rounds per disk. Limited because each round copies everything written to the disk so far.
 const ROUNDS_PER_DISK: u64 = 10;
 
 /// The shortest and the longest time under load, in milliseconds.
 const LOAD_MS: (u64, u64) = (20, 1200);
 
-/// After the server has stopped, how long its clients are given to read what it has sent.
+/// Time for clients to read the replies that the server sent before it was paused.
 const DRAIN: Duration = Duration::from_millis(50);
 
-/// What is tested.
+/// The test's parameters.
 #[derive(Debug, Clone)]
 pub struct CutPlan {
-    /// Which server.
+    /// The server under test.
     pub product: Product,
-    /// When it acknowledges. It is held to [`Durability::Synced`].
+    /// The server's configured durability. The checks always require [`Durability::Synced`].
     pub durability: Durability,
-    /// Whether to ask it for checkpoints and merges.
+    /// Whether to request checkpoints and compactions.
     pub maintenance: bool,
     /// Writing connections, at most [`crate::crash::MAX_WRITERS`].
     pub writers: usize,
@@ -42,7 +42,7 @@ pub struct CutPlan {
 /// Why the test did not pass.
 #[derive(Debug, thiserror::Error)]
 pub enum CutError {
-    /// The server broke a promise.
+    /// The server violated a guarantee.
     #[error("{0}")]
     Broken(String),
     /// The disk could not be made or copied.
@@ -51,7 +51,7 @@ pub enum CutError {
     /// A server could not be started.
     #[error(transparent)]
     Server(#[from] ServerError),
-    /// A file could not be handled.
+    /// A file operation failed.
     #[error("{0}: {1}")]
     File(PathBuf, std::io::Error),
 }
@@ -111,8 +111,8 @@ fn on_one_disk(
     store.fill(server.port()).map_err(CutError::Broken)?;
     let verified = store.verify(server.port(), &store.everything(), false);
     store.restart(verified.map_err(CutError::Broken)?);
-    // What was there before the test needs no proof: Redis, which is tried as well, may take a
-    // second with it.
+    // The initial data is not under test, so it is synced here: Redis, which is tested as well, may
+    // take a second to do so.
     disk.sync()?;
     for _ in 0..rounds {
         round(plan, &disk, &server, &mut store, &mut rng, scratch)?;
@@ -121,8 +121,8 @@ fn on_one_disk(
     Ok(())
 }
 
-/// The settings of a server whose data are on the disk mounted at `disk`, and whose other files,
-/// which begin with `aside`, are not.
+/// The settings of a server with its data on the disk mounted at `disk`. Its other files are off
+/// that disk, with the prefix `aside`.
 pub(super) fn settings(plan: &CutPlan, disk: &Path, aside: &Path) -> Settings {
     let data = disk.join("data");
     let mut settings = Settings::new(plan.product.clone(), plan.durability, data);
@@ -159,7 +159,8 @@ fn round(
     Ok(())
 }
 
-/// Stops the server, copies its disk, and lets it go on. Returns what must be in the copy.
+/// Pauses the server, copies its disk, and resumes it. Returns the writes that the copy must
+/// contain.
 fn cut(
     server: &Server,
     disk: &CuttableDisk,
@@ -168,7 +169,7 @@ fn cut(
 ) -> Result<Proof, CutError> {
     server.pause()?;
     std::thread::sleep(DRAIN);
-    // What its clients have by now it has sent before it stopped.
+    // Every reply that the clients have by now was sent before the pause.
     let proof = halt.until_now();
     halt.announce();
     let copied = disk.copy(copy);
@@ -177,7 +178,7 @@ fn cut(
     Ok(proof)
 }
 
-/// Opens a copy of the disk with another server and checks what is there.
+/// Opens a copy of the disk with another server and checks its data.
 fn open_copy(
     plan: &CutPlan,
     store: &LargeStore,
@@ -187,7 +188,7 @@ fn open_copy(
 ) -> Result<Figures, CutError> {
     let mount = Mount::direct(copy, &scratch.join("copy"))?;
     let server = Server::start(settings(plan, mount.path(), &scratch.join("copy-server")));
-    // A store that does not open after a power cut is what is looked for.
+    // A store that does not open after a power cut is a test failure, not a setup error.
     let server = server.map_err(|error| CutError::Broken(error.to_string()))?;
     store.verify(server.port(), proof, false).map_err(CutError::Broken)?;
     let figures = server.connect().and_then(|mut client| Figures::of(&mut client));

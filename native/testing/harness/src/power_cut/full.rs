@@ -13,8 +13,8 @@ use crate::crash::large::value_of;
 use crate::disk::{Mount, make_image};
 use crate::server::Server;
 
-/// The disk's size in bytes, and that of the file whose removal gives room again: more than a
-/// segment of FerricStore's log.
+/// The disk's size in bytes, and that of the file whose removal frees space: more than a segment of
+/// FerricStore's log.
 const DISK_SIZE: u64 = 300 << 20;
 const BALLAST: u64 = 100 << 20;
 
@@ -24,16 +24,16 @@ const DEPTH: u64 = 64;
 /// Pipelines that are sent although the disk is full.
 const MORE_PIPELINES: u32 = 8;
 
-/// How long writes may be refused after there is room again.
+/// How long writes may still be refused after space was freed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Writes that must succeed after that.
 const WRITES_AFTER: u64 = 2_000;
 
-/// What a refusal says, whatever else.
+/// The prefix of a refusal, and a text that it must contain.
 const REFUSAL: (&[u8], &str) = (b"MISCONF ", "No space left on device");
 
-/// Figures of the test.
+/// Statistics of the test.
 #[derive(Debug, Clone, Copy)]
 pub struct Filled {
     /// Writes until the disk was full.
@@ -46,7 +46,7 @@ pub struct Filled {
     pub after: u64,
 }
 
-/// Fills a disk, checks that everything acknowledged can be read, gives room, checks that writes
+/// Fills a disk, checks that every acknowledged write can be read, frees space, checks that writes
 /// work again, kills the server, and checks again. With `keep` the disk of a failure is kept.
 ///
 /// # Errors
@@ -91,7 +91,7 @@ fn on_disk(plan: &CutPlan, image: &Path, scratch: &Path) -> Result<Filled, CutEr
     })
 }
 
-/// Real bytes: a file without any would take no room.
+/// Writes real bytes, because a sparse file would take no space.
 fn write_ballast(path: &Path) -> std::io::Result<()> {
     let mut file = fs::File::create(path)?;
     std::io::copy(&mut std::io::Read::take(std::io::repeat(1), BALLAST), &mut file)?;
@@ -106,7 +106,7 @@ struct Keys {
     next: u64,
 }
 
-/// What became of some writes.
+/// The outcome of a pipeline of writes.
 enum Written {
     All,
     /// At least one was refused.
@@ -124,7 +124,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Writes until something is refused.
+    /// Writes until a write is refused.
     fn fill(&mut self) -> Result<(), String> {
         let mut bytes = 0;
         while let Written::All = self.write(DEPTH, &mut bytes)? {
@@ -132,11 +132,12 @@ impl Keys {
                 return Err(format!("{bytes} bytes were acknowledged on a disk of {DISK_SIZE}"));
             }
         }
-        // Some may fit where a larger one did not; whatever is acknowledged must be there.
+        // A smaller write may fit where a larger one did not; every acknowledged write must be
+        // readable.
         (0..MORE_PIPELINES).try_for_each(|_| self.write(DEPTH, &mut bytes).map(drop))
     }
 
-    /// Tries until nothing is refused any more.
+    /// Retries until a write succeeds. Returns how long that took.
     fn wait_for_room(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         loop {
@@ -186,7 +187,7 @@ impl Keys {
         Ok(written)
     }
 
-    /// Everything acknowledged must be there, and nothing that was refused.
+    /// Checks that every acknowledged key exists, and no refused one.
     fn check(&mut self, when: &str) -> Result<(), String> {
         let acknowledged = std::mem::take(&mut self.acknowledged);
         let refused = std::mem::take(&mut self.refused);

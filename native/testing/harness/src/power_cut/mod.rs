@@ -1,8 +1,8 @@
-//! What a server remembers after its disk was cut off, and when its disk is full.
+//! Tests of a server's data after a power cut, and on a full disk.
 //!
-//! - [`cut`]: the server is stopped under load, its disk is copied, and another server opens the
-//!   copy, while the first goes on.
-//! - [`full`]: the server writes until there is no room, gets room, and goes on.
+//! - [`cut`]: the server is paused under load, its disk is copied, and another server opens the
+//!   copy, while the first resumes.
+//! - [`full`]: the server writes until the disk is full, and must continue once space is freed.
 
 pub mod cut;
 pub mod full;

@@ -23,7 +23,7 @@ const START_PATIENCE: Duration = Duration::from_secs(120);
 /// Where `mix release` puts the script that starts FerricStore.
 const RELEASE: &str = "_build/prod/rel/ferricstore/bin/ferricstore";
 
-/// What is being run.
+/// The kind of server to run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Product {
     /// FerricStore: its release's start script.
@@ -43,9 +43,10 @@ impl Default for Product {
 pub enum Durability {
     /// After it is on disk: FerricStore's `quorum`, Redis's `appendfsync always`.
     Synced,
-    /// Before; it is on disk soon after: FerricStore's `async`, Redis's `appendfsync everysec`.
+    /// Before it is on disk, which follows soon: FerricStore's `async`, Redis's
+    /// `appendfsync everysec`.
     Soon,
-    /// Before, and it need not survive: Redis without persistence. FerricStore has no such mode.
+    /// Without ever reaching the disk: Redis without persistence. FerricStore has no such mode.
     Never,
 }
 
@@ -54,9 +55,9 @@ pub enum Durability {
 pub struct Settings {
     /// Which server.
     pub product: Product,
-    /// What [`Product::Redis`] runs: Redis of any version, or Valkey.
+    /// The program that [`Product::Redis`] runs: Redis of any version, or Valkey.
     pub redis_program: PathBuf,
-    /// When it acknowledges.
+    /// When it acknowledges writes.
     pub durability: Durability,
     /// Its directory.
     pub data_dir: PathBuf,
@@ -66,14 +67,14 @@ pub struct Settings {
     pub shards: u32,
     /// The password clients need, if any.
     pub password: Option<String>,
-    /// What the names of its log and temporary files begin with; by default, `data_dir`.
+    /// Path prefix of its log and temporary files; by default, `data_dir`.
     pub aside: Option<PathBuf>,
     /// Further settings: FerricStore's environment variables, or Redis's directives.
     pub more: Vec<(String, String)>,
 }
 
 impl Settings {
-    /// The usual settings for `product` in `data_dir`.
+    /// The default settings for `product` in `data_dir`.
     pub fn new(product: Product, durability: Durability, data_dir: PathBuf) -> Settings {
         Settings {
             product,
@@ -94,21 +95,21 @@ impl Settings {
     }
 }
 
-/// Why a server did not come up or go down as it should.
+/// Why a server failed to start or stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// A file or process could not be handled.
+    /// A file or process operation failed.
     #[error("{0}: {1}")]
     Io(String, io::Error),
-    /// It did not answer in time, or ended before it did.
+    /// The server did not answer in time, or exited first.
     #[error("the server did not start: {why}\n{output}")]
     NotReady {
-        /// What was missing.
+        /// The readiness check that failed.
         why: String,
-        /// What it wrote.
+        /// The server's output.
         output: String,
     },
-    /// It is still there after SIGTERM.
+    /// The server is still running after SIGTERM.
     #[error("the server did not stop within {0:?}\n{1}")]
     NotStopped(Duration, String),
 }
@@ -164,10 +165,10 @@ impl Server {
         self.wait_until(START_PATIENCE, Duration::from_millis(10), Server::check_ready)
     }
 
-    /// Waits until a started server answers PING, looking often, so that the time can be taken.
+    /// Waits until a started server answers PING. Polls often, so that the start can be timed.
     ///
     /// # Errors
-    /// When it ends, or does not answer within `patience`.
+    /// The server exits, or does not answer within `patience`.
     pub fn wait_for_ping(&mut self, patience: Duration) -> Result<(), ServerError> {
         self.wait_until(patience, Duration::from_millis(2), Server::check_ping)
     }
@@ -224,12 +225,12 @@ impl Server {
         self.process.id()
     }
 
-    /// What the server has been started with.
+    /// The settings that the server was started with.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// What the server has written to its standard output and error.
+    /// The server's standard output and error so far.
     pub fn output(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -247,7 +248,7 @@ impl Server {
         Ok(client)
     }
 
-    /// Kills the server with SIGKILL and waits until it is gone. Returns what it had written.
+    /// Kills the server with SIGKILL and waits until it is gone. Returns its output.
     pub fn kill(mut self) -> String {
         self.process.kill();
         self.output()
@@ -273,7 +274,7 @@ impl Server {
         self.process.pause().map_err(|error| self.lost(error))
     }
 
-    /// Lets a paused server go on.
+    /// Resumes a paused server.
     pub fn resume(&self) {
         self.process.resume();
     }
@@ -283,10 +284,10 @@ impl Server {
         self.process.terminate();
     }
 
-    /// Waits for the end of a server that has been asked to stop.
+    /// Waits for a server to exit after it has been asked to stop.
     ///
     /// # Errors
-    /// When it is still there after `patience`.
+    /// It is still running after `patience`.
     pub fn wait(mut self, patience: Duration) -> Result<(ExitStatus, String), ServerError> {
         match self.process.wait(patience).map_err(|e| self.lost(e))? {
             Some(status) => Ok((status, self.output())),

@@ -1,4 +1,4 @@
-//! Where servers under test live: directories of their own.
+//! Scratch directories for servers under test.
 
 use std::fs;
 use std::io;
@@ -37,7 +37,7 @@ impl Scratch {
         &self.path
     }
 
-    /// Leaves the directory for somebody to look at.
+    /// Keeps the directory on drop, for inspection.
     pub fn keep(&mut self) {
         self.keep = true;
     }
@@ -46,7 +46,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if !self.keep {
-            // What cannot be removed is in an ignored directory and harms nobody.
+            // Leftovers are in an ignored directory and are harmless.
             let _ = fs::remove_dir_all(&self.path);
         }
     }

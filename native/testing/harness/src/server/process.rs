@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// How often an end is looked for.
+/// Interval between checks of the child's state.
 const POLL: Duration = Duration::from_millis(5);
 
 /// How long stopping all threads may take; one that is writing stops after that.
@@ -22,7 +22,7 @@ pub(crate) fn tied_to_us(program: &Path) -> Command {
     command
 }
 
-/// A child in a process group of its own, so that its helpers die with it and a Ctrl-C for us does
+/// A child in its own process group, so that its helpers die with it and a Ctrl-C for the test does
 /// not reach it.
 pub(crate) struct Process {
     child: Child,
@@ -39,7 +39,7 @@ impl Process {
         self.child.id()
     }
 
-    /// How it ended, if it has.
+    /// The exit status, if the child has exited.
     pub(crate) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         if self.ended.is_none() {
             self.ended = self.child.try_wait()?;
@@ -47,7 +47,7 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Waits for its end.
+    /// Waits for the child to exit; `None` on timeout.
     pub(crate) fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
         let deadline = Instant::now() + patience;
         loop {
@@ -110,8 +110,8 @@ impl Drop for Process {
     }
 }
 
-/// Sends a signal to a process, or to a group if `id` is negative. One that is gone already needs
-/// none, so the result does not matter.
+/// Sends a signal to a process, or to a group if `id` is negative. The result is ignored: a process
+/// that is already gone needs no signal.
 fn signal(id: libc::pid_t, signal: libc::c_int) {
     // SAFETY: kill(2) takes numbers only and touches no memory of ours. The callers pass a child
     // that has not been waited for, so its id, and the group it leads, cannot have been reused.

@@ -1,4 +1,4 @@
-//! Whether a server that has been started serves.
+//! Readiness probes for a started server.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -35,7 +35,7 @@ pub(super) fn is_healthy(port: u16) -> Result<(), String> {
     if head.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(format!("not healthy ({head})")) }
 }
 
-/// Whether it says that the node leads.
+/// Whether the HTTP port says that the node is the leader.
 pub(super) fn leads(port: u16) -> bool {
     http_status(port, "leader").is_ok_and(|head| head.starts_with("HTTP/1.1 200 "))
 }

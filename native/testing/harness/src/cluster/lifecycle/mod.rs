@@ -17,12 +17,13 @@ use crate::rng::Rng;
 use operations::Operator;
 
 const CLIENTS: usize = 4;
-/// Between a client's operations. It bounds the data, and so the snapshots, on a fast machine.
+/// Pause between a client's operations. It bounds the data, and so the snapshots, on a fast
+/// machine.
 const CLIENT_PAUSE: Duration = Duration::from_millis(2);
 /// As in the shipped deployments, the commands must work without Erlang distribution.
 const SETTINGS: [(&str, &str); 2] = [("DISTRIBUTION", "off"), ("MAX_MEMORY", "128mb")];
 
-/// What is tested.
+/// The test's parameters.
 pub struct Plan {
     /// The directory of the release.
     pub release: PathBuf,
@@ -95,7 +96,7 @@ pub fn run(plan: &Plan, dir: &Path, rng: &mut Rng) -> Result<(), Failure> {
 }
 
 impl Run<'_> {
-    /// Runs `work` under load, and then checks what the clients were told.
+    /// Runs `work` under load, and then checks the clients' histories.
     fn stage(
         &mut self,
         name: &str,

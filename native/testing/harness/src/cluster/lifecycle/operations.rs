@@ -1,4 +1,4 @@
-//! What an operator does to a cluster with `bin/ferricstore`, and what happens to its disks.
+//! Operator actions with `bin/ferricstore`, and disk faults, for the lifecycle test.
 
 use std::ops::Range;
 use std::path::Path;

@@ -1,13 +1,13 @@
-//! Whether a writer's collections are as its commands can have left them.
+//! Checks that a writer's collections match a prefix of its commands.
 
 use super::model::Model;
 use super::owner::Owner;
 
-/// Finds a number of commands, at least the acknowledged ones and at most all that were sent, after which
-/// all of the writer's collections are as they were found.
+/// Searches for a prefix of the writer's commands, including all acknowledged ones, that produces
+/// all of the collections in `found`.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A description of the violation.
 pub(super) fn check(owner: &Owner, found: &Model) -> Result<(), String> {
     let mut model = owner.base.clone();
     let mut earlier = None;
@@ -19,7 +19,7 @@ pub(super) fn check(owner: &Owner, found: &Model) -> Result<(), String> {
         if count == owner.acknowledged {
             least = Some(model.clone());
         }
-        // Comparing all of them after each of many commands takes long: most differ in their lengths.
+        // A full comparison after every command is slow, and most states already differ in length.
         let equal = model.len() == found.len() && model == *found;
         if equal && count >= owner.acknowledged {
             return Ok(());

@@ -1,18 +1,18 @@
-//! What elements are made of.
+//! Self-describing collection elements.
 
-/// An element: the number of the command that wrote it, and which of its elements it is.
+/// An element: the number of the command that wrote it, and its position in that command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Element {
     pub(super) sequence: u64,
     pub(super) place: u32,
 }
 
-/// The shortest and the longest filling, in bytes.
+/// Minimum and maximum padding, in bytes.
 const FILLING: (u64, u64) = (10, 220);
 
 impl Element {
-    /// Its bytes, as `writer` writes it: `writer.sequence.place.` and a filling whose length and
-    /// letters depend on these.
+    /// The bytes that `writer` writes: `writer.sequence.place.`, then padding whose length and
+    /// letters are derived from these numbers.
     pub(super) fn bytes(self, writer: usize) -> Vec<u8> {
         let Element { sequence, place } = self;
         let mut bytes = format!("{writer}.{sequence}.{place}.").into_bytes();

@@ -1,15 +1,14 @@
 //! The crash test with lists, hashes, sorted sets and long strings.
 //!
-//! Each writer owns some of each (`Model`), large ones, so that a change is logged as a change and the
-//! whole is written anew now and then, in the background and while it is driven out of memory: with
-//! the memory budget of [`super::large`], all of them together are larger. An element is computed
-//! from the number of the command that wrote it and its place in that ([`element::Element`]), so
-//! what a server holds says where it comes from.
+//! Each writer owns several of each (`Model`). They are large, so that changes are logged as deltas
+//! and the base is rewritten now and then, both in the background and on eviction: together they
+//! exceed the memory budget of [`super::large`]. An element is derived from the number of the
+//! command that wrote it and its position in that command ([`element::Element`]), so the server's
+//! data identifies its origin.
 //!
-//! After a kill all collections of a writer must be as after some number of its commands, all at once
-//! ([`check`]): at least the acknowledged ones. So a lost change, half a command (several elements of
-//! one collection, or an element on its way from one list to another) and a change that is made
-//! twice are noticed.
+//! After a kill, all of a writer's collections must match one prefix of its commands that includes
+//! the acknowledged ones ([`check`]). This detects a lost change, a change applied twice, and a
+//! partly applied command (only some of its elements, or an element halfway between two lists).
 
 mod check;
 mod element;

@@ -1,4 +1,4 @@
-//! What a writer's collections contain.
+//! The model of a writer's collections.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,13 +8,13 @@ use super::element::Element;
 use super::op::Op;
 use super::text::{self, Text};
 
-/// Collections of each type that a writer has.
+/// Number of collections of each type per writer.
 pub(super) const SETS: usize = 4;
 
 /// Field of a hash, or member of a sorted set.
 pub(super) type Name = u32;
 
-/// A writer's collections. A sorted set has numbers of commands for scores.
+/// A writer's collections. The scores of sorted sets are command numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Model {
     pub(super) lists: [VecDeque<Element>; SETS],
@@ -23,7 +23,7 @@ pub(super) struct Model {
     pub(super) texts: [Text; SETS],
 }
 
-/// What the server has to answer.
+/// The expected reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Integer(usize),
@@ -33,7 +33,7 @@ pub(super) enum Answer {
     /// This element.
     Element(Element),
     Null,
-    /// Those of several commands.
+    /// The replies to several commands.
     Each(Vec<Answer>),
 }
 
@@ -61,7 +61,7 @@ impl Answer {
 }
 
 impl Model {
-    /// Does what the writer's command with this number does.
+    /// Applies the writer's command number `sequence`. Returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op, sequence: u64) -> Answer {
         let element = |place: u32| Element { sequence, place };
         match op {
@@ -131,7 +131,7 @@ impl Model {
         }
     }
 
-    /// Elements of all collections.
+    /// Total number of elements in all collections.
     pub(super) fn len(&self) -> usize {
         let lists: usize = self.lists.iter().map(VecDeque::len).sum();
         let hashes: usize = self.hashes.iter().map(BTreeMap::len).sum();
@@ -139,7 +139,7 @@ impl Model {
     }
 }
 
-/// Removes what of `names` is there; how many.
+/// Removes `names`. Returns how many were present.
 fn removed<V>(of: &mut BTreeMap<Name, V>, names: &[Name]) -> usize {
     names.iter().filter(|name| of.remove(name).is_some()).count()
 }

@@ -1,4 +1,4 @@
-//! What a server holds.
+//! Reads a writer's collections back from a server.
 
 use ferric_resp::Value;
 
@@ -11,7 +11,7 @@ use crate::client::Client;
 /// Reads all collections of a writer from the server at `port`.
 ///
 /// # Errors
-/// A sentence when the server does not answer, or shows what the writer never wrote.
+/// The server does not answer, or returns data that the writer never wrote.
 pub(super) fn observe(port: u16, writer: usize) -> Result<Model, String> {
     let mut client = Client::connect(port).map_err(|error| format!("no connection: {error}"))?;
     let mut model = Model::default();

@@ -6,12 +6,12 @@ use super::text;
 use crate::crash::together::{Way, Words};
 use crate::rng::Rng;
 
-/// Elements that a list tends to, and names that hashes and sorted sets choose from.
+/// The length that a list tends towards, and the number of distinct field and member names.
 const LIST_LEN: usize = 2_000;
 const NAMES: Name = 3_000;
-/// One command in so many deletes three collections, which fill up again slowly.
+/// One in this many commands deletes three collections, which then refill slowly.
 const DELETE_ONE_IN: u64 = 20_000;
-/// Elements of one command, while the collections are filled.
+/// Elements per command during the initial fill.
 pub(super) const FILL: u32 = 100;
 
 /// A command on some of a writer's collections, by their numbers.
@@ -21,7 +21,7 @@ pub(super) enum Op {
     Push { list: usize, count: u32 },
     /// LPOP with a count.
     Pop { list: usize, count: u32 },
-    /// LSET of an element that is there.
+    /// LSET of an existing element.
     SetAt { list: usize, index: u32 },
     /// LMOVE from the left of one list to the right of another.
     Move { from: usize, to: usize },
@@ -39,11 +39,11 @@ pub(super) enum Op {
     Overwrite { text: usize, offset: usize },
     /// SETBIT to 1.
     SetBit { text: usize, bit: usize },
-    /// EXPIREAT with a time that follows from the command's number.
+    /// EXPIREAT with a time derived from the command's number.
     Expire { text: usize },
     /// DEL of a list, a hash and a sorted set.
     Delete { number: usize },
-    /// All of these at once.
+    /// Several commands, applied atomically.
     Together(Way, Vec<Op>),
 }
 
@@ -60,18 +60,18 @@ fn names(rng: &mut Rng, most: u64) -> Vec<Name> {
     names
 }
 
-/// What a writer with these collections does next.
+/// Picks the next command for a writer with these collections.
 pub(super) fn random(rng: &mut Rng, model: &Model) -> Op {
     if !rng.chance(8) {
         return single(rng, model);
     }
     let mut ops: Vec<Op> = (0..rng.between(2, 5)).map(|_| single(rng, model)).collect();
-    // After the others there may be no such element.
+    // An earlier command in the group may remove the element that LSET addresses.
     ops.retain(|op| !matches!(op, Op::SetAt { .. }));
     Op::Together(Way::random(rng), ops)
 }
 
-/// A random command by itself.
+/// A random single command.
 fn single(rng: &mut Rng, model: &Model) -> Op {
     let number = rng.below(SETS as u64) as usize;
     let len = model.lists[number].len();
@@ -126,7 +126,8 @@ pub(super) fn name(name: Name) -> Vec<u8> {
 }
 
 impl Op {
-    /// What `writer` sends under this number: one command, unless several have to happen at once.
+    /// The requests that `writer` sends for this sequence number: one, unless several commands are
+    /// grouped atomically.
     pub(super) fn requests(&self, writer: usize, sequence: u64) -> Vec<Words> {
         match self {
             Op::Together(way, ops) => {
@@ -136,7 +137,7 @@ impl Op {
         }
     }
 
-    /// How many replies come to that.
+    /// The number of replies to those requests.
     pub(super) fn replies(&self) -> usize {
         match self {
             Op::Together(way, ops) => way.replies(ops.len()),
@@ -144,7 +145,7 @@ impl Op {
         }
     }
 
-    /// The words of a command by itself.
+    /// The name and arguments of a single command.
     fn words(&self, writer: usize, sequence: u64) -> Words {
         let element = |place| Element { sequence, place }.bytes(writer);
         let command = |word: &str, kind: &str, number: usize| {

@@ -1,4 +1,4 @@
-//! A writer: its collections, and what it has sent since they were last looked at.
+//! A writer: its collections, and the commands that it has sent since the last check.
 
 use super::model::{Answer, Model};
 use super::op::{self, Op};
@@ -17,15 +17,15 @@ pub(super) struct Owner {
     pub(super) writer: usize,
     /// The collections before the first of `sent`.
     pub(super) base: Model,
-    /// In order, with their numbers; replies come in order as well.
+    /// The commands in order, with their numbers. Replies arrive in the same order.
     pub(super) sent: Vec<(u64, Op)>,
     /// How many of them are acknowledged.
     pub(super) acknowledged: usize,
     /// The number of the next command.
     next: u64,
-    /// After everything sent.
+    /// The collections after all commands in `sent`.
     live: Model,
-    /// The answers that are still to come.
+    /// The expected replies that are still outstanding.
     answers: Vec<Answer>,
 }
 
@@ -37,7 +37,7 @@ impl Owner {
         Owner { writer, base, sent, acknowledged: 0, next: 1, live, answers }
     }
 
-    /// Begins again with what the server holds now.
+    /// Resets the history, with the server's current data as the base.
     pub(super) fn restart(&mut self, found: Model) {
         self.live.clone_from(&found);
         self.base = found;
@@ -57,7 +57,7 @@ impl Owner {
     /// Fills the collections.
     ///
     /// # Errors
-    /// A sentence when the server refuses or ends the connection.
+    /// The server refuses a command or closes the connection.
     pub(super) fn fill(&mut self, port: u16) -> Result<(), String> {
         let failed = |error: ClientError| format!("filling: {error}");
         let mut client = Client::connect(port).map_err(|error| failed(ClientError::Io(error)))?;
@@ -73,11 +73,10 @@ impl Owner {
         Ok(())
     }
 
-    /// Writes until the server is gone or the load is to end.
+    /// Writes until the server is gone or the load is stopped.
     ///
     /// # Errors
-    /// A sentence when the server did what it should not: a wrong reply, or the end of a connection
-    /// while nobody has stopped it.
+    /// A wrong reply, or a closed connection before the load was stopped.
     pub(super) fn write(&mut self, load: &Load, mut rng: Rng) -> Result<(), String> {
         let writer = self.writer;
         let client = Client::connect(load.port).map_err(ClientError::Io);
@@ -103,7 +102,7 @@ impl Owner {
         Ok(())
     }
 
-    /// Receives the replies to everything pending; a sentence about the first wrong one.
+    /// Receives all outstanding replies. Returns a description of the first wrong one.
     fn receive(&mut self, client: &mut Client) -> Result<Option<String>, ClientError> {
         for expected in std::mem::take(&mut self.answers) {
             let (sequence, op) = &self.sent[self.acknowledged];

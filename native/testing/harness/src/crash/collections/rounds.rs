@@ -16,7 +16,8 @@ use crate::server::{Server, Settings};
 
 /// The shortest and the longest time under load, in milliseconds.
 const LOAD_MS: (u64, u64) = (5, 1500);
-/// Segment files above which an empty store is taken: data grow where nothing is merged.
+/// Segment bytes above which the store is replaced by an empty one: without compaction it only
+/// grows.
 const MAX_DISK: u64 = 2 << 30;
 
 /// A store and its rounds.
@@ -25,7 +26,7 @@ pub struct CollectionsTest {
     data_dir: PathBuf,
     rng: Rng,
     owners: Vec<Owner>,
-    /// Whether the server is asked for checkpoints and merges.
+    /// Whether checkpoints and compactions are requested.
     maintenance: bool,
     /// How the last round ended, if there was one.
     last: Option<Stop>,
@@ -56,7 +57,7 @@ impl CollectionsTest {
         settings
     }
 
-    /// Starts the server, now and then killing it before it is up, and checks what it holds.
+    /// Starts the server, sometimes killing it during startup first, and checks its data.
     fn start_and_check(&mut self) -> Result<Server, Failure> {
         while self.last == Some(Stop::Kill) && self.rng.chance(20) {
             let server = Server::spawn(self.settings())?;
@@ -78,7 +79,7 @@ impl CollectionsTest {
         Ok(server)
     }
 
-    /// Does something for each writer, on a thread each.
+    /// Runs `work` for each writer, each on its own thread.
     fn each_owner(
         &mut self,
         work: impl Fn(&mut Owner) -> Result<(), String> + Sync,

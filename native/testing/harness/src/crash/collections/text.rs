@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-/// The length of a string that has been set as a whole, and how far changes reach.
+/// The length of a string after SET, and the limit for the offsets of in-place changes.
 pub(super) const SET_LEN: usize = 40_000;
 pub(super) const REACH: u64 = 300_000;
-/// Expiries are the number of their command after this Unix second.
+/// An expiry is this Unix time, in seconds, plus the number of its command.
 pub(super) const LATER: u64 = 4_000_000_000;
 
-/// A string; missing if it is empty.
+/// The model of a string. An empty one stands for a missing key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Text {
     pub(super) len: usize,
@@ -30,7 +30,7 @@ impl Text {
         self.len = self.len.max(offset + bytes.len());
     }
 
-    /// Sets a bit, and returns what it was.
+    /// Sets a bit, and returns its old value.
     pub(super) fn set_bit(&mut self, bit: usize) -> bool {
         let (byte, mask) = (self.bytes.get(&(bit / 8)).copied().unwrap_or(0), 0x80 >> (bit % 8));
         self.write(bit / 8, &[byte | mask]);
@@ -38,7 +38,7 @@ impl Text {
     }
 }
 
-/// What the command with this number sets a string to.
+/// The value that SET command number `sequence` writes.
 pub(super) fn whole(sequence: u64) -> Vec<u8> {
     let mut value = sequence.to_string().into_bytes();
     value.resize(SET_LEN, 0);

@@ -1,4 +1,4 @@
-//! Whether a writer's keys are as its commands can have left them.
+//! Checks that a writer's keys match a prefix of its commands.
 
 use super::model::{Entry, Model};
 use super::observe::Observed;
@@ -6,17 +6,16 @@ use super::op::{self, Index};
 use super::owner::Owner;
 use crate::text::quote;
 
-/// Most differences that are listed for one failure.
+/// Maximum number of differences listed for one failure.
 const LISTED: usize = 6;
 
-/// Finds a number of commands, at least `needed` and at most all that were sent, after which the
-/// writer's keys are as they were seen: all of them at once.
+/// Searches for a prefix of at least `needed` commands that produces all of the observed keys.
 ///
-/// The keys that differ are counted, and the count is kept as one command after another is applied;
-/// comparing all keys after every command would take hours.
+/// The number of differing keys is updated incrementally as commands are applied; comparing all
+/// keys after every command would take hours.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A description of the violation.
 pub(super) fn check(owner: &Owner, seen: &Observed, needed: usize) -> Result<(), String> {
     let mut replay = Replay::new(owner, seen);
     owner.sent[..needed].iter().for_each(|sent| drop(replay.model.apply(&sent.op, sent.sequence)));
@@ -34,13 +33,13 @@ pub(super) fn check(owner: &Owner, seen: &Observed, needed: usize) -> Result<(),
     Err(explain(owner, seen, needed, &least, &replay))
 }
 
-/// A model that is taken through a writer's commands beside what was seen.
+/// Replays a writer's commands on a model and compares it with the observed keys.
 struct Replay<'a> {
     model: Model,
     seen: &'a Observed,
-    /// How many keys are not as seen.
+    /// Number of keys that differ from the observation.
     differing: usize,
-    /// The keys that have been as seen at least once.
+    /// For each key, whether it has matched the observation at least once.
     possible: Vec<bool>,
 }
 
@@ -79,7 +78,7 @@ fn fits(model: &Model, seen: &Observed, index: Index) -> bool {
     seen.window.allows(model.entry(index), seen.entries[index as usize].as_ref())
 }
 
-/// Why no number of commands leads to what was seen.
+/// Explains why no prefix of the commands produces the observed keys.
 fn explain(
     owner: &Owner,
     seen: &Observed,
@@ -128,7 +127,7 @@ fn show(entry: Option<&Entry>) -> String {
     }
 }
 
-/// The number of commands, fewer than promised, that lead to what was seen.
+/// The length of a prefix, shorter than `needed`, that produces the observed keys.
 fn earlier(owner: &Owner, seen: &Observed, needed: usize) -> Option<usize> {
     let mut replay = Replay::new(owner, seen);
     replay.compare_all();
@@ -150,7 +149,7 @@ mod tests {
 
     const WINDOW: Window = Window { from: 10_000, to: 20_000 };
 
-    /// A writer of which three of six commands are promised.
+    /// A writer with three of six commands acknowledged.
     fn owner() -> Owner {
         let mut owner = Owner::new(0, 16);
         for op in [
@@ -167,7 +166,7 @@ mod tests {
         owner
     }
 
-    /// What a server holds after the first `count` commands, after `change`.
+    /// The server's data after the first `count` commands, modified by `change`.
     fn seen(count: usize, change: impl Fn(&mut [Option<Entry>])) -> Observed {
         let owner = owner();
         let mut model = owner.base;

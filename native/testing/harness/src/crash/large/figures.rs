@@ -1,4 +1,4 @@
-//! What INFO says about the tiers.
+//! Storage tier statistics from INFO.
 
 use std::fmt;
 
@@ -6,28 +6,28 @@ use ferric_resp::Value;
 
 use crate::client::{Client, ClientError};
 
-/// Figures of a running server, since it started. A server without tiers has none of them.
+/// A server's statistics since its start. All are zero or empty for a server without tiers.
 #[derive(Debug, Clone, Default)]
 pub struct Figures {
     /// Records read from disk because a command needed them.
     pub cold_reads: u64,
-    /// Merges that are done.
+    /// Completed compactions.
     pub merges: u64,
     /// Checkpoints written.
     pub checkpoints: u64,
     /// Size of the segment files, in bytes.
     pub disk_bytes: u64,
-    /// How the store was brought up.
+    /// How the store was recovered.
     pub recovery: String,
-    /// Milliseconds that took.
+    /// Duration of the recovery.
     pub recovery_ms: u64,
 }
 
 impl Figures {
-    /// Asks the server.
+    /// Reads the statistics with INFO.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// The server does not answer.
     pub fn of(client: &mut Client) -> Result<Figures, ClientError> {
         let reply = client.call(&["INFO", "everything"])?;
         let Value::Bulk(text) = &reply else {

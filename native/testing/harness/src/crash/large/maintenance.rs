@@ -1,4 +1,4 @@
-//! A connection that asks for checkpoints and merges at random moments.
+//! A connection that requests checkpoints and compactions at random moments.
 
 use std::thread;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::rng::Rng;
 /// The time between two requests, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 400);
 
-/// How long a checkpoint or a merge may take.
+/// How long a checkpoint or a compaction may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks until the server is gone or the load is to end.
+/// Sends requests until the server is gone or the load is stopped.
 ///
 /// # Errors
-/// A sentence when the server refuses or ends the connection while nobody has stopped it.
+/// The server refuses a request or closes the connection before the load was stopped.
 pub(in crate::crash) fn maintain(load: &Load, mut rng: Rng) -> Result<(), String> {
     let mut client = match Client::connect(load.port) {
         Ok(client) => client,

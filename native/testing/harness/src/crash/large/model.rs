@@ -1,18 +1,18 @@
-//! What a writer's commands make of its keys.
+//! The model of a writer's keys.
 
 use ferric_resp::Value;
 
 use super::op::{Index, Op, may_expire};
 use super::value;
 
-/// How far the server's idea of the time may be from ours, in milliseconds: it is the same clock,
-/// read at another moment.
+/// Tolerance between the server's time and the test's, in milliseconds: they read the same clock at
+/// different moments.
 const CLOCK_SLACK_MS: i64 = 100;
 
 /// A key's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The commands that wrote its pieces.
+    /// The numbers of the commands that wrote its chunks.
     pub(super) pieces: Vec<u64>,
     /// When it expires, in milliseconds since 1970.
     pub(super) expiry: Option<i64>,
@@ -23,9 +23,9 @@ pub(super) struct Entry {
 pub(super) enum Answer {
     Ok,
     Number(i64),
-    /// How many keys were deleted, when some may have expired: at most so many.
+    /// An upper bound on the number of deleted keys, because some may have expired.
     AtMost(i64),
-    /// The value of these pieces, or none.
+    /// The previous value, as its chunks, or none.
     Old(Option<Vec<u64>>),
     NoSuchKey,
 }
@@ -73,7 +73,7 @@ impl Model {
         entries.map(|entry| value::length(self.writer, &entry.pieces)).sum()
     }
 
-    /// Applies the writer's command `sequence` and returns what it must be answered with.
+    /// Applies the writer's command `sequence` and returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op, sequence: u64) -> Answer {
         let entry = |expiry| Entry { pieces: vec![sequence], expiry };
         match *op {
@@ -116,7 +116,7 @@ impl Model {
         self.entries[index as usize].take()
     }
 
-    /// The writer appends only to values that are there: the first piece is always a whole one.
+    /// The writer appends only to existing values, so the first chunk is always a whole value.
     fn append(&mut self, index: Index, sequence: u64) -> Answer {
         let entry =
             self.entries[index as usize].get_or_insert(Entry { pieces: vec![], expiry: None });
@@ -125,7 +125,7 @@ impl Model {
     }
 }
 
-/// When keys were looked at, in milliseconds since 1970.
+/// The period during which the keys were read, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Window {
     pub(super) from: i64,

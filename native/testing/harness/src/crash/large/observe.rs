@@ -1,4 +1,4 @@
-//! What a server holds, read back completely.
+//! Reads all keys back from a server.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::value;
 use crate::client::{Client, ClientError, encode};
 use crate::text::quote;
 
-/// Keys that are asked for at once.
+/// Keys read per batch.
 const BATCH: Index = 256;
 
 /// COUNT of SCAN.
@@ -26,7 +26,7 @@ pub(super) struct Observed {
 /// Reads all `keys` keys of `writer`, every second batch of them by MGET.
 ///
 /// # Errors
-/// A sentence when the server does not answer, or with something that nobody has written.
+/// The server does not answer, or returns data that the writer never wrote.
 pub(super) fn observe(port: u16, writer: usize, keys: Index) -> Result<Observed, String> {
     let failed = |error: ClientError| format!("reading what survived: {error}");
     let mut client = Client::connect(port).map_err(|error| failed(ClientError::Io(error)))?;
@@ -44,7 +44,7 @@ pub(super) fn observe(port: u16, writer: usize, keys: Index) -> Result<Observed,
     Ok(Observed { entries, window: Window { from, to: op::now_ms() } })
 }
 
-/// The values of keys and, of those that may have one, the reply to PEXPIRETIME.
+/// The values of keys and, for those that may expire, the reply to PEXPIRETIME.
 fn values(
     client: &mut Client,
     writer: usize,
@@ -81,7 +81,7 @@ fn unexpected(what: &str, value: &Value) -> ClientError {
     ClientError::Io(std::io::Error::other(format!("{what} answered with {value:?}")))
 }
 
-/// What the replies say about a key.
+/// Builds a key's entry from its replies.
 fn entry(writer: usize, value: Value, expiry: Option<Value>) -> Result<Option<Entry>, String> {
     let bytes = match value {
         Value::Bulk(bytes) => bytes,
@@ -103,10 +103,10 @@ fn entry(writer: usize, value: Value, expiry: Option<Value>) -> Result<Option<En
     Ok(Some(Entry { pieces: origin.pieces, expiry }))
 }
 
-/// Compares what SCAN lists with what the keys themselves showed.
+/// Compares the keys that SCAN lists with those that were read directly.
 ///
 /// # Errors
-/// A sentence about a key that is listed but not there, or the other way round.
+/// A key is listed but missing, or exists but is not listed.
 pub(super) fn check_scan(port: u16, seen: &[Observed]) -> Result<(), String> {
     let listed = scan(port).map_err(|error| format!("SCAN: {error}"))?;
     for name in &listed {
@@ -121,7 +121,7 @@ pub(super) fn check_scan(port: u16, seen: &[Observed]) -> Result<(), String> {
     for (writer, seen) in seen.iter().enumerate() {
         for (index, entry) in seen.entries.iter().enumerate() {
             let name = op::key(writer, index as Index);
-            // One that expires may have done so in between.
+            // A key with an expiry may have expired in between.
             let lasts = entry.as_ref().is_some_and(|entry| entry.expiry.is_none());
             if lasts && !listed.contains(&name) {
                 return Err(format!("SCAN does not list {}, which is there", quote(&name)));

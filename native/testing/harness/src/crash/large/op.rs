@@ -8,20 +8,20 @@ use crate::rng::Rng;
 /// A key of a writer, by its number.
 pub(super) type Index = u32;
 
-/// One key in so many may expire; such keys are only set and deleted, because what other commands
-/// do to a key depends on whether it has expired yet.
+/// One in this many keys may expire. Such keys are only set and deleted, because the effect of
+/// other commands depends on whether the key has expired yet.
 pub(super) const EXPIRING_EVERY: Index = 16;
 
 /// Keys of one MSET.
 const SET_ALL: usize = 3;
 
-/// One part in so many of the keys gets half of the writes and most reads.
+/// One in this many keys is hot. The hot keys get half of the writes and most reads.
 const HOT_PART: u64 = 10;
 
 /// The nearest and the farthest expiry, in milliseconds from now.
 const EXPIRY_MS: (u64, u64) = (200, 20_000);
 
-/// A write. Values follow from the number of the command.
+/// A write. Its value is derived from the command's number.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Op {
     Set(Index),
@@ -37,7 +37,7 @@ pub(super) enum Op {
 }
 
 impl Op {
-    /// The words of the command, the `sequence`-th of `writer`.
+    /// The name and arguments of `writer`'s command number `sequence`.
     pub(super) fn words(&self, writer: usize, sequence: u64) -> Vec<Vec<u8>> {
         let word = |text: &str| text.as_bytes().to_vec();
         let key = |index: Index| key(writer, index);

@@ -1,4 +1,4 @@
-//! A writer's keys, and what it has sent since they were last looked at.
+//! A writer's keys, and the commands that it has sent since the last check.
 
 use std::time::Instant;
 
@@ -21,7 +21,7 @@ pub(super) struct Owner {
     pub(super) base: Model,
     /// In order; replies come in order as well, so those that are acknowledged come first.
     pub(super) sent: Vec<Sent>,
-    /// How many are.
+    /// Number of acknowledged commands.
     pub(super) acknowledged: usize,
     /// The number of the next command.
     next: u64,
@@ -34,14 +34,14 @@ impl Owner {
         Owner { writer, base, sent: Vec::new(), acknowledged: 0, next: 1 }
     }
 
-    /// Begins again with what the server holds now.
+    /// Resets the history, with the server's current data as the base.
     pub(super) fn restart(&mut self, entries: Vec<Option<Entry>>) {
         self.base = Model::new(self.writer, entries);
         self.sent.clear();
         self.acknowledged = 0;
     }
 
-    /// Notes a command before it is sent; returns its number.
+    /// Records a command before it is sent; returns its number.
     pub(super) fn pending(&mut self, op: Op) -> u64 {
         let sequence = self.next;
         self.sent.push(Sent { op, sequence, acknowledged: None });
@@ -49,7 +49,7 @@ impl Owner {
         sequence
     }
 
-    /// Notes that the next command has been acknowledged.
+    /// Records the acknowledgement of the oldest outstanding command.
     pub(super) fn acknowledge(&mut self) {
         self.sent[self.acknowledged].acknowledged = Some(Instant::now());
         self.acknowledged += 1;
@@ -60,7 +60,7 @@ impl Owner {
         self.sent.partition_point(|sent| sent.acknowledged.is_some_and(|at| at < time))
     }
 
-    /// How many commands there are up to number `sequence`.
+    /// The number of commands in `sent` up to and including `sequence`.
     pub(super) fn up_to(&self, sequence: u64) -> usize {
         self.sent.partition_point(|sent| sent.sequence <= sequence)
     }

@@ -1,4 +1,4 @@
-//! A connection that reads, and notes what it was shown: that must survive.
+//! A reader that records the values it sees, because they must survive a crash.
 
 use ferric_resp::Value;
 
@@ -9,15 +9,13 @@ use crate::crash::load::Load;
 use crate::rng::Rng;
 use crate::text::quote;
 
-/// Most keys that are asked for at once.
+/// Maximum number of keys requested at once.
 const MAX_DEPTH: u64 = 24;
 
-/// Reads keys of all writers, of which each has `keys`, until the server is gone or the load is to
-/// end.
+/// Reads the keys of all writers (`keys` each) until the server is gone or the load is stopped.
 ///
 /// # Errors
-/// A sentence when the server showed something that nobody has written, or ended a connection while
-/// nobody has stopped it.
+/// A value that no writer wrote, or a closed connection, before the load was stopped.
 pub(super) fn read(load: &Load, keys: op::Index, mut rng: Rng) -> Result<(), String> {
     let mut client = match Client::connect(load.port) {
         Ok(client) => client,
@@ -35,7 +33,7 @@ pub(super) fn read(load: &Load, keys: op::Index, mut rng: Rng) -> Result<(), Str
     Ok(())
 }
 
-/// Asks for some keys, by one MGET or by many GETs; a sentence about the first wrong reply.
+/// Reads some keys, by one MGET or by many GETs. Returns a description of the first wrong reply.
 fn exchange(
     client: &mut Client,
     load: &Load,
@@ -63,7 +61,7 @@ fn mget(client: &mut Client, names: &[Named]) -> Result<Vec<Value>, ClientError>
     let words: Vec<&[u8]> = std::iter::once(&b"MGET"[..]).chain(words).collect();
     match client.call(&words)? {
         Value::Array(values) if values.len() == names.len() => Ok(values),
-        // The caller says what is wrong with it.
+        // The caller reports the unexpected reply.
         other => Ok(vec![other]),
     }
 }
@@ -75,7 +73,7 @@ fn gets(client: &mut Client, names: &[Named]) -> Result<Vec<Value>, ClientError>
     names.iter().map(|_| Ok(client.reply()?.value)).collect()
 }
 
-/// Notes what a reply shows.
+/// Validates a reply and records the writes that it shows.
 fn note(load: &Load, writer: usize, reply: &Value) -> Result<(), String> {
     match reply {
         Value::Null => Ok(()),
@@ -84,7 +82,7 @@ fn note(load: &Load, writer: usize, reply: &Value) -> Result<(), String> {
             if origin.writer != writer {
                 return Err(format!("it was shown a value of writer {}", origin.writer));
             }
-            // RENAME and COPY keep old numbers; the newest piece is what must be there.
+            // RENAME and COPY keep old numbers; the newest chunk is the one that must survive.
             origin.pieces.iter().for_each(|sequence| load.show(writer, *sequence));
             Ok(())
         }

@@ -16,17 +16,18 @@ use crate::server::{Server, Settings};
 /// tenth of the keys is deleted at any time.
 const KEYS: u32 = 112_000;
 
-/// How often the data must exceed the memory budget.
+/// Minimum ratio of the data size to the memory budget.
 const TIMES_MEMORY: u64 = 10;
 
 /// The shortest and the longest time under load, in milliseconds.
 const LOAD_MS: (u64, u64) = (5, 1500);
 
-/// One check in so many compares SCAN as well, which reads the keys in an order of its own, most of
-/// them from disk, one by one.
+/// One in this many checks also compares SCAN, which reads the keys one by one in its own order,
+/// mostly from disk.
 const SCAN_EVERY: u64 = 25;
 
-/// Segment files above which an empty store is taken: data grow where nothing is merged.
+/// Segment bytes above which the store is replaced by an empty one: without compaction it only
+/// grows.
 const MAX_DISK: u64 = 3 << 30;
 
 /// A store and its rounds.
@@ -36,7 +37,7 @@ pub struct LargeTest {
     rng: Rng,
     store: LargeStore,
     has_maintenance: bool,
-    /// What the last round left to be checked.
+    /// The last round's durability requirement, still to be checked, and how it ended.
     last: Option<(Proof, Stop)>,
     /// How long the server took to start.
     start: Duration,
@@ -46,8 +47,8 @@ pub struct LargeTest {
 }
 
 impl LargeTest {
-    /// A test of a store in an empty directory. `maintenance` says whether the server is asked for
-    /// checkpoints and merges.
+    /// A test of a store in an empty directory. `maintenance` says whether checkpoints and
+    /// compactions are requested.
     pub fn new(plan: Plan, data_dir: PathBuf, mut rng: Rng, maintenance: bool) -> LargeTest {
         let large =
             LargePlan { writers: plan.writers, readers: plan.readers, keys: KEYS, maintenance };
@@ -71,7 +72,7 @@ impl LargeTest {
         settings
     }
 
-    /// Starts the server, now and then killing it before it is up, and checks what it holds.
+    /// Starts the server, sometimes killing it during startup first, and checks its data.
     fn start_and_check(&mut self) -> Result<Server, Failure> {
         let killed = matches!(self.last, Some((_, Stop::Kill)));
         while killed && self.rng.chance(20) {
@@ -89,7 +90,7 @@ impl LargeTest {
         Ok(server)
     }
 
-    /// Kills a server at any moment of its start.
+    /// Kills a server at a random moment of its startup.
     fn interrupt_a_start(&mut self) -> Result<(), Failure> {
         let server = Server::spawn(self.settings())?;
         let longest = self.start.as_millis() as u64;

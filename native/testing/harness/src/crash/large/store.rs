@@ -1,4 +1,4 @@
-//! A store with more data than memory, what its writers know about it, and what must be there.
+//! A store with more data than memory: its writers' histories, and the writes that must survive.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use super::{reader, writer};
 use crate::crash::load::Load;
 use crate::rng::Rng;
 
-/// How large a store is and who works on it.
+/// The size of a store and its clients.
 #[derive(Debug, Clone, Copy)]
 pub struct LargePlan {
     /// Writing connections, at most [`crate::crash::MAX_WRITERS`].
@@ -22,20 +22,20 @@ pub struct LargePlan {
     pub readers: usize,
     /// Keys of all writers together. A value has 2,050 bytes on average.
     pub keys: u32,
-    /// Whether to ask for checkpoints and merges at random moments.
+    /// Whether to request checkpoints and compactions at random moments.
     pub maintenance: bool,
 }
 
-/// What must be there.
+/// The writes that must have survived a crash.
 #[derive(Debug, Clone)]
 pub struct Proof {
-    /// What was acknowledged before this time, or everything that was.
+    /// Only writes acknowledged before this time count; all acknowledged writes if `None`.
     before: Option<Instant>,
     /// The latest command of each writer whose value a reader was shown.
     shown: Vec<u64>,
 }
 
-/// What is in a store according to the server, and agrees with what its writers know.
+/// A store's contents as read from the server, verified against its writers' histories.
 pub struct Verified(Vec<Vec<Option<Entry>>>);
 
 /// A store's keys, by the writers who own them.
@@ -55,10 +55,10 @@ impl LargeStore {
         LargeStore { plan, owners, rng, reads: 0 }
     }
 
-    /// Sets every key once, at the server at `port`.
+    /// Sets every key once, on the server at `port`.
     ///
     /// # Errors
-    /// A sentence when the server refuses.
+    /// The server refuses a write.
     pub fn fill(&mut self, port: u16) -> Result<(), String> {
         let results = thread::scope(|scope| {
             let threads: Vec<_> = self
@@ -71,11 +71,11 @@ impl LargeStore {
         results.into_iter().try_for_each(joined)
     }
 
-    /// Puts the server at `port` under load for `time`, and then calls `end`, which stops it; returns what
-    /// `end` does, and what must have survived.
+    /// Puts the server at `port` under load for `time`, and then calls `end`, which stops it.
+    /// Returns the result of `end`, and the writes that must have survived.
     ///
     /// # Errors
-    /// A sentence when the server did what it should not before `end` was called.
+    /// The server misbehaved before `end` was called.
     pub fn load<R>(
         &mut self,
         port: u16,
@@ -110,16 +110,16 @@ impl LargeStore {
         Ok((result, halt.proof(None)))
     }
 
-    /// What must be there when nothing but what has been acknowledged was sent.
+    /// Requires all acknowledged writes, for use when none is in flight.
     pub fn everything(&self) -> Proof {
         Proof { before: None, shown: vec![0; self.owners.len()] }
     }
 
-    /// Compares all that the server at `port` holds with what the writers know, and SCAN's list of keys with
-    /// these if `scan` says so.
+    /// Compares all data on the server at `port` with the writers' histories. If `scan` is set,
+    /// also checks the keys that SCAN lists.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// A description of the violation.
     pub fn verify(&self, port: u16, proof: &Proof, scan: bool) -> Result<Verified, String> {
         let observed = thread::scope(|scope| {
             let observe = |owner: &Owner| {
@@ -140,14 +140,14 @@ impl LargeStore {
         Ok(Verified(observed.into_iter().map(|seen| seen.entries).collect()))
     }
 
-    /// Goes on from what the server holds.
+    /// Resets the writers' histories, with the verified data as the base.
     pub fn restart(&mut self, verified: Verified) {
         for (owner, entries) in self.owners.iter_mut().zip(verified.0) {
             owner.restart(entries);
         }
     }
 
-    /// Commands that were acknowledged, and those that were sent besides, since the last
+    /// The numbers of acknowledged and of unacknowledged commands since the last
     /// [`LargeStore::restart`].
     pub fn counts(&self) -> (u64, u64) {
         let acknowledged: usize = self.owners.iter().map(|owner| owner.acknowledged).sum();
@@ -155,12 +155,12 @@ impl LargeStore {
         (acknowledged as u64, (sent - acknowledged) as u64)
     }
 
-    /// Values that readers were shown.
+    /// Number of values that readers saw.
     pub fn reads(&self) -> u64 {
         self.reads
     }
 
-    /// Bytes of the values of all keys when they were last looked at.
+    /// Total bytes of all values at the last check.
     pub fn bytes(&self) -> u64 {
         self.owners.iter().map(|owner| owner.base.bytes()).sum()
     }
@@ -172,12 +172,13 @@ pub struct Halt<'a> {
 }
 
 impl Halt<'_> {
-    /// From now on connections may end.
+    /// Stops the load. From now on, closed connections are expected.
     pub fn announce(&self) {
         self.load.stop();
     }
 
-    /// What must be there if only the past counts, for a server that answers nothing just now.
+    /// Requires only the writes acknowledged or seen so far. The server must not be answering at
+    /// this moment.
     pub fn until_now(&self) -> Proof {
         self.proof(Some(Instant::now()))
     }

@@ -1,7 +1,7 @@
-//! Values that are computed from who wrote them.
+//! Values that are derived from their writer and command number.
 //!
-//! A value is one whole piece, then an addition for every APPEND. Each piece begins with
-//! `<writer>.<sequence>.`; its other bytes follow from these two numbers.
+//! A value is one initial chunk, followed by one addition for every APPEND. Each chunk begins with
+//! `<writer>.<sequence>.`; its other bytes are derived from these two numbers.
 
 use crate::rng::Rng;
 
@@ -9,11 +9,11 @@ use crate::rng::Rng;
 const WHOLE: (u64, u64) = (100, 4000);
 const ADDITION: (u64, u64) = (30, 200);
 
-/// What a value is made of.
+/// The writer and the commands that produced a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Origin {
     pub(super) writer: usize,
-    /// The numbers of the commands that wrote the pieces.
+    /// The numbers of the commands that wrote the chunks.
     pub(super) pieces: Vec<u64>,
 }
 
@@ -22,7 +22,7 @@ pub fn whole(writer: usize, sequence: u64) -> Vec<u8> {
     piece(writer, sequence, WHOLE)
 }
 
-/// What command `sequence` of `writer` appends.
+/// The bytes that command `sequence` of `writer` appends.
 pub(super) fn addition(writer: usize, sequence: u64) -> Vec<u8> {
     piece(writer, sequence, ADDITION)
 }
@@ -33,10 +33,10 @@ pub(super) fn length(writer: usize, pieces: &[u64]) -> u64 {
     pieces.iter().enumerate().map(length).sum()
 }
 
-/// What `bytes` are made of.
+/// Recovers the origin of `bytes`.
 ///
 /// # Errors
-/// A sentence when they are not what a writer can have written: they are damaged.
+/// No writer can have written them, so they are corrupt.
 pub(super) fn parse(bytes: &[u8]) -> Result<Origin, String> {
     let mut origin: Option<Origin> = None;
     let mut rest = bytes;
@@ -63,7 +63,7 @@ fn bounds(index: usize) -> (u64, u64) {
     if index == 0 { WHOLE } else { ADDITION }
 }
 
-/// The numbers with which a piece begins.
+/// The writer and sequence number at the start of a chunk.
 fn head(bytes: &[u8]) -> Option<(usize, u64)> {
     let mut fields = bytes.splitn(3, |byte| *byte == b'.');
     let mut number = || std::str::from_utf8(fields.next()?).ok()?.parse::<u64>().ok();
@@ -72,7 +72,7 @@ fn head(bytes: &[u8]) -> Option<(usize, u64)> {
     Some((writer as usize, sequence))
 }
 
-/// The generator of a piece's bytes, and the piece's length.
+/// The generator of a chunk's bytes, and the chunk's length.
 fn draw(writer: usize, sequence: u64, bounds: (u64, u64)) -> (Rng, u64) {
     let mut rng = Rng::new(sequence.wrapping_mul(8).wrapping_add(writer as u64));
     let length = rng.between(bounds.0, bounds.1);

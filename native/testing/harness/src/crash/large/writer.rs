@@ -13,13 +13,13 @@ use crate::text::command_line;
 const MAX_DEPTH: u64 = 32;
 const FILL_DEPTH: u32 = 256;
 
-/// Most pieces of a value: one that has so many is set anew instead of appended to.
+/// Maximum chunks per value: a value that has this many is overwritten instead of appended to.
 const MAX_PIECES: usize = 6;
 
 /// Sets every key once.
 ///
 /// # Errors
-/// A sentence when the server refuses or ends the connection.
+/// The server refuses a command or closes the connection.
 pub(super) fn fill(port: u16, owner: &mut Owner) -> Result<(), String> {
     let failed = |error: ClientError| format!("loading: {error}");
     let mut client = Client::connect(port).map_err(|error| failed(ClientError::Io(error)))?;
@@ -38,11 +38,10 @@ pub(super) fn fill(port: u16, owner: &mut Owner) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes until the server is gone or the load is to end.
+/// Writes until the server is gone or the load is stopped.
 ///
 /// # Errors
-/// A sentence when the server did what it should not: a wrong reply, or the end of a connection
-/// while nobody has stopped it.
+/// A wrong reply, or a closed connection before the load was stopped.
 pub(super) fn write(load: &Load, owner: &mut Owner, mut rng: Rng) -> Result<(), String> {
     let number = owner.writer;
     let mut client = match Client::connect(load.port) {
@@ -66,7 +65,7 @@ pub(super) fn write(load: &Load, owner: &mut Owner, mut rng: Rng) -> Result<(), 
 struct Writer<'a> {
     /// The state after everything sent.
     live: Model,
-    /// The answers that are still to come, the next one last.
+    /// The expected replies that are still outstanding, in order.
     answers: Vec<Answer>,
     owner: &'a mut Owner,
 }
@@ -78,7 +77,7 @@ impl Writer<'_> {
         Writer { live, answers: Vec::new(), owner }
     }
 
-    /// Notes some commands as pending and encodes them.
+    /// Generates a pipeline, records its commands as pending and encodes them.
     fn batch(&mut self, rng: &mut Rng) -> Vec<u8> {
         let depth = if rng.chance(30) { 1 } else { rng.between(2, MAX_DEPTH) };
         let mut request = Vec::new();
@@ -89,7 +88,7 @@ impl Writer<'_> {
         request
     }
 
-    /// `op`, unless it would append to no value or to a long one.
+    /// Returns `op`, or a SET if it would append to a missing value or one with too many chunks.
     fn possible(&self, op: Op) -> Op {
         match op {
             Op::Append(index)
@@ -107,7 +106,7 @@ impl Writer<'_> {
         self.answers.push(self.live.apply(&op, sequence));
     }
 
-    /// Receives the replies to everything pending; a sentence about the first wrong one.
+    /// Receives all outstanding replies. Returns a description of the first wrong one.
     fn receive(&mut self, client: &mut Client) -> Result<Option<String>, ClientError> {
         for expected in std::mem::take(&mut self.answers) {
             let reply = client.reply()?.value;

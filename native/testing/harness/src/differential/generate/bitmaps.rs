@@ -52,7 +52,7 @@ const FIELD_OFFSET: Arg = OneOf(&[
     &[Text("#")],
     &[Text("#1x")],
     &[Text("#9223372036854775807")],
-    // Eight times as much is 0, 8 and too much.
+    // Multiplied by eight, these give 0, 8 and an offset that is out of range.
     &[Text("#2305843009213693952")],
     &[Text("#2305843009213693953")],
     &[Text("#576460752303423488")],

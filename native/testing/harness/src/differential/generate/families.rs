@@ -17,7 +17,7 @@ use super::template::{Arg, Damage, Family, Template};
 use super::waits::{WAITING, WAKING};
 use crate::rng::Rng;
 
-/// Families of commands on keys: how often, and what they are.
+/// Families of commands on keys, with their weights and templates.
 const DATA: &[(u32, Family, &[Template])] = &[
     (45, Family::Strings, STRINGS),
     (15, Family::Bitmaps, BITMAPS),
@@ -90,7 +90,7 @@ pub(super) const fn rare(args: &'static [Arg]) -> Template {
     often(2, args)
 }
 
-/// A command that only makes sense, or is only harmless, as it is.
+/// A template that is never mutated, because it only makes sense, or is only harmless, as written.
 pub(super) const fn fixed(args: &'static [Arg]) -> Template {
     Template { weight: 3, args, damage: Damage::Forbidden }
 }
@@ -359,8 +359,8 @@ const CONFIG_NAME: Arg = OneOf(&[
     &[Text("")],
 ]);
 
-/// Limits of a string's length. None is longer than the usual one, or both servers would fill
-/// gigabytes with zeros when asked to.
+/// Limits on a string's length. None exceeds the default, or both servers could be made to fill
+/// gigabytes with zeros.
 const STRING_LIMIT: Arg = OneOf(&[
     &[Text("1mb")],
     &[Text("2m")],

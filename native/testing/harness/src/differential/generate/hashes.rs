@@ -18,7 +18,7 @@ const NUMBER: Arg = OneOf(&[&[Int], &[Small], &[Small]]);
 const PAIRS: Arg = Repeat(&[FIELD, Value]);
 const MANY: Arg = Repeat(&[Repeat(&[FIELD, Value])]);
 
-/// A number of fields that is more than any hash here has: then which they are is known.
+/// A count larger than any hash here, so that the result is all fields.
 const ALL: Arg = Text("5000");
 
 pub(super) const TEMPLATES: &[Template] = &[
@@ -37,7 +37,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     often(15, &[W("HDEL"), HASH, Repeat(&[FIELD])]),
     often(15, &[W("HINCRBY"), HASH, FIELD, NUMBER]),
     often(15, &[W("HINCRBYFLOAT"), HASH, FIELD, Float]),
-    // Not damaged: a count that is far below zero is a reply without end.
+    // Never mutated: a large negative count gives an endless reply.
     fixed(&[W("HRANDFIELD"), HASH]),
     fixed(&[W("HRANDFIELD"), HASH, ALL, Maybe(&[W("WITHVALUES")])]),
     fixed(&[W("HRANDFIELD"), HASH, DRAWN, Maybe(&[OneOf(&[&[W("WITHVALUES")], &[Nonsense]])])]),
@@ -59,7 +59,7 @@ pub(super) const TEMPLATES: &[Template] = &[
 pub(super) const SMALL_SIZE: Arg =
     OneOf(&[&[Text("128")], &[Text("0")], &[Text("1")], &[Text("3")], &[Text("5")], &[Text("-1")]]);
 
-/// How many to draw: what cannot be used is in, but nothing that is a reply without end.
+/// Counts for random draws: includes invalid ones, but none that gives an endless reply.
 pub(super) const DRAWN: Arg = OneOf(&[
     &[Text("0")],
     &[Text("1")],

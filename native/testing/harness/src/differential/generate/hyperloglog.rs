@@ -16,7 +16,7 @@ pub(super) const HYPERLOGLOG: &[Template] = &[
     rare(&[W("PFDEBUG"), W("GETREG"), Key]),
     often(25, &[W("GET"), Key]),
     once(&[W("OBJECT"), W("ENCODING"), Key]),
-    // Strings that are nearly HyperLogLogs, and some that have been damaged.
+    // Strings that are nearly HyperLogLogs, and corrupted ones.
     once(&[W("SET"), Key, OneOf(&[&[Text(EMPTY)], &[Text(SHORT)], &[Text(NO_REGISTERS)]])]),
     rare(&[W("APPEND"), Key, Value]),
     rare(&[W("SETRANGE"), Key, Small, Value]),
@@ -29,11 +29,11 @@ pub(super) const HYPERLOGLOG: &[Template] = &[
     ]),
 ];
 
-/// An empty one, in three runs and with a count that is cached.
+/// An empty HyperLogLog of three runs, with a cached count.
 const EMPTY: &str = "HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\x7f??";
-/// One that covers too few registers; its count is cached.
+/// A HyperLogLog that covers too few registers; its count is cached.
 const SHORT: &str = "HYLL\x01\0\0\0\x05\0\0\0\0\0\0\0\x7f\x41\x02\x03";
-/// A dense one without registers.
+/// A dense HyperLogLog without registers.
 const NO_REGISTERS: &str = "HYLL\0\0\0\0\0\0\0\0\0\0\0\0";
 
 const ELEMENT: Arg = OneOf(&[&[Value], &[Int], &[Int], &[Nonsense]]);

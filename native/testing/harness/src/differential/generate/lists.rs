@@ -9,7 +9,7 @@ use super::template::{Arg, Template};
 /// Mostly keys that only commands on lists use, so that lists live for some time.
 const LIST: Arg = OneOf(&[&[Text("l1")], &[Text("l1")], &[Text("l2")], &[Text("l{tag}")], &[Key]]);
 
-/// Elements: some are the same again and again, so that they are found.
+/// Elements: a few recur often, so that searches find them.
 const ELEMENT: Arg = OneOf(&[&[Text("x")], &[Text("y")], &[Text("")], &[Text("10")], &[Value]]);
 
 const END: Arg = OneOf(&[&[W("LEFT")], &[W("RIGHT")], &[W("LEFT")], &[W("RIGHT")], &[Nonsense]]);

@@ -3,13 +3,13 @@
 use super::words;
 use crate::rng::Rng;
 
-/// Offsets are below one of these: around the lengths at which a string is stored differently.
+/// Upper bounds for offsets, around the lengths at which a string's storage changes.
 const REACH: [u64; 4] = [6_000, 20_000, 100_000, 1_200_000];
 /// An expiry in the far future, in Unix seconds.
 const LATER: u64 = 4_000_000_000;
 const KEY: &str = "long-string";
 
-/// Commands on a key that no others use, and that they leave deleted.
+/// Commands on a dedicated key, which they delete at the end.
 pub(super) fn commands(rng: &mut Rng) -> Vec<Vec<Vec<u8>>> {
     let reach = *rng.pick(&REACH);
     let mut lines = Vec::new();

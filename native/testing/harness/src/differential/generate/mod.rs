@@ -1,8 +1,8 @@
 //! Random sessions.
 //!
-//! A command comes from a template ([`template`]) of one of the families ([`families`]), whose
-//! places are filled with words from small pools ([`words`]): few keys, so that commands meet, and
-//! the values at which implementations go wrong. Some commands are then damaged.
+//! A command comes from a template ([`template`]) of one of the families ([`families`]). Its slots
+//! are filled with arguments from small pools ([`words`]): few keys, so that commands interact, and
+//! the edge values at which implementations go wrong. Some commands are then mutated.
 
 mod bitmaps;
 mod families;
@@ -28,12 +28,12 @@ use super::session::{CONNECTIONS, PASSWORD, Session, Step};
 use crate::rng::Rng;
 use template::Family;
 
-/// Most steps and most commands of a pipeline.
+/// Maximum steps per session, and commands per pipeline.
 const MAX_STEPS: u64 = 40;
 const MAX_PIPELINE: u64 = 24;
 
-/// Most commands of a pipeline when there is a password: Redis closes connections that are not
-/// authenticated and have more than about a kilobyte of replies waiting, and drops the replies.
+/// Maximum commands per pipeline when there is a password: Redis closes unauthenticated connections
+/// with more than about a kilobyte of pending replies, and drops the replies.
 const MAX_UNAUTHENTICATED: u64 = 3;
 
 /// Time to live of keys that expire during the session, and the pause after which they are gone.
@@ -82,7 +82,7 @@ impl Generator {
         self.rng.below(CONNECTIONS as u64) as usize
     }
 
-    /// The first commands on a connection: the protocol, the database, and mostly the password.
+    /// The first commands on a connection: the protocol, the database, and usually the password.
     fn opening(&mut self, connection: usize, password: bool) -> Step {
         let mut commands = Vec::new();
         if password && self.rng.chance(70) {
@@ -99,8 +99,8 @@ impl Generator {
         Step::Pipeline { connection, commands, cuts: Vec::new() }
     }
 
-    /// Some commands at once. Where replies may be switched off there is no QUIT: Redis then leaves
-    /// the connection open for ever, silent.
+    /// A random pipeline. If replies may be switched off it has no QUIT: Redis would then leave the
+    /// connection open and silent forever.
     fn pipeline(&mut self, password: bool) -> Step {
         let longest = if password { MAX_UNAUTHENTICATED } else { MAX_PIPELINE };
         let length = if self.rng.chance(40) { 1 } else { self.rng.between(2, longest) };
@@ -143,8 +143,8 @@ impl Generator {
         Step::ScanAll { connection: self.connection(), options }
     }
 
-    /// A transaction of commands on keys, sometimes with watched keys, one that cannot be queued, or none
-    /// at all.
+    /// A transaction of commands on keys, sometimes with watched keys, with a command that cannot
+    /// be queued, or empty.
     fn transaction(&mut self) -> Step {
         let connection = self.connection();
         let mut commands = Vec::new();
@@ -182,7 +182,7 @@ impl Generator {
         Step::Pipeline { connection, commands, cuts: self.cuts() }
     }
 
-    /// Clients that wait for keys, and one that changes them.
+    /// Clients that block on keys, and one that changes those keys.
     fn waits(&mut self) -> Step {
         let others = CONNECTIONS as u64 - 1;
         let waiting = (0..self.rng.between(1, others))
@@ -194,7 +194,7 @@ impl Generator {
         Step::Waits { waiting, meanwhile }
     }
 
-    /// A value that each server restores from what the other has dumped.
+    /// A value that each server restores from the other's DUMP.
     fn exchange(&mut self) -> Step {
         let key = match self.rng.below(3) {
             0 => words::key(&mut self.rng),
@@ -203,8 +203,8 @@ impl Generator {
         Step::Exchange { connection: self.connection(), key }
     }
 
-    /// A key that expires: set, gone, and looked for, which also makes sure that it is not counted
-    /// any more.
+    /// Sets a key with a short expiry, waits, and looks it up. The lookup also ensures that the key
+    /// is no longer counted.
     fn expiry(&mut self) -> [Step; 3] {
         let connection = self.connection();
         let key = words::key(&mut self.rng);
@@ -225,23 +225,23 @@ impl Generator {
     }
 }
 
-/// The command with what has to come before it. SORT takes the last number that was out of range,
-/// in whatever command, for one of its own: Redis does not clear C's `errno` before. SCAN does.
+/// The command, preceded by any setup that it needs. Redis's SORT does not clear C's `errno`, so it
+/// mistakes an out-of-range number in an earlier command for its own. SCAN clears it.
 fn prepared(command: Command) -> impl Iterator<Item = Command> {
     let is_sort =
         [&b"sort"[..], b"sort_ro"].iter().any(|name| command[0].eq_ignore_ascii_case(name));
     is_sort.then(|| words::command(&["SCAN", "0", "COUNT", "1"])).into_iter().chain([command])
 }
 
-/// Whether the command has more words than Redis 7.0 takes, which refuses it, and newer ones do not: then its
-/// transaction is none.
+/// Whether the command has more arguments than Redis 7.0 accepts. Redis 7.0 then aborts the
+/// transaction, and newer servers do not.
 fn takes_more_now(command: &Command) -> bool {
     let is = |name: &[u8]| command[0].eq_ignore_ascii_case(name);
     (is(b"zrank") || is(b"zrevrank") || is(b"move")) && command.len() > 3
 }
 
-/// Whether this is a RESET, after which a connection is not authenticated: for the same reason it
-/// stays alone when there is a password.
+/// Whether this is a RESET. It deauthenticates the connection, so with a password it is sent alone,
+/// for the reason given at `MAX_UNAUTHENTICATED`.
 fn is_reset(command: &Command) -> bool {
     command[0].eq_ignore_ascii_case(b"reset")
 }

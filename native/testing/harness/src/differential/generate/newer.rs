@@ -1,5 +1,5 @@
-//! Sessions for Redis 8 and Valkey 9: what they have added to Redis 7.0, and just enough of the older
-//! commands to set up data and to look at it.
+//! Sessions for Redis 8 and Valkey 9: the features added since Redis 7.0, and just enough of the
+//! older commands to set up and inspect data.
 
 use super::families::{often, once, rare};
 use super::template::Arg::{
@@ -17,8 +17,8 @@ use crate::rng::Rng;
 pub enum Peer {
     /// Redis 8.8.
     Redis,
-    /// Valkey 9.1. Where both have a command, its errors are those of Redis, so Valkey only gets
-    /// valid ones.
+    /// Valkey 9.1. For commands that both have, FerricStore returns Redis's errors, so Valkey only
+    /// gets valid commands.
     Valkey,
 }
 
@@ -51,7 +51,8 @@ pub fn session(seed: u64, peer: Peer) -> Session {
         }
         steps.push(pipeline(connection, commands));
     }
-    // The servers differ in whether DEBUG DIGEST, which ends a session, covers the expiry of fields.
+    // The servers differ in whether DEBUG DIGEST, which ends a session, covers the expiry of
+    // fields.
     let last = ["HPEXPIRETIME", "HPERSIST"].into_iter().flat_map(|name| {
         ["h1", "h2"].map(|key| words::command(&[name, key, "FIELDS", "5", "a", "b", "c", "d", "e"]))
     });
@@ -59,8 +60,8 @@ pub fn session(seed: u64, peer: Peer) -> Session {
     Session { password: false, steps }
 }
 
-/// Whether damage has made a command depend on the clock, or given SET a second condition, which
-/// Redis accepts in some orders, or HSETEX one that only Valkey has.
+/// Whether a mutation has made a command depend on the clock, given SET a second condition (which
+/// Redis accepts in some orders), or given HSETEX one that only Valkey has.
 fn is_unpredictable(command: &Command) -> bool {
     let is = |at: usize, names: &[&str]| {
         command
@@ -73,8 +74,8 @@ fn is_unpredictable(command: &Command) -> bool {
         || is(0, &["XREADGROUP"]) && has("CLAIM").is_some_and(|at| !is(at + 1, &["1000000"]))
 }
 
-/// Streams with groups and pending entries, places, and a list for type errors. The last ID of
-/// `idempotent` is in the future, so both servers generate the same IDs.
+/// Creates streams with groups and pending entries, a geo set, and a list for type errors. The last
+/// ID of `idempotent` is in the future, so both servers generate the same IDs.
 fn data(rng: &mut Rng) -> Vec<Command> {
     let mut lines = vec![
         format!("CONFIG SET stream-node-max-entries {}", rng.pick(&[2, 3, 5, 100])),
@@ -106,14 +107,15 @@ macro_rules! one_of {
     ($($text:literal),+) => { OneOf(&[$(&[Text($text)]),+]) };
 }
 
-/// A command whose damaged forms would only show how Redis 8 differs from Redis 7.0.
+/// A template that is never mutated, because that would only show how Redis 8 differs from Redis
+/// 7.0.
 const fn intact(weight: u32, args: &'static [Arg]) -> Template {
     Template { weight, args, damage: Damage::Forbidden }
 }
 
 const KEY: Arg = one_of!("a", "a", "b", "b", "c", "list");
 const VALUE: Arg = OneOf(&[&[Text("v")], &[Text("v")], &[Text("123")], &[Text("123")], &[Value]]);
-/// Those of `v` and `123`, and others.
+/// The digests of `v` and `123`, and wrong ones.
 const DIGEST: Arg = one_of!("f7042be43fb80714", "404A763B3F4C8C9A", "0000000000000000", "f7");
 const COMPARISON: Arg = OneOf(&[
     &[W("IFEQ"), VALUE],
@@ -192,7 +194,8 @@ const FIELD_EXPIRY: Arg = OneOf(&[
 ]);
 const FIELDS_EXIST: Arg = Maybe(&[OneOf(&[&[W("FNX")], &[W("FXX")]])]);
 
-/// Hash field expiry, in valid forms. Relative times have no conditions, which would compare clocks.
+/// Hash field expiry, in valid forms. Relative times have no conditions, which would compare
+/// clocks.
 const FIELDS: &[Template] = &[
     intact(30, &[W("HSET"), HASH, Repeat(&[MEMBER, VALUE])]),
     intact(15, &[W("HEXPIREAT"), HASH, AT_S, WHEN, NAMES]),
@@ -218,7 +221,7 @@ const FIELDS: &[Template] = &[
     intact(3, &[W("COPY"), HASH, Text("h2"), W("REPLACE")]),
 ];
 
-/// The same with fields that are named twice, and invalid times and counts.
+/// Hash field expiry with duplicate fields, and invalid times and counts.
 const ODD_FIELDS: &[Template] = &[
     intact(30, &[W("HSET"), HASH, Repeat(&[MEMBER, VALUE])]),
     intact(20, &[W("HPEXPIREAT"), HASH, OneOf(&[&[AT_MS], &[ODD_TIME]]), WHEN, ODD_NAMES]),

@@ -7,8 +7,8 @@ use super::template::Arg::{
 };
 use super::template::{Arg, Template};
 
-/// Mostly keys that only commands on sets use, so that sets live for some time; one has integers
-/// only, most often.
+/// Mostly keys that only commands on sets use, so that sets live for some time. One usually holds
+/// only integers.
 const SET: Arg = OneOf(&[
     &[Text("s1")],
     &[Text("s1")],
@@ -35,7 +35,7 @@ const FEW: Arg = Repeat(&[MEMBER]);
 const INTEGERS: Arg = Repeat(&[Repeat(&[INTEGER])]);
 const SETS: Arg = Repeat(&[SET]);
 
-/// More members than any set here has: then which they are is known.
+/// A count larger than any set here, so that the result is all members.
 const ALL: Arg = Text("5000");
 
 pub(super) const TEMPLATES: &[Template] = &[
@@ -49,11 +49,11 @@ pub(super) const TEMPLATES: &[Template] = &[
     often(15, &[W("SISMEMBER"), SET, MEMBER]),
     once(&[W("SMISMEMBER"), SET, FEW]),
     often(20, &[W("SMEMBERS"), SET]),
-    // Not damaged: a count that is far below zero is a reply without end.
+    // Never mutated: a large negative count gives an endless reply.
     fixed(&[W("SRANDMEMBER"), SET]),
     fixed(&[W("SRANDMEMBER"), SET, ALL]),
     fixed(&[W("SRANDMEMBER"), SET, DRAWN, Maybe(&[Nonsense])]),
-    // Not damaged: what is taken at random makes the two servers' sets differ for ever.
+    // Never mutated: a random pop would make the two servers' sets diverge for good.
     fixed(&[W("SPOP"), SET, ALL]),
     fixed(&[W("SPOP"), SET, OneOf(&[&[Text("0")], &[Text("-1")], &[Text("x")], &[Text("")]])]),
     fixed(&[W("SPOP"), Text("nosuch"), Maybe(&[Text("3"), Maybe(&[Nonsense])])]),

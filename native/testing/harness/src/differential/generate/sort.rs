@@ -4,11 +4,11 @@ use super::families::{fixed, often, once, rare};
 use super::template::Arg::{Int, Key, Nonsense, OneOf, Options, Repeat, Small, Text, Value, W};
 use super::template::{Arg, Template};
 
-/// Keys that only lists are stored at: what has no order of its own has its own templates. Sorted
-/// sets have keys of their own too, because Redis changes their encoding when it sorts them.
+/// Keys that only hold lists: unordered types have their own templates. Sorted sets have their own
+/// keys too, because Redis changes their encoding when it sorts them.
 const SOURCE: Arg = OneOf(&[&[Text("n1")], &[Text("n1")], &[Text("n2")], &[Text("none")]]);
 
-/// Elements, mostly small numbers, to which other keys belong.
+/// Elements, mostly small numbers, that have associated keys.
 const NUMBER: Arg = OneOf(&[
     &[Text("1")],
     &[Text("2")],
@@ -23,7 +23,7 @@ const NUMBER: Arg = OneOf(&[
 const ELEMENT: Arg =
     OneOf(&[&[NUMBER], &[NUMBER], &[NUMBER], &[Text("")], &[Text("a\0b")], &[Value]]);
 
-/// Keys that belong to elements.
+/// Keys associated with elements.
 const WEIGHT: Arg = OneOf(&[
     &[Text("w_1")],
     &[Text("w_2")],
@@ -65,8 +65,8 @@ const OPTIONS: Arg = Options(&[
     &[W("ALPHA")],
 ]);
 
-/// Options of which no choice leaves the order open when strings are compared and only some are
-/// wanted: what is stored then would differ from there on.
+/// Options for STORE. They never combine BY, ALPHA and LIMIT, which leaves the order of ties open
+/// and would make the stored data diverge.
 const BY_ELEMENTS: Arg = Options(&[
     &[W("BY"), Text("nosort")],
     &[W("GET"), PATTERN],
@@ -85,7 +85,7 @@ const BY_NUMBERS: Arg = Options(&[
     &[W("DESC")],
 ]);
 
-/// Options that leave no choice between the members of a set.
+/// Options that fully determine the order of a set's members.
 const SET_OPTIONS: Arg = Options(&[
     &[W("BY"), OneOf(&[&[Text("w_*")], &[Text("h_*->f")]])],
     &[W("GET"), OneOf(&[&[Text("#")], &[Text("w_*")], &[Text("h_*->f")]])],
@@ -93,7 +93,7 @@ const SET_OPTIONS: Arg = Options(&[
     &[W("DESC")],
 ]);
 
-/// Hashes with a field that belongs to an element.
+/// Hashes with a field associated with an element.
 const FIELDS: Arg = OneOf(&[&[Text("h_1")], &[Text("h_2")], &[Text("h_10")], &[Text("w_3")]]);
 
 const STORE: Arg =
@@ -120,7 +120,7 @@ pub(super) const SORT: &[Template] = &[
     rare(&[W("SORT_RO"), SOURCE, BY_NUMBERS, STORE]),
     once(&[W("LRANGE"), SOURCE, Text("0"), Text("-1")]),
     often(10, &[W("SADD"), Text("usort"), Repeat(&[NUMBER])]),
-    // A set has no order of its own, so what is sorted must not be left as it is by accident.
+    // Never mutated: a set has no order, so it must not be left unsorted by accident.
     fixed(&[W("SORT"), Text("usort"), SET_OPTIONS]),
     fixed(&[W("SORT"), Text("usort"), W("ALPHA")]),
     fixed(&[W("SORT"), Text("usort"), SET_OPTIONS, W("STORE"), Text("n2")]),

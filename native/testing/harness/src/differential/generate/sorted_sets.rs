@@ -11,7 +11,7 @@ use super::template::{Arg, Template};
 /// Mostly keys that only commands on sorted sets use, so that the sets live for some time.
 const SET: Arg = OneOf(&[&[Text("z1")], &[Text("z1")], &[Text("z2")], &[Text("z{tag}")], &[Key]]);
 
-/// A set whose scores are all equal, as ranges of members need it, or no set at all.
+/// A sorted set with equal scores, as lexicographic ranges require, or a key of another type.
 const LEX_SET: Arg = OneOf(&[&[Text("zlex")], &[Text("zlex")], &[Text("zlex")], &[Text("l1")]]);
 
 const MEMBER: Arg = OneOf(&[
@@ -41,7 +41,7 @@ const SCORE: Arg = OneOf(&[
     &[Float],
 ]);
 
-/// An end of a range of scores.
+/// A bound of a score range.
 const END: Arg = OneOf(&[
     &[Text("-inf")],
     &[Text("+inf")],
@@ -58,7 +58,7 @@ const END: Arg = OneOf(&[
     &[SCORE],
 ]);
 
-/// An end of a range of members.
+/// A bound of a lexicographic range.
 const LEX_END: Arg = OneOf(&[
     &[Text("-")],
     &[Text("+")],
@@ -104,10 +104,10 @@ const OLD_OPTIONS: Arg = Options(&[&[W("WITHSCORES")], LIMIT]);
 
 const MEMBERS: Arg = Repeat(&[MEMBER]);
 
-/// What can be combined: sorted sets, and plain ones.
+/// Inputs of set operations: sorted sets, and plain ones.
 const ANY_SET: Arg = OneOf(&[&[SET], &[SET], &[SET], &[Text("zplain")]]);
 
-/// A number of keys and so many keys, or not.
+/// A key count followed by keys; sometimes the count is wrong.
 const SETS: Arg = OneOf(&[
     &[Text("1"), ANY_SET],
     &[Text("2"), ANY_SET, ANY_SET],

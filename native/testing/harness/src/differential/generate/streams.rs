@@ -1,8 +1,8 @@
 //! Commands on streams.
 //!
-//! Identifiers are few and small, because those that a server makes up differ from one server to the
-//! other, and times of delivery are long ago, now, or in the future, because the servers' clocks
-//! do not stand still in between.
+//! IDs are explicit, few and small, because generated IDs differ between servers. Delivery times
+//! are long ago, now, or in the future, because the clock advances between the two servers'
+//! executions.
 
 use super::families::{fixed, often, once, rare};
 use super::template::Arg::{
@@ -42,7 +42,7 @@ const FIELDS: Arg = OneOf(&[
     &[Repeat(&[Value, Value])],
 ]);
 
-/// The end of a range.
+/// A bound of an ID range.
 const END: Arg = OneOf(&[
     &[Text("-")],
     &[Text("+")],
@@ -75,7 +75,8 @@ const THRESHOLD: Arg = OneOf(&[
     &[W("LIMIT"), Small],
 ]);
 
-/// Least idle times that either no entry has, or those whose time was set back.
+/// Minimum idle times that do not depend on timing: a long one is reached only by entries whose
+/// time was set back.
 const IDLE: Arg = OneOf(&[
     &[Text("0")],
     &[Text("0")],

@@ -4,7 +4,7 @@ use super::{families, time, words};
 use crate::differential::Command;
 use crate::rng::Rng;
 
-/// A place in a template.
+/// A slot in a template.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Arg {
     /// This word, in upper, lower or mixed case.
@@ -14,13 +14,13 @@ pub(super) enum Arg {
     Key,
     Value,
     Int,
-    /// An integer that is small enough for what takes memory or time.
+    /// An integer that is small enough for arguments that cost memory or time.
     Small,
     Float,
-    /// A time to live in seconds or milliseconds: far away, over, or invalid.
+    /// A time to live in seconds or milliseconds: far away, expired, or invalid.
     Seconds,
     Millis,
-    /// A point in time, in seconds or milliseconds since 1970: far away, over, or invalid.
+    /// A point in time, in seconds or milliseconds since 1970: far away, past, or invalid.
     AtSeconds,
     AtMillis,
     Pattern,
@@ -40,13 +40,13 @@ pub(super) enum Arg {
     Maybe(&'static [Arg]),
     /// All of these, one to four times.
     Repeat(&'static [Arg]),
-    /// None to three of these, in any order.
+    /// Zero to three of these, in any order.
     Options(&'static [&'static [Arg]]),
     /// One of these.
     OneOf(&'static [&'static [Arg]]),
 }
 
-/// Whether a template's commands may be damaged.
+/// Whether a template's commands may be mutated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Damage {
     Allowed,
@@ -55,7 +55,7 @@ pub(super) enum Damage {
 
 /// A command's form.
 pub(super) struct Template {
-    /// How often it is chosen, beside the others of its family.
+    /// Its weight relative to the other templates of its family.
     pub(super) weight: u32,
     pub(super) args: &'static [Arg],
     pub(super) damage: Damage,
@@ -83,15 +83,15 @@ pub(super) enum Family {
     Reply,
     /// Authentication with the right or a wrong password.
     Password,
-    /// What may follow the cursor of a SCAN.
+    /// The options that may follow the cursor of a SCAN.
     ScanOptions,
-    /// Commands that wait for a key without end.
+    /// Commands that block on a key without a timeout.
     Waiting,
-    /// What may end such a wait.
+    /// Commands that may unblock them.
     Waking,
 }
 
-/// How many of a hundred commands are damaged.
+/// Percentage of commands that are mutated.
 const DAMAGED: u64 = 15;
 
 /// A command of `family`.
@@ -172,7 +172,7 @@ fn single(rng: &mut Rng, arg: Arg) -> Vec<u8> {
     }
 }
 
-/// Makes a command that is probably invalid.
+/// Mutates a command so that it is probably invalid.
 fn damage(rng: &mut Rng, command: &mut Command) {
     let at = rng.between(1, command.len() as u64) as usize;
     match rng.below(6) {

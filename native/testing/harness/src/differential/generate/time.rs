@@ -9,13 +9,13 @@ use super::words;
 use crate::differential::Command;
 use crate::rng::Rng;
 
-/// No time to live is shorter, in seconds.
+/// Minimum time to live, in seconds.
 const FAR_S: i64 = 10_000;
 
 /// Times to live differ from one another by random numbers below this, in seconds.
 const SPREAD_S: u64 = 100_000_000;
 
-/// A point in time after which no test runs any more: the year 2100, in seconds.
+/// A time that no test run reaches: the year 2100, in seconds.
 const FAR_AT_S: i64 = 4_102_444_800;
 
 pub(super) fn seconds(rng: &mut Rng) -> Vec<u8> {
@@ -50,7 +50,7 @@ fn number(value: i64) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// How a number in a command is meant.
+/// The meaning of a time argument.
 #[derive(Clone, Copy)]
 enum Unit {
     Seconds,
@@ -60,7 +60,7 @@ enum Unit {
 }
 
 /// Replaces every time in `command` that would come due soon, or that another command may also use,
-/// by one that is far away; random words can have made it one.
+/// with a distant one. Random arguments can produce such times.
 pub(super) fn keep_away_from_now(rng: &mut Rng, command: &mut Command) {
     let is_named =
         |name: &str| command.first().is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
@@ -76,7 +76,7 @@ pub(super) fn keep_away_from_now(rng: &mut Rng, command: &mut Command) {
     }
 }
 
-/// What the word at `index` would mean as a time.
+/// The unit of the argument at `index`, if it is a time.
 fn unit(command: &[Vec<u8>], index: usize) -> Option<Unit> {
     let before = command[index - 1].to_ascii_lowercase();
     let name = command[0].to_ascii_lowercase();
@@ -97,10 +97,10 @@ fn unit(command: &[Vec<u8>], index: usize) -> Option<Unit> {
     }
 }
 
-/// A time far away instead of `value`, unless it is in the past or invalid anyway.
+/// A distant time to replace `value`, unless that is in the past or invalid anyway.
 ///
-/// SET and MSETEX keep a key whose time is over until it is met again, and until then DBSIZE counts
-/// it; with `is_set` such times are moved as well.
+/// SET and MSETEX keep an already expired key until it is next accessed, and until then DBSIZE
+/// counts it; with `is_set` past times are moved as well.
 fn far(rng: &mut Rng, is_set: bool, unit: Unit, value: i64) -> Option<i64> {
     const MAX_MS: i64 = 1 << 62;
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
@@ -122,11 +122,11 @@ fn far(rng: &mut Rng, is_set: bool, unit: Unit, value: i64) -> Option<i64> {
     }
 }
 
-/// A least time since a delivery that no delivery of a session has, unless its time was set back.
+/// A minimum idle time that no entry reaches during a session, unless its time was set back.
 const LONG_IDLE_MS: &str = "1000000";
 
-/// Replaces what would make a server wait for long, or make up identifiers, and times since a
-/// delivery that may have passed or not when the command runs.
+/// Replaces long blocking times, auto-generated IDs, and idle times that may or may not have passed
+/// when the command runs.
 pub(super) fn keep_streams_predictable(command: &mut Command) {
     let name = command.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
     for index in 1..command.len() {
@@ -150,7 +150,7 @@ pub(super) fn keep_streams_predictable(command: &mut Command) {
 /// The longest wait for a key, in seconds.
 const LONGEST_WAIT_S: f64 = 0.002;
 
-/// Replaces times to wait for a key that are long, or have no end.
+/// Replaces long or infinite blocking timeouts.
 pub(super) fn keep_waits_short(command: &mut Command) {
     let name = command.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
     let at = match name.as_slice() {
@@ -158,13 +158,14 @@ pub(super) fn keep_waits_short(command: &mut Command) {
         b"blmpop" | b"bzmpop" => 1,
         b"brpoplpush" => 3,
         b"blmove" => 5,
-        // Nobody has replicas.
+        // Neither server has replicas, so WAIT blocks.
         b"wait" => 2,
         _ => return,
     };
     let Some(word) = command.get_mut(at) else { return };
     let seconds = std::str::from_utf8(word).ok().and_then(|text| text.trim().parse::<f64>().ok());
-    // What is too long for the others is a time for WAIT, whose unit is the millisecond.
+    // A timeout that is out of range for the other commands is valid for WAIT, which counts
+    // milliseconds.
     let too_long = if name == b"wait" { f64::MAX } else { 1e16 };
     // Redis takes hexadecimal numbers as well.
     let hexadecimal = word.iter().any(|byte| byte.eq_ignore_ascii_case(&b'x'));
@@ -176,8 +177,8 @@ pub(super) fn keep_waits_short(command: &mut Command) {
     }
 }
 
-/// Whether the word is a number from 0 (which stands for ever where times to wait are meant) up to
-/// `max`.
+/// Whether the argument is a number from 1 to `max`. With `max == i64::MAX`, 0 counts too: as a
+/// timeout it means forever.
 fn is_positive(word: &[u8], max: i64) -> bool {
     let number = std::str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
     number.is_some_and(|number| (0..=max).contains(&number) && word != b"0")

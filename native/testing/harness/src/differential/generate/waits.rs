@@ -1,13 +1,13 @@
-//! Commands that wait for a key, and those that give them something.
+//! Blocking commands, and commands that unblock them.
 //!
-//! All are over the same few keys, so that clients that wait are mostly served, sometimes by what
-//! another of them has moved.
+//! All use the same few keys, so that most blocked clients are served, sometimes with an element
+//! that another blocked client moved.
 
 use super::families::{fixed, often, once, rare};
 use super::template::Arg::{Maybe, OneOf, Repeat, Text, W};
 use super::template::{Arg, Template};
 
-/// A time to wait without end.
+/// An infinite timeout.
 const FOREVER: Arg = Text("0");
 
 const LIST: Arg = OneOf(&[&[Text("l1")], &[Text("l1")], &[Text("l2")], &[Text("l{tag}")]]);
@@ -20,7 +20,7 @@ const ORDER: Arg = OneOf(&[&[W("MIN")], &[W("MAX")]]);
 const COUNT: Arg = Maybe(&[W("COUNT"), OneOf(&[&[Text("1")], &[Text("2")], &[Text("10")]])]);
 const ELEMENT: Arg = OneOf(&[&[Text("x")], &[Text("y")], &[Text("")], &[Text("10")]]);
 
-/// Commands that wait until there is something.
+/// Commands that block until data is available.
 pub(super) const WAITING: &[Template] = &[
     fixed(&[W("BLPOP"), Repeat(&[LIST]), FOREVER]),
     fixed(&[W("BRPOP"), Repeat(&[LIST]), FOREVER]),
@@ -57,9 +57,10 @@ pub(super) const WAITING: &[Template] = &[
     ]),
 ];
 
-/// Commands that change what others wait for. None stores a result over a value of another type: nobody is
-/// woken by that in Redis, see `docs/reference/compatibility.md`. None gives something to several keys at once, as SWAPDB does:
-/// whom Redis serves first then is a matter of how it seeds its hash tables.
+/// Commands that change the keys on which others block. None stores a result over a value of
+/// another type: that wakes no client in Redis, see `docs/reference/compatibility.md`. None fills
+/// several keys at once, as SWAPDB does: the order in which Redis then serves clients depends on
+/// its hash seed.
 pub(super) const WAKING: &[Template] = &[
     often(40, &[W("RPUSH"), LIST, Repeat(&[ELEMENT])]),
     often(40, &[W("LPUSH"), LIST, Repeat(&[ELEMENT])]),

@@ -1,10 +1,10 @@
-//! Words that fill the places of a template.
+//! Arguments that fill the slots of a template.
 
 use super::families;
 use crate::differential::Command;
 use crate::rng::Rng;
 
-/// Keys: few, so that commands meet; some of them awkward.
+/// Keys: few, so that commands interact; some of them awkward.
 const KEYS: &[&[u8]] = &[
     b"a",
     b"b",
@@ -190,7 +190,7 @@ const DATABASES: &[&str] =
 const NAMES: &[&[u8]] =
     &[b"app", b"worker-1", b"", b"with space", b"new\nline", b"\xff", b"a:b=c", b"~", b"\x7f"];
 
-/// A command of these words.
+/// Builds a command from strings.
 pub(super) fn command(words: &[&str]) -> Command {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
@@ -274,8 +274,7 @@ pub(super) fn name(rng: &mut Rng) -> Vec<u8> {
     rng.pick(NAMES).to_vec()
 }
 
-/// The identifier of an entry of a stream: few, so that commands meet, and now and then one at which
-/// numbers end.
+/// A stream entry ID: few, so that commands interact, and sometimes one at a numeric limit.
 pub(super) fn entry_id(rng: &mut Rng) -> Vec<u8> {
     const EDGES: &[&str] = &[
         "0-0",
@@ -306,8 +305,8 @@ pub(super) fn entry_id(rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-/// A word that probably has no business where it is put. It may become a command's name, so it is
-/// none of those that change how a server talks (SYNC, MONITOR, SUBSCRIBE …).
+/// An argument that is probably invalid where it is put. It may become a command's name, so it is
+/// never one that changes the connection's mode (SYNC, MONITOR, SUBSCRIBE …).
 pub(super) fn nonsense(rng: &mut Rng) -> Vec<u8> {
     const WORDS: &[&str] = &[
         "NX",
@@ -364,7 +363,7 @@ pub(super) fn any_case(rng: &mut Rng, word: &str) -> Vec<u8> {
     bytes
 }
 
-/// The name of a command of the tested families, or of none.
+/// The name of a command of the tested families, or an unknown name.
 pub(super) fn command_name(rng: &mut Rng) -> Vec<u8> {
     const OTHERS: &[&str] = &["", "nosuch", "get|set", "client|nosuch", "GET ", "config|", "|"];
     const SUBCOMMANDS: &[&str] = &[
