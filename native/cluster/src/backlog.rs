@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// One more message is read while the backlog is below this, however long its frames are.
+/// Another message of any size is read while the backlog is below this many bytes.
 const LIMIT: usize = 16 << 20;
 
 #[derive(Default)]

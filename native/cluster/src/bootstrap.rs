@@ -1,8 +1,8 @@
-//! Decides what a node without a cluster does, from the greetings of its peers.
+//! Decides what a node without a cluster does, from the hello messages of its peers.
 //!
 //! Every node stores a random ID at its first start. One node creates the cluster once *all* listed
 //! nodes have reported that they have none, and the others join when they find their ID in its
-//! greeting. A node with a new disk has a new ID, so it never votes as if it had the old log.
+//! hello message. A node with a new disk has a new ID, so it never votes as if it had the old log.
 
 use ferric_engine::replica::Identity;
 
@@ -13,27 +13,27 @@ use crate::greeting::Greeting;
 const SHIFT_BITS: u32 = 4;
 const LEAST_SHIFT: u32 = 16;
 
-/// What a blank node does next.
+/// The next action of a blank node, which is one that belongs to no cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Create the cluster, of all listed nodes.
+    /// Create the cluster from all listed nodes.
     Create,
     /// Join a cluster that has just been created.
     Join(Box<Configuration>),
-    /// The same for a cluster with the first version: its ID and its voters.
+    /// Join a new cluster of version 1, which has this ID and these voters.
     JoinFixed(u128, Vec<u64>),
-    /// Nothing, for this reason.
+    /// Wait, for this reason.
     Wait(String),
 }
 
 /// A new cluster's ID.
 pub(crate) fn cluster_id(random: u128, segment_shift: u32) -> u128 {
     let shift = segment_shift.saturating_sub(LEAST_SHIFT).min((1 << SHIFT_BITS) - 1);
-    // The top bit, because 0 means no cluster.
+    // The top bit is set because 0 means no cluster.
     random >> SHIFT_BITS << SHIFT_BITS | u128::from(shift) | 1 << 127
 }
 
-/// What the stores of a cluster have in common, unless it was seeded.
+/// The identity that all stores of a cluster share, unless the cluster was seeded.
 pub(crate) fn identity(cluster: u128) -> Identity {
     let shift = LEAST_SHIFT + (cluster as u32 & ((1 << SHIFT_BITS) - 1));
     Identity::new((cluster >> 64) as u64, (cluster >> SHIFT_BITS) as u64, shift)
@@ -91,7 +91,7 @@ fn offer(member: &Greeting, own: &Greeting) -> Option<Step> {
     }
 }
 
-/// What has to happen before `own` joins the cluster of `member`.
+/// Describes what has to happen before `own` can join the cluster of `member`.
 fn admission(member: &Greeting, own: &Greeting) -> String {
     let (peer, name) = (&member.name, &own.name);
     if member.ids.contains(&own.node) {
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(next_step(&a, &[&b, &c]), Step::Create);
         let a = Greeting { cluster: 7, members: vec![3, 5, 9], ..a };
         assert_eq!(next_step(&b, &[&a]), Step::JoinFixed(7, vec![3, 5, 9]));
-        // A node with a new disk is not taken for the one that was there.
+        // A node with a new disk is not mistaken for its predecessor.
         assert!(reason(&Greeting { node: 4, ..b }, &[&a, &c]).contains("`cluster replace b`"));
     }
 

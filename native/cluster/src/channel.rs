@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::platform;
 use crate::stream::{Stream, send_records};
 
-/// It does not block. After a write, [`Write::flush`] has to be called until it succeeds.
+/// A non-blocking connection. After a write, call [`Write::flush`] until it succeeds.
 pub struct Channel(Stream);
 
 impl Channel {

@@ -1,4 +1,4 @@
-//! Who belongs to a cluster, as MEMBER stores it and as a joining node receives it.
+//! Cluster membership, as MEMBER stores it and as a joining node receives it.
 //!
 //! A membership change is a Raft entry, but its frame has no record of it: any frame can carry one.
 //! Every node stores the change under the frame's number and term *before* it stores the frame, and
@@ -28,13 +28,13 @@ const KEPT_BYTES: usize = 48 << 10;
 pub struct Entry {
     /// Its Raft ID. A node that replaces another has the same name and a new ID.
     pub id: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// Where it listens for its peers, `host:port`.
     pub address: String,
 }
 
-/// What a membership change says besides IDs.
+/// The data that a membership change carries besides IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
     /// The cluster version.
@@ -52,7 +52,7 @@ impl Roster {
         out.finish()
     }
 
-    /// The roster that a change begins, if it begins one.
+    /// The roster in a `Change::Begin`, or `None` for any other change.
     pub(crate) fn of(change: &Change) -> Option<Roster> {
         let Change::Begin { context, .. } = change else { return None };
         Roster::decode(context)
@@ -71,7 +71,7 @@ impl Roster {
 /// The extension of MEMBER. Clusters of release 1eb4713 have none until they are finalized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// What the stores of the cluster have in common.
+    /// The identity that all stores of the cluster share.
     pub identity: Identity,
     /// The roster that is in effect.
     pub roster: Roster,
@@ -119,7 +119,7 @@ impl Membership {
         self.changes.iter().find(|(id, _)| *id == frame).map(|(_, change)| change)
     }
 
-    /// The changes after the frame `before` up to `last` have taken effect, and left `members`.
+    /// Applies the changes in the frames after `before` up to `last`, which resulted in `members`.
     pub(crate) fn apply(&mut self, before: u64, last: u64, members: &Members) {
         let applied = self.changes.iter().filter(|(id, _)| id.number > before && id.number <= last);
         if let Some(roster) = applied.rev().find_map(|(_, change)| Roster::of(change)) {
@@ -142,9 +142,9 @@ pub struct Configuration {
     pub cluster: u128,
     /// Its voters and learners.
     pub members: Members,
-    /// The frame that left them so.
+    /// The frame whose change resulted in `members`.
     pub members_of: FrameId,
-    /// Without changes after that frame.
+    /// The membership, without changes after that frame.
     pub membership: Membership,
 }
 
@@ -156,7 +156,7 @@ impl Configuration {
         Configuration { cluster, members: member.members.clone(), members_of, membership }
     }
 
-    /// `member` with this configuration.
+    /// Returns `member` with this configuration.
     pub(crate) fn install(self, member: Member) -> Member {
         let Configuration { cluster, members, members_of, membership } = self;
         Member { cluster, members, members_of, extension: membership.encode(), ..member }

@@ -16,7 +16,7 @@ use crate::shared::Shared;
 use crate::snapshot;
 use crate::status::Standing;
 
-/// What the node's thread waits for.
+/// An input of the node's thread.
 pub(crate) enum Input {
     Event(Event),
     /// The host has opened the store.
@@ -40,7 +40,7 @@ pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
         }
         let now = now_ms();
         if now >= next_tick {
-            // Never two at once: the time that this thread was paused is no silence of its peers.
+            // Missed ticks are skipped: a pause of this thread must not count as peer silence.
             next_tick = now + machine.tick_ms();
             machine.tick();
         }
@@ -57,7 +57,7 @@ impl Driver {
         Driver { shared: Arc::clone(shared), links: Vec::new() }
     }
 
-    /// Returns false if there is no thread for `work`.
+    /// Returns false if the thread cannot be started.
     fn spawn(&self, name: &str, work: impl FnOnce(&Shared) + Send + 'static) -> bool {
         let shared = Arc::clone(&self.shared);
         let spawned = std::thread::Builder::new().name(name.into()).spawn(move || work(&shared));
@@ -120,7 +120,7 @@ impl Environment for Driver {
     }
 
     fn remove_old_store(&mut self) {
-        // Whatever stays is removed before the next snapshot is received.
+        // Leftovers are removed before the next snapshot is received.
         self.spawn("ferric-trash", |shared| {
             if let Err(error) = shared.snapshots.remove_old_store(shared) {
                 shared.warnings.warn(&format!("cannot remove the replaced store: {error}"));

@@ -8,7 +8,7 @@ use ferric_engine::replica::FrameAt;
 use crate::backlog::Charge;
 use crate::greeting::Greeting;
 
-/// Something that has happened to a node.
+/// An input of the state machine.
 pub enum Event {
     /// A handshake with another node has completed.
     Met(Box<Greeting>),
@@ -22,24 +22,24 @@ pub enum Event {
     Disconnected(u64),
     /// The store is about to write a frame of its own.
     Sealed(FrameAt),
-    /// The store's disk has all frames up to this number, which is of this term.
+    /// The store has synced all frames up to this number. The last one is of this term.
     Written(u64, u32),
-    /// The store takes writes in this term.
+    /// The store accepts writes in this term.
     Prepared(u32),
     /// The store cannot apply the leader's frames, for this reason.
     Lost(String),
-    /// The store does not open because it is corrupt at this place. The answer says whether the
-    /// host is to wait until [`crate::machine::Opening::is_withheld`] is false, and try again.
+    /// The store does not open because it is corrupt at this location. The reply says whether the
+    /// host must wait until [`crate::machine::Opening::is_withheld`] is false, and then retry.
     Unopenable(String, SyncSender<bool>),
-    /// A snapshot is complete on this node's disk. The answer says whether it is installed.
+    /// A snapshot is complete on this node's disk. The reply says whether it was installed.
     SnapshotReceived(Snapshot, SyncSender<bool>),
     /// The transfer of a snapshot to this member has ended, successfully or not.
     SnapshotSent(u64, bool),
-    /// The store is about to be closed, so its refusals are no reason to reopen it.
+    /// The store is about to be closed, so its errors are no reason to reopen it.
     Closing,
     /// The store is closed. Answered when the node no longer uses it.
     Detach(SyncSender<()>),
-    /// The node is shutting down. The answer says whether another node has taken over.
+    /// The node is shutting down. The reply says whether another node has taken over leadership.
     HandOver(SyncSender<bool>),
     /// An operator's command. Answered when it has been started or refused.
     Command(Command, SyncSender<Result<(), Refusal>>),
@@ -51,31 +51,31 @@ pub struct Received {
     pub cluster: u128,
     /// The message.
     pub message: Message,
-    /// The frames that it lists, one after the other.
+    /// The frames that the message lists, concatenated.
     pub frames: Vec<u8>,
-    /// Counts them against the follower's backlog.
+    /// Counts the frames against the follower's backlog.
     pub charge: Charge,
 }
 
 /// A store that another node has sent.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// A frame that it certainly has.
+    /// A frame that the snapshot is known to contain.
     pub last: FrameId,
-    /// Its directory, within the node's.
+    /// The name of its subdirectory in the node's directory.
     pub store: &'static str,
     /// The sender's [`crate::machine::Board::snapshot_header`], read after the snapshot was taken.
     pub header: Vec<u8>,
 }
 
-/// What an operator can ask of a node. All but [`Command::Recover`] need the leader.
+/// An operator's command. All but [`Command::Recover`] must run on the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Adds the blank node with this name and address as a learner.
     Add(String, String),
     /// Adds the blank node that has a member's name as a learner.
     Replace(String),
-    /// Makes the learner with this name a voter, in the place of any other with that name.
+    /// Makes the learner with this name a voter, replacing any other voter with that name.
     Promote(String),
     /// Removes the member with this name.
     Remove(String),
@@ -107,10 +107,10 @@ impl std::fmt::Display for Command {
 /// Why a command was not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It may succeed later without anybody's help.
+    /// A retry may succeed without operator action.
     #[error("{0}")]
     NotYet(String),
-    /// Something has to change first.
+    /// A retry fails until the cause is removed.
     #[error("{0}")]
     Invalid(String),
 }

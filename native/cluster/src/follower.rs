@@ -1,4 +1,5 @@
-//! The thread that puts the leader's frames into the store, and has it lead: both wait for the disk.
+//! The thread that appends the leader's frames to the store, and promotes the store when the node
+//! becomes leader. Both block on the disk.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -13,15 +14,15 @@ use crate::event::Event;
 use crate::machine::Store;
 use crate::shared::Shared;
 
-/// Time between two looks whether the disk has room again.
+/// Interval between retries while the disk is full.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Bytes of frames that are written together, but for a single longer frame.
+/// Queued frames are added to one write until it has this many bytes.
 const AT_ONCE: usize = 4 << 20;
 
 enum Job {
-    /// Frames that follow what the store has, one behind the other.
+    /// Concatenated frames that continue the store's log.
     Receive(Vec<u8>, Charge),
-    /// To begin an incarnation with this number.
+    /// Promotes the store to leader in this term.
     Lead(u32),
     ForceFrame,
 }
@@ -45,7 +46,7 @@ impl Follower {
     }
 
     fn push(&self, job: Job) {
-        // It has ended by an error that the node was told of.
+        // Fails only if the thread has exited on an error, which it has reported to the node.
         let _ = self.jobs.send(job);
     }
 }
@@ -125,7 +126,7 @@ impl Store for Follower {
 }
 
 impl Drop for Follower {
-    /// Returns when the store is in nobody's use any more.
+    /// Returns when the thread no longer uses the store.
     fn drop(&mut self) {
         *self.shared.engine.write() = None;
         self.jobs = channel().0;
@@ -139,7 +140,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
     while let Ok(job) = queue.recv() {
         let (mut frames, mut next) = (Vec::new(), Some(job));
         let mut charges = Vec::new();
-        // What has come while the disk was busy is written at once.
+        // Frames that arrived while the disk was busy are written in one batch.
         while let Some(Job::Receive(more, charge)) = next {
             charges.push(charge);
             if frames.is_empty() {
@@ -171,7 +172,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
     }
 }
 
-/// Waits while the disk is full: the node still votes, and the others go on without it.
+/// Blocks while the disk is full. The node still votes, and the others continue without it.
 fn receive(engine: &Engine, mut frames: &[u8]) -> Result<(), ReceiveError> {
     loop {
         match engine.receive(frames) {

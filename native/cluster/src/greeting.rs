@@ -1,4 +1,4 @@
-//! What nodes tell each other about themselves in the [`crate::handshake`].
+//! The hello message, in which a node describes itself during the [`crate::handshake`].
 
 use std::io::{Error, ErrorKind, Result};
 
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use crate::configuration::{Configuration, FIRST_VERSION};
 use crate::handshake::Handshake;
 
-/// What a connection is for; packets go from who connects to the other one.
+/// What a connection is used for. Packets flow from the dialing node to the accepting one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// Votes, signs of life, answers: short messages that must not wait behind frames.
+    /// Votes, heartbeats and responses: short messages that must not wait behind frames.
     Control,
     Frames,
     /// A snapshot in the protocol of the previous release.
@@ -41,10 +41,10 @@ impl Purpose {
     }
 }
 
-/// Who a node is. Release 1eb4713 sends only the fields up to `clients`.
+/// A node's hello message. Release 1eb4713 sends only the fields up to `clients`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Greeting {
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// Its Raft ID.
     pub node: u64,
@@ -52,7 +52,7 @@ pub struct Greeting {
     pub cluster: u128,
     /// The fixed members of a cluster that is not finalized.
     pub members: Vec<u64>,
-    /// The names in its settings, sorted.
+    /// The node names in its settings, sorted.
     pub nodes: Vec<String>,
     /// Where clients reach it.
     pub clients: String,

@@ -1,10 +1,11 @@
-//! How a connection between nodes begins: each side proves that it knows the cookie.
+//! The handshake between nodes, in which each side proves that it knows the cookie.
 //!
 //! 1. Both send [`MAGIC`] and a nonce. A nonce that begins with [`OFFERS_TLS`] offers encryption;
 //!    to the previous release it is random bytes like any others.
 //! 2. If both have offered it, the TLS handshake follows.
-//! 3. The dialing side sends its greeting, with an HMAC of that, both nonces and the TLS session's
-//!    channel binding, keyed by the cookie. The other side answers likewise if the HMAC is right.
+//! 3. The dialing side sends its hello message, with an HMAC of that message, both nonces and the
+//!    TLS session's channel binding, keyed by the cookie. The other side answers likewise if the
+//!    HMAC is right.
 //!
 //! So a proof is worthless on any other connection, and removing the offer in transit fails the
 //! handshake instead of turning encryption off.
@@ -24,7 +25,7 @@ const NONCE: usize = 16;
 /// Leaves 80 random bits. An older node sends it by chance once in 2^48 connections.
 const OFFERS_TLS: &[u8; 6] = b"TLS1.3";
 const DIGEST: usize = 32;
-/// A greeting with a hundred long names fits.
+/// Enough for a hello message with a hundred long names.
 const MAX_GREETING: usize = 64 << 10;
 /// How long another node may take for each step.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,13 +43,14 @@ pub(crate) struct Handshake {
     dials: bool,
     /// Keyed by the cookie.
     mac: Hmac<Sha256>,
-    /// What identifies this connection: both nonces, and the channel binding.
+    /// Identifies this connection: both nonces and the channel binding.
     context: Vec<u8>,
 }
 
 impl Handshake {
     /// # Errors
-    /// The connection fails, or the other side is no node or cannot encrypt although it must.
+    /// The connection fails, the peer is not a node, or it cannot encrypt although that is
+    /// required.
     pub(crate) fn begin(
         mut socket: TcpStream,
         secret: &[u8],
@@ -94,10 +96,10 @@ impl Handshake {
         self.stream.write_all(&[&len[..], greeting, &proof].concat())
     }
 
-    /// The other side's greeting.
+    /// Receives the peer's hello message.
     ///
     /// # Errors
-    /// It does not know the cookie, or the connection fails.
+    /// The peer does not know the cookie, or the connection fails.
     pub(crate) fn receive(&mut self) -> Result<Vec<u8>> {
         let mut len = [0; 4];
         self.stream.read_exact(&mut len)?;
@@ -113,7 +115,7 @@ impl Handshake {
         Ok(greeting)
     }
 
-    /// The connection, once both greetings have passed.
+    /// Returns the connection, after both hello messages have been exchanged.
     pub(crate) fn finish(self) -> Stream {
         self.stream
     }
@@ -129,7 +131,7 @@ mod tests {
     const OPENING: usize = MAGIC.len() + NONCE;
     const OTHER_COOKIE: &str = "the peer has a different FERRICSTORE_COOKIE";
 
-    /// The peer's greeting, and whether the connection is encrypted.
+    /// The peer's hello message, and whether the connection is encrypted.
     type Outcome = std::result::Result<(Vec<u8>, bool), String>;
 
     fn node(
@@ -156,7 +158,7 @@ mod tests {
         node.join().expect("no panic")
     }
 
-    /// Speaks as the previous release does. Returns whether the other side's proof is right.
+    /// Runs the handshake of the previous release. Returns whether the peer's proof is valid.
     fn older_node(mut socket: TcpStream, dials: bool) -> Result<bool> {
         socket.write_all(b"FERNODE10123456789abcdef")?;
         let mut opening = [0; OPENING];
@@ -191,7 +193,7 @@ mod tests {
         }
     }
 
-    /// Forwards until `from` ends, and returns what has passed.
+    /// Forwards until `from` ends, and returns the forwarded bytes.
     fn forward(mut from: &TcpStream, mut to: &TcpStream) -> Vec<u8> {
         let (mut passed, mut buffer) = (Vec::new(), [0; 4096]);
         while let Ok(len @ 1..) = from.read(&mut buffer) {

@@ -54,71 +54,73 @@ pub use replicas::{Replica, Watcher};
 pub use roll::{Listed, Roll};
 pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status, Syncs};
 
-/// How a node takes part.
+/// The settings of a node.
 #[derive(Clone)]
 pub struct Settings {
-    /// Its own name among `nodes`.
+    /// This node's name in `nodes`.
     pub name: String,
     /// Names and peer addresses, `host:port`. A new cluster consists of these nodes, which must all
     /// have the same list. Later the list only says how to reach them.
     pub nodes: Vec<(String, String)>,
-    /// The addresses, `host:port`, on which this one listens for the others.
+    /// The addresses, `host:port`, on which this node listens for peers.
     pub listen: Vec<String>,
-    /// Where clients reach this one, `host:port`: others send theirs there while it leads.
+    /// This node's client address, `host:port`. Other nodes redirect clients to it while it leads.
     pub clients: String,
-    /// Is passed on to the other nodes unread, see [`Node::roll`].
+    /// Opaque data that is passed on to the other nodes; see [`Node::roll`].
     pub announced: String,
-    /// What all nodes know and nobody else.
+    /// The cluster's shared secret (the cookie).
     pub secret: Vec<u8>,
-    /// Has the file MEMBER, and the store's directory.
+    /// The directory that contains MEMBER and the store's directory.
     pub dir: PathBuf,
-    /// Bytes of the log that are kept for nodes that are away. Who lacks more gets a copy of the store.
+    /// Bytes of log retained for offline nodes. A node that is further behind gets a snapshot.
     pub kept: u64,
-    /// Where that is.
+    /// The file system that contains `dir`.
     pub io: Arc<dyn Io>,
-    /// After so much silence others may lead; at least 10 ms.
+    /// The election timeout; at least 10 ms.
     pub election: Duration,
     /// Whether each reply waits until a majority has confirmed this leader, besides its lease.
     pub read_index: bool,
-    /// log2 of the segment size of a store that is founded.
+    /// log2 of the segment size of a newly created store.
     pub segment_shift: u32,
 }
 
-/// Who hears of what happens to the node. Called by its threads.
+/// Callbacks from the node to its owner. They run on the node's threads.
 pub trait Host: Send + Sync + 'static {
-    /// Must not wait. The store has to be closed, as it is, and opened anew: it has led and does so no more, or its log has to give up frames.
+    /// Asks the host to close the store as it is and reopen it, because the node has lost
+    /// leadership or its log must be truncated. Must not block.
     fn reopen(&self);
 
-    /// The store takes writes from now on, but no client has been served. May wait, unlike the others.
+    /// Called when the store accepts writes, before any client is served. May block, unlike
+    /// `reopen` and `changed`.
     fn prepare(&self);
 
-    /// The node leads from now on, or another one, or nobody.
+    /// Called when this node or another one becomes leader, or there is no leader any more.
     fn changed(&self, standing: Standing);
 
-    /// Answers another node's [`Node::request`]. May wait.
+    /// Answers another node's [`Node::request`]. May block.
     fn answer(&self, _request: Vec<u8>) -> Option<Vec<u8>> {
         None
     }
 
-    /// Serves another node's [`Node::open_channel`], for as long as it likes.
+    /// Serves another node's [`Node::open_channel`]. May block indefinitely.
     fn serve(&self, _name: &str, _channel: Channel) {}
 }
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Settings that make no sense together.
+    /// The settings are inconsistent.
     #[error("{0}")]
     Config(String),
-    /// Its file MEMBER cannot be used.
+    /// The MEMBER file cannot be used.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// The system refuses a socket or a thread.
+    /// A socket or a thread cannot be created.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }

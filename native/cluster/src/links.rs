@@ -1,4 +1,4 @@
-//! Connections to the other nodes: two for each, so that votes and signs of life do not wait behind frames.
+//! Outgoing connections: two for each peer, so that votes and heartbeats do not wait behind frames.
 
 use std::collections::{HashSet, VecDeque};
 use std::io::{Error, ErrorKind, Result, Write};
@@ -20,20 +20,20 @@ use crate::roll::Connected;
 use crate::shared::Shared;
 use crate::stream::Stream;
 
-/// Messages that wait for one connection. Further ones are dropped: they are sent again, if they are still of use.
+/// Queue capacity of one connection. Further messages are dropped; Raft resends those it needs.
 const WAITING: usize = 512;
 const CONNECT: Duration = Duration::from_secs(1);
-/// A connection on which nothing was confirmed for this long has ended. The system would try again after ever longer pauses, and say
-/// nothing for as long as the network had been gone when that is back.
+/// A connection is closed when sent data stays unacknowledged for this long. TCP would otherwise
+/// back off exponentially, and after an outage stay silent for about as long as the outage lasted.
 const LOST: Duration = Duration::from_secs(1);
-/// Time between two looks at a connection on which nothing is sent.
+/// Interval between checks of an idle connection.
 const LOOK: Duration = Duration::from_millis(100);
-/// After so long without a message the other side may have ended the connection.
+/// After this idle time, the sender checks whether the peer has closed the connection.
 const QUIET: Duration = Duration::from_millis(5);
-/// Time between two tries to connect, and between two greetings while there is no cluster.
+/// Interval between connection attempts, and between hello messages while there is no cluster.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The way to one other node.
+/// The outgoing connections to one peer.
 pub(crate) struct Link {
     pub peer: Peer,
     control: SyncSender<Queued>,
@@ -67,7 +67,8 @@ struct Queued {
 }
 
 impl Link {
-    /// Starts the threads that keep the connections; they end when the link or the node is gone.
+    /// Starts the threads that maintain the connections. They exit when the link or the node is
+    /// dropped.
     pub(crate) fn start(peer: Peer, shared: &Arc<Shared>) -> Result<Link> {
         let start = |purpose: Purpose| {
             let (sender, queue) = sync_channel(WAITING);
@@ -87,25 +88,25 @@ impl Link {
         let listed = ends.map(|(first, last)| Listed::new(&self.unsent, (first.id, last.id)));
         // While Raft probes a follower, it repeats an append with every heartbeat.
         if !matches!(listed, Some(None)) {
-            // A network may lose messages as well.
+            // Dropping is safe: Raft tolerates lost messages.
             let _ = queue.try_send(Queued { message, _listed: listed.flatten() });
         }
     }
 }
 
-/// Connects, again and again, and sends what there is.
+/// Sends queued messages, and reconnects whenever the connection ends.
 fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Queued>) {
-    // What could not be sent since the connection had ended: a vote is not sent again.
+    // A message that found the connection closed. It is kept because Raft does not resend votes.
     let mut unsent = None;
     loop {
         let Some(node) = shared.upgrade() else { return };
         let connected = connect(&node, peer, purpose);
         let is_blank = node.own.read().cluster == 0;
-        // Before bootstrap, the node logs whom it is waiting for.
+        // Before bootstrap, the node already logs which peers it is waiting for.
         if let Err(error) = &connected
             && purpose == Purpose::Control
             && (!is_blank || error.kind() == ErrorKind::PermissionDenied)
-            // With a roster, the state machine tells a peer that is joining from one that is lost.
+            // With a roster, the state machine distinguishes a joining peer from a lost one.
             && (error.kind() != ErrorKind::NotConnected || node.own.read().ids.is_empty())
         {
             let Peer { name, address } = peer;
@@ -127,7 +128,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
             }
         }
         unsent = None;
-        // What was queued meanwhile is out of date, and is dropped after the next handshake too.
+        // Messages queued meanwhile are stale. They are dropped here and after the next handshake.
         let ends = Instant::now() + AGAIN;
         while let Some(left) = ends.checked_duration_since(Instant::now()) {
             if matches!(queue.recv_timeout(left), Err(RecvTimeoutError::Disconnected)) {
@@ -137,7 +138,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
     }
 }
 
-/// Sends messages until the connection ends, or the node. Returns one that was not sent.
+/// Sends messages until the connection ends or the node stops. Returns an unsent message, if any.
 fn serve(
     shared: &Weak<Shared>,
     stream: &mut Stream,
@@ -150,7 +151,8 @@ fn serve(
             Some(message) => Ok(message),
             None => queue.recv_timeout(LOOK),
         };
-        // What is written to a connection that the other side has ended is lost without an error. One in steady use is not asked.
+        // A write to a connection that the peer has closed is lost without an error. A connection
+        // in steady use is not checked.
         if sent.elapsed() > QUIET && stream.has_ended() {
             return message.ok();
         }
@@ -166,7 +168,7 @@ fn serve(
 }
 
 pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Stream> {
-    // Each time anew: a node that was moved has another address.
+    // Resolved on every attempt, because a node that has moved has a new address.
     let addresses = shared.resolver.resolve(&peer.address)?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
     for address in addresses {
@@ -181,7 +183,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
     own.send(&mut handshake, purpose)?;
     let (greeting, _) = Greeting::receive(&mut handshake).map_err(|error| match error.kind() {
-        // A node says nothing to one that does not know its cookie.
+        // A node closes the connection without a reply if the cookie is wrong.
         ErrorKind::UnexpectedEof => {
             refused("it rejected the handshake; check that FERRICSTORE_COOKIE is the same on both")
         }
@@ -201,10 +203,10 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     outcome
 }
 
-/// Sends a message and the frames that it lists, as the log has them now. `out` is a buffer.
+/// Sends a message and the frames that it lists, which are read from the log. `out` is a buffer.
 ///
 /// # Errors
-/// `NotFound` if merging has taken a frame away, and nothing was sent; else that of the connection.
+/// `NotFound` if compaction has removed a frame and nothing was sent; otherwise a connection error.
 fn send(
     shared: &Weak<Shared>,
     stream: &mut Stream,
@@ -225,7 +227,7 @@ fn send(
                 let engine = node.engine.read().clone().ok_or(ErrorKind::NotFound)?;
                 engine.read_frame_part(&at, part, out)
             });
-            // Half a message is none: the connection has to begin anew.
+            // After a partial message the connection is unusable and must be reopened.
             read.map_err(|error| if has_begun { Error::other(error) } else { error })?;
             if out.len() >= wire::PIECE {
                 stream.write_all(out)?;

@@ -1,4 +1,4 @@
-//! Other nodes connect here; what they send goes to the node's thread.
+//! Accepts connections from peers, and passes their messages to the node's thread.
 
 use std::io::{BufReader, Error, ErrorKind, Read, Result};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
@@ -18,13 +18,13 @@ use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{request, snapshot};
 
-/// Time between two looks whether the node has ended.
+/// Interval between checks whether the node has stopped.
 const LOOK: Duration = Duration::from_millis(200);
 /// Short, because a leader whose connections were reset has little time to show that it is alive.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
-/// Connections at a time: three for each node, and those that are being replaced.
+/// Limit on concurrent connections: three for each node, plus those that are being replaced.
 const MOST: usize = 256;
-/// A socket that only reads learns no other way that its peer has given up during a partition.
+/// Without keepalive, a socket that only reads never learns that its peer gave up in a partition.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(5))
     .with_interval(Duration::from_secs(1))
@@ -47,7 +47,7 @@ pub(crate) fn bind(address: &str, only_v6: bool) -> Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Accepts others until the node has ended.
+/// Accepts connections until the node stops.
 pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
     let count = Arc::new(());
     while shared.strong_count() > 0 {
@@ -62,7 +62,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
         let thread = std::thread::Builder::new().name("ferric-peer".into());
         let served = thread.spawn(move || {
             let _counted = counted;
-            // The other side connects again, and logs it if it cannot.
+            // The peer reconnects, and logs an error if it cannot.
             if let Err(error) = serve(stream, &shared)
                 && matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Other)
                 && let Some(node) = shared.upgrade()
@@ -126,7 +126,7 @@ fn receive(
     (shared, backlog): (&Weak<Shared>, &Arc<Backlog>),
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<()> {
-    // A connection without a word is looked at now and then.
+    // The timeout lets an idle connection check `is_wanted` periodically.
     stream.set_timeout(LOOK)?;
     let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
     let mut source = Patient { stream: BufReader::with_capacity(size, stream), is_wanted };
@@ -158,7 +158,7 @@ fn receive(
     Ok(())
 }
 
-/// The next packet, in a buffer that only grows.
+/// Reads the next packet into a buffer that only grows.
 fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<&'b [u8]> {
     let mut header = [0; wire::HEADER];
     source.read_exact(&mut header)?;
@@ -172,7 +172,7 @@ fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<
     Ok(packet)
 }
 
-/// Reads on after a time-out as long as there is a node, and no newer connection has replaced this.
+/// Retries reads that time out, until the node stops or a newer connection replaces this one.
 struct Patient<'s> {
     stream: BufReader<Stream>,
     is_wanted: &'s dyn Fn() -> bool,

@@ -31,14 +31,14 @@ const RELEASE_MS: u64 = 1000;
 /// The node's thread counts as blocked when it is this late for a tick.
 const BLOCKED_MS: u64 = 3000;
 
-/// How to open a member's store.
+/// The parameters for opening a member's store.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// What it has in common with the others.
+    /// The identity that all stores of the cluster share.
     pub identity: Identity,
-    /// The last frame that its log may keep, if it has to be truncated.
+    /// The last frame that the log may keep, if it has to be truncated.
     pub last_frame: Option<u64>,
-    /// Its directory.
+    /// The store's directory.
     pub dir: PathBuf,
 }
 
@@ -49,7 +49,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts to listen and to look for its peers.
+    /// Starts listening and connecting to peers.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -58,8 +58,8 @@ impl Node {
             let what = what.to_owned();
             move |source| StartError::Io { what, source }
         };
-        // Before any file is touched: the node may be running already.
-        // An IPv6 wildcard also takes IPv4 connections, unless those have a socket of their own.
+        // Bind before touching any file, because the node may be running already. An IPv6 wildcard
+        // also accepts IPv4 connections, unless those have a socket of their own.
         let only_v6 = settings.listen.iter().any(|address| !address.starts_with('['));
         let sockets = settings
             .listen
@@ -84,10 +84,11 @@ impl Node {
         Ok(Node { shared, tick_ms })
     }
 
-    /// How to open this node's store. Waits up to `timeout` for the node to join a cluster.
+    /// Returns the parameters for opening this node's store. Waits up to `timeout` for the node to
+    /// join a cluster.
     ///
     /// # Errors
-    /// Says what it is still waiting for, or nothing if it has logged that itself.
+    /// Describes what the node is still waiting for. Empty if the node has logged that itself.
     pub fn wait_for_cluster(&self, timeout: Duration) -> Result<Place, String> {
         let mut opening = self.shared.opening.lock();
         if opening.identity.is_none() || opening.is_withheld {
@@ -101,25 +102,25 @@ impl Node {
         Ok(Place { identity, last_frame: opening.last_frame, dir })
     }
 
-    /// To be given to the store when it is opened.
+    /// The replication hooks to pass to the store when it is opened.
     #[must_use]
     pub fn agreement(&self) -> Arc<dyn Agreement> {
         Arc::clone(&self.shared) as _
     }
 
-    /// Lets the node receive snapshots that are larger than its local limit. Returns the first
-    /// tier that it was given, which its store must use: two would compete for one prefix.
+    /// Lets the node receive snapshots that are larger than its local limit. Returns the first tier
+    /// that the node was given, which its store must use: two would compete for one prefix.
     pub fn use_cloud_tier(&self, tier: Arc<CloudTier>) -> Arc<CloudTier> {
         self.shared.snapshots.offload.set_tier(tier)
     }
 
-    /// The store is open: the node takes part from now on.
+    /// Attaches the open store. The node participates from now on.
     pub fn attach(&self, engine: Arc<Engine>) {
         self.shared.send(Input::Attached(engine));
     }
 
-    /// The store did not open. Returns true if it is corrupt and other nodes may replace it: the
-    /// host then goes back to [`Node::wait_for_cluster`].
+    /// Reports that the store did not open. Returns true if it is corrupt and other nodes may
+    /// replace it: the host then goes back to [`Node::wait_for_cluster`].
     pub fn open_failed(&self, error: &OpenError) -> bool {
         let is_corrupt = match error {
             OpenError::Io { action, source, .. } => *action == "read" && is_unreadable(source),
@@ -128,7 +129,7 @@ impl Node {
         is_corrupt && self.ask(|answer| Event::Unopenable(error.to_string(), answer)) == Some(true)
     }
 
-    /// To be called before the store is closed. The node still takes part, so that the last
+    /// Call this before the store is closed. The node still participates, so that the last
     /// checkpoint covers everything that can be committed.
     pub fn begin_closing(&self) {
         self.shared.tell(Event::Closing);
@@ -157,7 +158,7 @@ impl Node {
     /// Passes `body` to [`Host::answer`] on another node, which need not be a member.
     ///
     /// # Errors
-    /// It cannot be reached, is too old, or does not answer within `timeout`.
+    /// The peer cannot be reached, is too old, or does not answer within `timeout`.
     pub fn request(&self, peer: &Peer, body: &[u8], timeout: Duration) -> std::io::Result<Vec<u8>> {
         request::send(&self.shared, peer, body, timeout)
     }
@@ -165,12 +166,13 @@ impl Node {
     /// Connects to [`Host::serve`] on another member. Only for a finalized cluster.
     ///
     /// # Errors
-    /// It cannot be reached.
+    /// The peer cannot be reached.
     pub fn open_channel(&self, peer: &Peer) -> std::io::Result<Channel> {
         Channel::new(links::connect(&self.shared, peer, Purpose::Forward)?)
     }
 
-    /// Asks the node's thread, which may be blocked or have ended.
+    /// Sends an event and waits for the reply. `None` if the node's thread is blocked or has
+    /// exited.
     fn ask<T>(&self, event: impl FnOnce(SyncSender<T>) -> Event) -> Option<T> {
         let (sender, answer) = sync_channel(1);
         self.shared.tell(event(sender));
@@ -228,7 +230,7 @@ impl Node {
         self.shared.replicas.watch(watcher);
     }
 
-    /// The members that clients can be sent to.
+    /// The members that clients can be redirected to.
     #[must_use]
     pub fn roll(&self) -> Roll {
         Roll::of(&self.shared, self.status())

@@ -1,9 +1,9 @@
-//! Ties a store to the MEMBER file beside it, so that a node never votes with another log than
-//! the one whose frames it has acknowledged.
+//! Ties a store to the MEMBER file beside it, so that a node only ever votes with the log whose
+//! frames it has acknowledged.
 //!
-//! The file OWNER in the store holds the node's ID and a stamp, 8 bytes each. The stamp rises
-//! whenever the node opens the store, first there and then in MEMBER. Backups do not include the
-//! file, and a single server removes it.
+//! The file OWNER in the store holds the node's ID and a stamp, 8 bytes each. The stamp is
+//! incremented whenever the node opens the store, first in OWNER and then in MEMBER. Backups do not
+//! include the file, and a single server removes it.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub(crate) fn check(io: &dyn Io, dir: &Path, file: &mut MemberFile) -> Result<()
     let failed = |source| StartError::Io { what: format!("reading {}", store.display()), source };
     match io.open(&store.join(MANIFEST), OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            // Without a term it has never acknowledged anything.
+            // A node in term 0 has never acknowledged anything.
             let end = (member.ballot.term > 0).then(|| FrameId::end_of_term(member.ballot.term));
             if end.is_some() {
                 log::warn!("the store {} is missing; creating an empty one", store.display());
@@ -77,7 +77,7 @@ pub(crate) fn mismatch(
     Ok(match read(io, &dir.join(&member.store))? {
         Some((node, _)) if node != member.node => Some("belongs to another node"),
         _ if member.stamp == 0 => None,
-        // One more after a crash between the two writes.
+        // The stamp is higher by one after a crash between the two writes.
         Some((_, stamp)) if (member.stamp..=member.stamp + 1).contains(&stamp) => None,
         Some(_) => Some("is an older copy of this node's store"),
         None => Some("is a backup, has lost files, or has been opened as a single server"),
@@ -89,7 +89,7 @@ pub(crate) fn claim(io: &dyn Io, dir: &Path, member: &Member) -> std::io::Result
     let store = dir.join(&member.store);
     let path = store.join(OWNER_FILE);
     let owner = read(io, &store)?;
-    // A new store starts anywhere, so that the one which it replaces does not pass for it.
+    // A new store starts at a random stamp, so that the store it replaces is not mistaken for it.
     let stamp = if member.stamp == 0 { fastrand::u64(1..1 << 62) } else { member.stamp + 1 };
     let bytes = [member.node.to_le_bytes(), stamp.to_le_bytes()].concat();
     // In place, so that it needs no free space.
@@ -113,7 +113,7 @@ fn is_full(error: &std::io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// The node and the stamp. A file whose first write was cut short counts as missing.
+/// Reads the node ID and the stamp. A file whose first write was cut short counts as missing.
 fn read(io: &dyn Io, store: &Path) -> std::io::Result<Option<(u64, u64)>> {
     let mut words = [[0; 8]; 2];
     let file = io.open(&store.join(OWNER_FILE), OpenMode::Read);

@@ -1,4 +1,4 @@
-//! What differs between operating systems.
+//! Calls that differ between operating systems.
 //!
 //! The `portable` feature changes nothing here, because neither call has a substitute that is safe
 //! on every system.
@@ -16,8 +16,8 @@ const LEASE_CLOCK: ClockId = ClockId::from_raw(libc::CLOCK_BOOTTIME);
 #[cfg(target_os = "macos")]
 const LEASE_CLOCK: ClockId = ClockId::from_raw(libc::CLOCK_MONOTONIC_RAW);
 
-/// Milliseconds of a clock that nobody sets and that keeps running while the machine sleeps, so
-/// that a leader's lease has expired when it wakes up.
+/// Milliseconds on a monotonic clock that keeps running while the machine sleeps, so that a
+/// leader's lease has expired when it wakes up.
 pub(crate) fn now_ms() -> u64 {
     // The clock exists since Linux 2.6.39 and macOS 10.12.
     clock_gettime(LEASE_CLOCK)

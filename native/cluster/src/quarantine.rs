@@ -1,5 +1,5 @@
-//! Stores that do not open because of corruption wait in `corrupt-1`, `corrupt-2`, … beside the
-//! node's store, until it has everything from a leader again.
+//! A store that is too corrupt to open is kept in `corrupt-1`, `corrupt-2`, … beside the node's
+//! store, until the node has caught up with a leader.
 
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use ferric_engine::io::Io;
 
 use crate::ownership::MANIFEST;
 
-/// More than this many corrupt stores in a row are a case for the operator.
+/// Beyond this many quarantined stores, the operator has to intervene.
 const MAX_STORES: usize = 8;
 /// Every attempt to open a store creates this file.
 const LOCK: &str = "LOCK";
@@ -24,13 +24,13 @@ fn files(io: &dyn Io, dir: &Path) -> Result<Vec<PathBuf>> {
     }
 }
 
-/// Moves the files of the store named `store` away, and returns where to. No file is overwritten,
-/// and it can be called again after an interruption.
+/// Moves the files of the store named `store` into quarantine, and returns that directory. No file
+/// is overwritten, and the call can be repeated after an interruption.
 pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf> {
     let store = dir.join(store);
     let mut moving = files(io, &store)?;
     moving.retain(|path| !path.ends_with(LOCK));
-    // Without its manifest, what a crash leaves behind does not open.
+    // The manifest moves first, so that the partial store left by a crash does not open.
     moving.sort_by_key(|path| !path.ends_with(MANIFEST));
     for place in places(dir) {
         let target = |path: &PathBuf| place.join(path.file_name().unwrap_or_default());
@@ -60,7 +60,7 @@ pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf
     Err(Error::other(format!("{dir} holds {MAX_STORES} corrupt stores; move them elsewhere")))
 }
 
-/// Deletes all of them.
+/// Deletes all quarantined stores.
 pub(crate) fn remove_stores(io: &dyn Io, dir: &Path) -> Result<()> {
     for place in places(dir) {
         let files = files(io, &place)?;

@@ -1,21 +1,21 @@
-//! How much of the leader's log its followers have, for clients that ask or wait for that.
+//! The followers' replication progress, for clients that query it or wait for it.
 
 use parking_lot::Mutex;
 
-/// A follower that is in contact with this node, which leads.
+/// A follower that is in contact with this leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// Its address for clients, `host:port`.
     pub address: String,
     /// See [`crate::Settings::announced`].
     pub announced: String,
-    /// It has synced the log up to this position.
+    /// The log position up to which it has synced.
     pub synced: u64,
     /// Milliseconds since its last message.
     pub idle_ms: u64,
 }
 
-/// Is shown the replicas until it returns true. It must not block or call the node.
+/// Called with the replicas until it returns true. It must not block or call the node.
 pub type Watcher = Box<dyn FnMut(&[Replica]) -> bool + Send>;
 
 #[derive(Default)]

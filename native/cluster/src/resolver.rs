@@ -1,8 +1,9 @@
-//! Finds the addresses of peers without letting a name server hold up a link.
+//! Resolves the addresses of peers without letting a slow name server block a link.
 //!
 //! The system's lookup cannot be interrupted, and may take most of a minute for a name that does
 //! not exist yet. So lookups run on threads of their own, a new one begins while earlier ones hang,
-//! and the last known address is used meanwhile. The handshake detects one that was reassigned.
+//! and the last known address is used meanwhile. The handshake detects an address that was
+//! reassigned.
 
 use std::collections::HashMap;
 use std::io::{Error, ErrorKind, Result};
@@ -14,7 +15,7 @@ use parking_lot::{Condvar, Mutex};
 
 /// How long a caller waits for an answer, and so the time between overlapping lookups of a name.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Unanswered lookups of one name. The system gives each up within about a minute.
+/// Limit on unanswered lookups of one name. The system times each out within about a minute.
 const MAX_PENDING: usize = 64;
 
 type Lookup = dyn Fn(&str) -> Result<Vec<SocketAddr>> + Send + Sync;

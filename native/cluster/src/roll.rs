@@ -1,4 +1,4 @@
-//! The members that a node tells clients about, and which of them it can reach.
+//! The members that a node reports to clients, and which of them it can reach.
 
 use std::sync::Weak;
 
@@ -12,11 +12,11 @@ pub struct Roll {
     pub cluster: u128,
     /// The term of the log's last frame.
     pub term: u64,
-    /// This node, and then the other voters that it has met since it started.
+    /// This node, followed by the other voters that have completed a handshake since it started.
     pub nodes: Vec<Listed>,
 }
 
-/// A member.
+/// A member, as reported to clients.
 #[derive(Clone, Debug, Default)]
 pub struct Listed {
     /// Its Raft ID.

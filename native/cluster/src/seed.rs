@@ -13,8 +13,8 @@ use crate::ownership::MANIFEST;
 
 const LOG_PREFIX: &str = "segment-";
 const MERGED_PREFIX: &str = "merged-";
-/// How the names of a store's other files begin; see the engine's FORMAT.md.
-/// `TIER` stays in the data directory, where a node looks for it.
+/// The name prefixes of a store's other files; see the engine's FORMAT.md. `TIER` stays in the data
+/// directory, where a node looks for it.
 const OTHER_PREFIXES: [&str; 9] = [
     "EXTENT",
     "checkpoint",
@@ -26,7 +26,7 @@ const OTHER_PREFIXES: [&str; 9] = [
     "reserve-",
     "TIMELINE",
 ];
-/// Bytes that are read at once.
+/// Size of the read buffer.
 const PIECE: u64 = 1 << 20;
 
 pub(crate) struct Seed {
@@ -38,10 +38,10 @@ pub(crate) struct Seed {
 }
 
 impl Seed {
-    /// The store that lies directly in `dir`, if there is one.
+    /// The store directly in `dir`, if there is one.
     pub(crate) fn find(io: &dyn Io, dir: &Path) -> Result<Option<Seed>> {
         let seed = Seed::find_store(io, dir)?;
-        // Only here does a backup still lie beside its users and settings.
+        // Only before it is moved is a backup still beside its users and settings.
         if seed.is_some() {
             verify_backup_files(io, dir).map_err(Error::other)?;
         }
@@ -115,7 +115,7 @@ pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
     let prefixes = || OTHER_PREFIXES.iter().chain(&[LOG_PREFIX, MERGED_PREFIX]);
     let manifest = files.iter().filter(|path| name(path) == MANIFEST);
     let others = files.iter().filter(|path| prefixes().any(|it| name(path).starts_with(it)));
-    // The manifest goes first, so that a single server never opens what is left.
+    // The manifest moves first, so that a single server never opens the remaining files.
     for group in [manifest.collect::<Vec<&PathBuf>>(), others.collect()] {
         if !group.is_empty() {
             io.create_dir(&target)?;

@@ -1,4 +1,4 @@
-//! What the threads of a running node share.
+//! The state that the threads of a running node share.
 
 use std::collections::HashMap;
 use std::ops::Deref;

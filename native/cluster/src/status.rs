@@ -1,18 +1,18 @@
-//! What a node reports to operators.
+//! The status that a node reports to operators.
 
 use ferric_consensus::Disk;
 
-/// A node's place in its cluster.
+/// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// It does not belong to one yet.
+    /// The node does not belong to a cluster yet.
     #[default]
     Blank,
     /// No leader is known.
     Seeking,
-    /// It replicates another node's log.
+    /// The node replicates another node's log.
     Follower,
-    /// It takes writes.
+    /// The node accepts writes.
     Leader,
 }
 
@@ -25,7 +25,7 @@ pub struct Status {
     pub cluster: u128,
     /// The cluster version, or 0.
     pub version: u32,
-    /// The node's own standing.
+    /// The node's own role.
     pub standing: Standing,
     /// The term of the log's last frame.
     pub term: u64,
@@ -49,7 +49,8 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// A membership change is in progress.
     pub is_changing: bool,
-    /// A corrupt place in its store. That alone is no `problem`: all other data is served.
+    /// The location of a corruption in its store. That alone is no `problem`: all other data is
+    /// served.
     pub corruption: Option<String>,
     /// Corrupt stores that it has replaced since it started.
     pub repairs: u64,
@@ -60,11 +61,11 @@ pub struct Status {
 /// Samples of the time from handing a frame to the store until it is synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Syncs {
-    /// How many there have been.
+    /// The number of samples.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the samples.
     pub total_ms: u64,
-    /// The mean of roughly the last [`Syncs::RECENT`] ones.
+    /// The mean of roughly the last [`Syncs::RECENT`] samples.
     pub recent_ms: f64,
 }
 
@@ -88,16 +89,16 @@ pub struct MemberStatus {
     pub is_voter: bool,
 }
 
-/// Another node.
+/// The status of another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerStatus {
     /// Its name.
     pub name: String,
     /// Where it listens for its peers.
     pub address: String,
-    /// What it has announced in its last greeting.
+    /// The `announced` text of its last hello message.
     pub announced: String,
-    /// The ID in its last greeting.
+    /// The ID in its last hello message.
     pub id: Option<u64>,
     /// The highest cluster version that it supports.
     pub version: Option<u32>,
@@ -105,9 +106,9 @@ pub struct PeerStatus {
     pub is_blank: bool,
     /// Milliseconds since its last message.
     pub heard_ms: Option<u64>,
-    /// Bytes sent and bytes in all, of a snapshot that this node is sending to it.
+    /// The bytes sent and the total bytes of a snapshot that this node is sending to it.
     pub snapshot: Option<(u64, u64)>,
-    /// What the leader knows about it. `None` on other nodes.
+    /// Its replication state. `None` unless this node leads.
     pub replica: Option<ReplicaStatus>,
 }
 

@@ -1,9 +1,10 @@
 //! TLS 1.3 between nodes, without certificates.
 //!
 //! The accepting side presents a raw public key (RFC 7250) that its process generated, and the
-//! dialing side accepts any key. TLS alone therefore authenticates nobody: [`crate::greeting`]
-//! does, by including a value exported from the session in each side's proof of the cookie. A
-//! relay that terminates TLS has two sessions with different values, so the proofs fail.
+//! dialing side accepts any key. TLS alone therefore authenticates neither side:
+//! [`crate::greeting`] does, by including a value exported from the session in each side's proof of
+//! the cookie. A relay that terminates TLS has two sessions with different values, so the proofs
+//! fail.
 
 use std::io::{Error, Result};
 use std::net::Ipv4Addr;
@@ -21,7 +22,7 @@ use rustls::{
     ServerConfig, ServerConnection, SignatureScheme,
 };
 
-/// What precedes the 32 bytes of an Ed25519 private key in PKCS #8 (RFC 8410, section 7).
+/// The prefix of the 32 bytes of an Ed25519 private key in PKCS #8 (RFC 8410, section 7).
 const ED25519_PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 /// Begins a session, as its client if this side `dials`.
@@ -35,7 +36,7 @@ pub(crate) fn session(dials: bool) -> Result<Connection> {
         }
     };
     let session = if dials {
-        // An address is not sent, and the verifier ignores it.
+        // An IP address is not sent as the server name, and the verifier ignores it.
         let name = ServerName::from(Ipv4Addr::UNSPECIFIED);
         ClientConnection::new(Arc::clone(&configs.client), name).map(Connection::from)
     } else {

@@ -8,7 +8,7 @@ use crate::platform::now_ms;
 
 /// The same text is logged at most once in this time.
 const REPEAT_MS: u64 = 60_000;
-/// The most different texts in that time. Some contain the address of whoever connects.
+/// Limit on distinct texts in that time. Some texts contain the address of a connecting peer.
 const MAX_TEXTS: usize = 64;
 
 #[derive(Default)]

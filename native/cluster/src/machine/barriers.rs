@@ -35,7 +35,7 @@ impl<E: Environment> Machine<E> {
     pub(super) fn end_barrier(&mut self, read_index: u64) {
         let Some(open) = &mut self.open else { return };
         if open.barriers.open.take().is_some() {
-            // A leader's store shows all that is committed, even if its own disk is behind.
+            // A leader's store shows every committed write, even if its own disk is behind.
             let has_all = open.standing == Standing::Leader && open.prepared == open.set.term();
             open.store.grant_barrier(if has_all { 0 } else { read_index });
         }

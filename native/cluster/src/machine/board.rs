@@ -1,4 +1,4 @@
-//! What the state machine publishes, for other threads to read without waiting for it.
+//! The status that the state machine publishes, so that other threads need not wait for it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -28,15 +28,15 @@ pub struct Opening {
 pub struct Board {
     /// The end of the leader's lease; 0 without one.
     serves_until: AtomicU64,
-    /// By how much the read lease ends earlier.
+    /// How much earlier the read lease ends, in milliseconds.
     read_margin: AtomicU64,
     pub(super) is_finalized: AtomicBool,
     pub(super) awaits_second_voter: AtomicBool,
-    /// What this node says in a handshake.
+    /// This node's hello message.
     pub own: RwLock<Greeting>,
     /// The name of the store's directory.
     pub store: RwLock<String>,
-    /// A write that was to make the other directory the store has failed, but may be on disk.
+    /// A write to MEMBER that switches to the other store directory failed, but may be on disk.
     pub(crate) is_store_uncertain: AtomicBool,
     /// How the store is to be opened.
     pub opening: Mutex<Opening>,
@@ -44,7 +44,7 @@ pub struct Board {
     pub(crate) joined: Condvar,
     /// The committed configuration. Empty until the cluster is finalized.
     pub snapshot_header: RwLock<Vec<u8>>,
-    /// The receiver of the snapshot that is being sent, bytes sent, and bytes in all.
+    /// The receiver of the snapshot that is being sent, the bytes sent, and the total bytes.
     pub(super) progress: Mutex<Option<(String, u64, u64)>>,
     /// Updated at every tick.
     pub status: Mutex<Status>,

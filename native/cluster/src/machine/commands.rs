@@ -154,7 +154,7 @@ impl<E: Environment> Machine<E> {
                 Some(known) if known.greeting.version < VERSION => {
                     return invalid(format!("{name} has not been upgraded"));
                 }
-                // It has lost its disk, and can only be replaced after this.
+                // The node has lost its disk, and can only be replaced after finalizing.
                 Some(known) if known.is_blank(now) => 0,
                 Some(known) if self.is_active(known.greeting.node) => known.greeting.node,
                 _ => {
@@ -174,7 +174,7 @@ impl<E: Environment> Machine<E> {
         Ok(Plan { added, voters: vec![self.id()], ..Plan::default() })
     }
 
-    /// Refuses a change after which the voters that answer are no majority.
+    /// Refuses a change after which the reachable voters would not be a majority.
     fn check_majority(&self, plan: &Plan) -> Outcome {
         let mut voters = self.member.member().members.voters.clone();
         voters.retain(|id| !plan.removed.contains(id) && !plan.voters.contains(id));
@@ -254,7 +254,8 @@ impl<E: Environment> Machine<E> {
         let membership = Membership::new(identity, Roster { version: VERSION, nodes });
         let extension = Membership { is_seeding: true, ..membership }.encode();
         let members = Members::voting(&[own.node]);
-        // The operator accepts what the store lacks now, but not what it may lose before it reopens.
+        // The operator accepts what the store lacks now, but not what it may lose before it
+        // reopens.
         let acknowledged = Vec::new();
         let member = Member { cluster, members, extension, end: None, acknowledged, ..member };
         self.board.own.write().acknowledged.clear();

@@ -1,4 +1,4 @@
-//! Everything that the state machine does to the world, except for reading and writing MEMBER.
+//! The interfaces for all side effects of the state machine, except reading and writing MEMBER.
 
 use ferric_consensus::{FrameId, Message};
 use ferric_engine::replica::LogEnd;
@@ -15,7 +15,7 @@ pub struct Peer {
     pub address: String,
 }
 
-/// A node's clock, network and host. No method waits.
+/// A node's clock, network and host. No method blocks.
 pub trait Environment {
     /// An open store.
     type Store: Store;
@@ -23,11 +23,12 @@ pub trait Environment {
     /// Milliseconds on a clock that never goes back and runs while the machine is suspended.
     fn now_ms(&self) -> u64;
 
-    /// A number that no other node draws.
+    /// A random number, distinct from those of other nodes.
     fn random(&mut self) -> u64;
 
     /// Keeps connections to exactly these peers. Every handshake, in either direction, results in
-    /// [`crate::Event::Met`]. With a peer of another cluster, or of none, it is repeated.
+    /// [`crate::Event::Met`]. The handshake is repeated with a peer that belongs to another
+    /// cluster, or to none.
     fn connect(&mut self, peers: &[Peer]);
 
     /// Closes the connections from other nodes, except for these IDs.
@@ -40,7 +41,7 @@ pub trait Environment {
     /// [`crate::Event::SnapshotSent`].
     fn send_snapshot(&mut self, id: u64, peer: &Peer, version: u32, last: FrameId);
 
-    /// Makes the transfer that is in progress fail soon. It is repeated until that has ended.
+    /// Makes the current transfer fail soon. Called repeatedly until the transfer has ended.
     fn cancel_snapshot(&mut self);
 
     /// Removes the store that a snapshot has replaced.
@@ -49,23 +50,24 @@ pub trait Environment {
     /// Removes the stores that were set aside because they did not open.
     fn remove_quarantined_stores(&mut self);
 
-    /// Has the host close the store and open it again, as [`super::Board::opening`] says.
+    /// Asks the host to close the store and reopen it, as [`super::Board::opening`] specifies.
     fn reopen(&mut self);
 
-    /// The node's standing or its leader has changed.
+    /// Reports that the node's role or its leader has changed.
     fn changed(&mut self, standing: Standing);
 }
 
-/// A store with a replicated log. No method waits. Dropping it ends the node's use of the store.
+/// A store with a replicated log. No method blocks. Dropping it ends the node's use of the store.
 pub trait Store {
     /// The end of the log when the store was opened.
     fn log_end(&self) -> LogEnd;
 
-    /// Appends the leader's frames, and reports [`crate::Event::Written`] or [`crate::Event::Lost`].
+    /// Appends the leader's frames, and reports [`crate::Event::Written`] or
+    /// [`crate::Event::Lost`].
     fn append(&mut self, frames: Vec<u8>, charge: Charge);
 
-    /// After those, writes the first frame of `term` and reports [`crate::Event::Prepared`]. From
-    /// then on it seals frames of its own.
+    /// After all pending appends, writes the first frame of `term` and reports
+    /// [`crate::Event::Prepared`]. From then on the store seals frames of its own.
     fn lead(&mut self, term: u32);
 
     /// Seals a frame soon, even if no client writes.
@@ -74,13 +76,13 @@ pub trait Store {
     /// The frames up to `number` are committed, so their replies may be sent.
     fn commit(&mut self, number: u64);
 
-    /// Fails all replies that wait, and all later writes.
+    /// Fails all pending replies and all later writes.
     fn abandon(&mut self, reason: &str);
 
-    /// Why the log takes no more frames, if it has failed or was abandoned.
+    /// Why the log accepts no more frames, if it has failed or was abandoned.
     fn failure(&self) -> Option<String>;
 
-    /// A corrupt place in its files, if one is known. It is still known after reopening.
+    /// The location of a known corruption in the store's files. It is still known after reopening.
     fn corruption(&self) -> Option<String>;
 
     /// Whether it refuses writes for lack of disk space.
@@ -92,7 +94,7 @@ pub trait Store {
     /// The log position up to which everything is committed.
     fn committed_position(&self) -> u64;
 
-    /// How many bytes of the log it can afford to keep for other nodes.
+    /// How many bytes of log the store can afford to retain for other nodes.
     fn keepable_log(&self) -> u64;
 
     /// Compaction must keep the log from this position on.
@@ -107,9 +109,9 @@ pub trait Store {
     /// Begins a round for the read barriers that have been requested, if any.
     fn take_barrier(&mut self) -> Option<u64>;
 
-    /// The last round is passed when the frames up to `number` are committed and applied.
+    /// Releases the last round once the frames up to `number` are committed and applied.
     fn grant_barrier(&mut self, number: u64);
 
-    /// Fails the barriers up to this round that have not been passed.
+    /// Fails the barriers up to this round that have not been released.
     fn refuse_barrier(&mut self, round: u64);
 }

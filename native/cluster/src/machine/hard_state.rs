@@ -1,4 +1,4 @@
-//! Keeps MEMBER in step with the store, and suspends the node while that is not possible.
+//! Keeps MEMBER consistent with the store, and suspends the node while that is not possible.
 
 use std::fmt::Display;
 use std::sync::atomic::Ordering;
@@ -15,15 +15,15 @@ const RETRY_MS: u64 = 2000;
 /// Time between two checks that MEMBER still exists.
 const CHECK_MS: u64 = 2000;
 
-/// A node that takes no part in its cluster, because it could not record what it must remember.
+/// The state of a node that has stopped participating because it could not persist its state.
 pub(super) struct Suspension {
     pub reason: String,
-    /// When to try again. `None` while the host is reopening the store, which is such an attempt.
+    /// When to retry. `None` while the host is reopening the store, which is itself a retry.
     pub retry_at: Option<u64>,
 }
 
 impl<E: Environment> Machine<E> {
-    /// Writes MEMBER with another configuration or store, and publishes that.
+    /// Writes MEMBER with a new configuration or store, and publishes the result.
     pub(super) fn write_member(&mut self, member: Member) -> Result<(), MemberError> {
         self.member.write(member)?;
         self.membership = Membership::decode(&self.member.member().extension);
@@ -57,7 +57,7 @@ impl<E: Environment> Machine<E> {
         self.member.repair(io, dir).map_err(|error| error.to_string())?;
         let mut member = self.member.member().clone();
         let failed = |error| format!("marking the store as this node's: {error}");
-        // It was checked at the start, but may have been replaced before it was reopened.
+        // The store was checked at startup, but may have been replaced before it was reopened.
         if let Some(reason) = ownership::mismatch(io, dir, &member).map_err(failed)? {
             log::warn!("this node's store {reason}");
             member.end = Some(FrameId::end_of_term(member.ballot.term));
@@ -81,7 +81,8 @@ impl<E: Environment> Machine<E> {
         match self.member.recreate_if_deleted(&*self.settings.io, &self.settings.dir) {
             Ok(true) => log::warn!("the file MEMBER was deleted, and has been written again"),
             Ok(false) => {}
-            // The node can go on: without the file it would return under a new ID, with no vote.
+            // The node can continue: without the file it would restart under a new ID, with no
+            // vote.
             Err(error) => self.board.warnings.warn(&error.to_string()),
         }
     }
@@ -119,7 +120,7 @@ impl<E: Environment> Machine<E> {
 
     /// Records where the log ends at a graceful shutdown, to detect a disk that loses frames.
     pub(super) fn record_end(&mut self) {
-        // Frames that are already missing must stay so.
+        // A node that has lost frames keeps its recorded end, so that the loss is remembered.
         if let Some(open) = self.open.as_ref().filter(|open| !open.set.is_lossy()) {
             let (end, acknowledged) = (Some(open.written), self.witnessed());
             let member = Member { end, acknowledged, ..self.member.member().clone() };
@@ -128,7 +129,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// The log is about to be truncated after `last`. MEMBER must not expect more.
+    /// Called before the log is truncated after `last`, so that MEMBER does not expect more.
     pub(super) fn forget_end(&mut self, last: u64) -> Result<(), MemberError> {
         let member = self.member.member().clone();
         let is_lossy = self.open.as_ref().is_some_and(|open| open.set.is_lossy());
@@ -138,7 +139,7 @@ impl<E: Environment> Machine<E> {
         self.member.write(Member { end: None, ..member })
     }
 
-    /// Stops taking part, and tries again later.
+    /// Stops participating in the cluster, and retries later.
     pub fn suspend(&mut self, reason: &dyn Display) {
         let reason = reason.to_string();
         if self.suspension.as_ref().is_none_or(|before| before.reason != reason) {
@@ -147,7 +148,7 @@ impl<E: Environment> Machine<E> {
         self.pause(reason);
     }
 
-    /// The same without logging.
+    /// Like `suspend`, without logging.
     pub(super) fn pause(&mut self, reason: String) {
         if let Some(open) = &mut self.open {
             open.store.abandon(&reason);
@@ -158,7 +159,7 @@ impl<E: Environment> Machine<E> {
         self.close();
     }
 
-    /// Has the store reopened, which ends a suspension, as soon as MEMBER can be written.
+    /// Asks the host to reopen the store, which ends a suspension, once MEMBER can be written.
     pub(super) fn try_to_resume(&mut self, now: u64) {
         let Some(Suspension { retry_at, .. }) = &mut self.suspension else { return };
         if retry_at.is_some_and(|at| now >= at) {

@@ -18,17 +18,17 @@ const FRAME_ALIGNMENT: u64 = 4096;
 
 /// The last time that this node refused writes for lack of space.
 ///
-/// A follower refuses none, so it has to remember. Otherwise a cluster whose disks are all full
-/// would pass leadership round for ever.
+/// A follower gets no client writes to refuse, so it has to remember. Otherwise a cluster whose
+/// disks are all full would pass leadership around forever.
 #[derive(Clone, Copy)]
 pub(super) struct Shortage {
     free_bytes: u64,
     at: u64,
-    /// It led at the time. A follower's shortage ends when its store takes frames again.
+    /// The node was leader then. A follower's shortage ends when its store accepts frames again.
     has_led: bool,
 }
 
-/// What has been logged about the node's health, so that only changes are.
+/// The health state that was last logged, so that only changes are logged.
 #[derive(Default)]
 pub(super) struct Logged {
     disk: Disk,
@@ -41,7 +41,7 @@ impl<E: Environment> Machine<E> {
         let free_bytes = || self.settings.io.free_space(&self.settings.dir).unwrap_or(0);
         let leads = open.standing == Standing::Leader;
         self.shortage = if open.store.is_full() {
-            // The store goes on refusing for a moment after space has been freed.
+            // The store keeps refusing writes for a moment after space has been freed.
             let least = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
             let has_led = leads || self.shortage.is_some_and(|last| last.has_led);
             Some(Shortage { free_bytes: free_bytes().min(least), at: now, has_led })
@@ -62,7 +62,7 @@ impl<E: Environment> Machine<E> {
 
     pub(super) fn publish_status(&mut self, now: u64) {
         if let Some(open) = &mut self.open {
-            // The leader's greeting may have changed.
+            // The leader's hello message may have changed.
             open.published = None;
         }
         self.publish_standing();
@@ -131,7 +131,7 @@ impl<E: Environment> Machine<E> {
         let Open { set, .. } = self.leading()?;
         let known = self.known.get(&peer.name)?;
         let id = known.greeting.node;
-        // It is 0 until the peer has answered this leader, which the previous leader may never do.
+        // `matched` is 0 until the peer has answered this leader; the previous leader may never do.
         (set.matched(id) != 0 && !set.is_peer_lossy(id)).then_some(known)
     }
 
@@ -204,7 +204,7 @@ impl<E: Environment> Machine<E> {
     }
 }
 
-/// A full disk is no problem here: clients need the node in order to delete data.
+/// A full disk does not count as a problem: clients need the node in order to delete data.
 fn problem_of<S>(Open { set, .. }: &Open<S>) -> Option<&'static str> {
     match set.disk() {
         Disk::Failed => Some("the disk has failed"),

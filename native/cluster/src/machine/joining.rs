@@ -14,7 +14,7 @@ use crate::seed::{self, Seed};
 use crate::{Settings, StartError, Syncs, ownership, snapshot};
 
 impl<E: Environment> Machine<E> {
-    /// Reads the node's identity, or creates it, and starts to look for its peers.
+    /// Reads or creates the node's identity, and starts connecting to its peers.
     ///
     /// # Errors
     /// See [`StartError`].

@@ -7,23 +7,23 @@ use ferric_consensus::Role;
 use super::{Environment, Machine, Store};
 use crate::status::Standing;
 
-/// How long another node may take to take over. All disks may be slow for a while.
+/// Timeout of the transfer before shutdown. It allows for all disks being slow for a while.
 const HAND_OVER_MS: u64 = 8000;
 
 /// A leadership transfer before shutdown.
 pub(super) struct HandOver {
-    /// Told whether it has succeeded.
+    /// Receives whether the transfer succeeded.
     pub answer: SyncSender<bool>,
     until: u64,
 }
 
 impl<E: Environment> Machine<E> {
-    /// Takes a role that needs no reopening of the store.
+    /// Assumes a role that does not require reopening the store.
     pub(super) fn take_role(&mut self, role: Role) {
         let Some(open) = &mut self.open else { return };
         open.standing = match role {
             Role::Leader { opening } => {
-                // The log has 32 bits for terms: more than one a second for a century.
+                // The log has 32 bits for terms: enough for more than one per second for a century.
                 open.store.lead(opening.term as u32);
                 Standing::Leader
             }
@@ -44,7 +44,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Asks another node to take over if none is about to: the one that was asked may have died.
+    /// Starts a leadership transfer unless one is in progress. An earlier transferee may have died.
     pub(super) fn continue_hand_over(&mut self, now: u64) {
         let (id, members) = (self.id(), &self.member.member().members);
         let is_alone = members.voters.iter().chain(&members.leaving).all(|voter| *voter == id);
@@ -70,7 +70,7 @@ impl<E: Environment> Machine<E> {
         (status.standing, status.leader) = (Standing::Seeking, None);
     }
 
-    /// Publishes whether clients may be answered, and who leads.
+    /// Publishes whether clients may be served, and which node leads.
     pub(super) fn publish_standing(&mut self) {
         let (id, is_removed) = (self.id(), self.is_removed());
         let Some(open) = &mut self.open else { return };

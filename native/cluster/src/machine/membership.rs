@@ -9,7 +9,7 @@ use crate::bootstrap;
 use crate::configuration::{FIRST_VERSION, Membership, Roster};
 use crate::status::Standing;
 
-/// How long a change waits for a frame. A store that takes no writes seals none.
+/// How long a change waits for a frame. A store that accepts no writes seals no frames.
 const PROPOSAL_MS: u64 = 5000;
 
 /// A change that the next frame will carry.
@@ -27,7 +27,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// The change that a frame which has just been sealed carries. Nobody has been sent the frame.
+    /// Assigns the proposed change to a frame that has just been sealed and has not been sent yet.
     pub(super) fn take_proposal(&mut self, frame: FrameId) -> Result<Option<Change>, MemberError> {
         let Some(open) = &mut self.open else { return Ok(None) };
         let proposal = open.proposal.take().filter(|it| open.set.can_change(&it.change).is_ok());
@@ -55,7 +55,7 @@ impl<E: Environment> Machine<E> {
         self.write_member(Member { extension: membership.encode(), ..member })
     }
 
-    /// The change in `frame` is committed, and has left `members`.
+    /// Applies the committed change in `frame`, which results in `members`.
     pub(super) fn apply_change(
         &mut self,
         members: Members,
@@ -71,7 +71,7 @@ impl<E: Environment> Machine<E> {
         self.write_member(Member { members, members_of: frame, extension, ..member })?;
         self.update_peers(self.env.now_ms());
         if is_finished {
-            // A removed node then connects again, and learns of its removal from the greeting.
+            // A removed node then reconnects, and learns of its removal from the hello message.
             let ids = self.board.own.read().ids.clone();
             self.env.disconnect_except(&ids);
             log::info!("the cluster's members are {}", self.describe_members());
@@ -79,8 +79,8 @@ impl<E: Environment> Machine<E> {
         Ok(())
     }
 
-    /// Whether this node has begun a cluster from its own store and is still its only voter,
-    /// although the operator has listed more nodes, and has not removed them.
+    /// Whether this node has started a cluster from its own store and is still its only voter,
+    /// although the operator has listed more nodes and has not removed them.
     pub(super) fn awaits_second_voter(&self) -> bool {
         let (member, Some(membership)) = (self.member.member(), &self.membership) else {
             return false;
@@ -110,7 +110,7 @@ impl<E: Environment> Machine<E> {
         names.collect::<Vec<_>>().join(", ")
     }
 
-    /// Completes a joint configuration, whoever began it, and keeps a proposal going.
+    /// Completes a joint configuration that any leader began, and advances a pending proposal.
     pub(super) fn continue_change(&mut self, now: u64) {
         let Some(open) = self.open.as_mut().filter(|it| it.standing == Standing::Leader) else {
             return;
@@ -148,8 +148,8 @@ impl<E: Environment> Machine<E> {
             // The whole log counts as committed, and other nodes get it only as a snapshot.
             (member.members_of, membership.horizon) = (last, last.number);
         }
-        // The others belong to frames that were truncated, or never reached the disk. They must be
-        // gone from MEMBER before other frames take those numbers.
+        // Unapplied changes that are not in the log belong to frames that were truncated or never
+        // reached the disk. They must leave MEMBER before other frames take those numbers.
         let applied = member.members_of.number;
         let is_in_log = |id: &FrameId| log.frames.iter().any(|(frame, _)| frame.id == *id);
         // The store lists only the end of its log. A change before that is committed, and the

@@ -36,7 +36,7 @@ use crate::status::{Standing, Syncs};
 const ELECTION_TICKS: u64 = 20;
 const HEARTBEAT_TICKS: usize = 2;
 
-/// One node.
+/// The state machine of one node.
 pub struct Machine<E: Environment> {
     env: E,
     settings: Settings,
@@ -44,21 +44,21 @@ pub struct Machine<E: Environment> {
     tick_ms: u64,
     started_at: u64,
     member: MemberFile,
-    /// When the file was last seen to exist.
+    /// When MEMBER was last checked for existence.
     member_checked_at: u64,
     /// The extension of `member`.
     membership: Option<Membership>,
     /// Data that a node without a cluster has found in its directory.
     seed: Option<Seed>,
-    /// The nodes that it has met, by name.
+    /// The nodes that have completed a handshake, by name.
     known: BTreeMap<String, peers::Known>,
-    /// The nodes that it stays connected to.
+    /// The nodes that this node stays connected to.
     peers: Vec<Peer>,
-    /// The frame of a configuration that is later than its own and does not include this node.
+    /// The frame of a newer configuration that does not include this node.
     removed_at: Option<u64>,
-    /// Until when it takes part in elections even if it has been removed.
+    /// Until when this node takes part in elections even if it has been removed.
     needed_until: u64,
-    /// When it last saved what the other members have acknowledged.
+    /// When this node last saved the other members' acknowledged frames.
     witnessed_at: u64,
     open: Option<Open<E::Store>>,
     sending: Vec<snapshots::Sending>,
@@ -69,21 +69,21 @@ pub struct Machine<E: Environment> {
     syncs: Syncs,
 }
 
-/// The state that lasts while the store is open.
+/// The state that exists only while the store is open.
 struct Open<S> {
     store: S,
     set: ReplicaSet,
-    /// The last frame that was given to the store, or that it has sealed.
+    /// The last frame that was passed to the store, or that the store has sealed.
     last: u64,
     /// The last frame that is known to be on this node's disk.
     written: FrameId,
-    /// A frame whose sync is being timed, and since when.
+    /// A frame whose sync is being timed, and the start time.
     timed: Option<(u64, u64)>,
-    /// The term in which the store takes writes.
+    /// The term in which the store accepts writes.
     prepared: u64,
     /// The role that the store has been given.
     standing: Standing,
-    /// The leader, the standing and whether the node served, as last published.
+    /// The leader, the role and whether the node served, as last published.
     published: Option<(Option<u64>, Standing, bool)>,
     handing_over: Option<leadership::HandOver>,
     /// The store is being closed.
@@ -97,12 +97,12 @@ struct Open<S> {
 }
 
 impl<E: Environment> Machine<E> {
-    /// Milliseconds between two calls of [`Machine::tick`], and never less.
+    /// The minimum interval between two calls of [`Machine::tick`], in milliseconds.
     pub fn tick_ms(&self) -> u64 {
         self.tick_ms
     }
 
-    /// The environment that it was started with.
+    /// The environment that the machine was started with.
     pub fn environment(&mut self) -> &mut E {
         &mut self.env
     }
@@ -112,7 +112,7 @@ impl<E: Environment> Machine<E> {
         self.open.as_mut().map(|open| &mut open.store)
     }
 
-    /// Time has passed.
+    /// Advances timers and runs the periodic checks.
     pub fn tick(&mut self) {
         let now = self.env.now_ms();
         self.report_disk(now);
@@ -136,7 +136,7 @@ impl<E: Environment> Machine<E> {
         self.publish_status(now);
     }
 
-    /// Something has happened. Whoever has asked for an answer may have given up by now.
+    /// Handles an event. A caller that asked for a reply may have stopped waiting for it.
     pub fn handle(&mut self, event: Event) {
         match event {
             Event::Met(greeting) => self.meet(*greeting),
@@ -185,7 +185,7 @@ impl<E: Environment> Machine<E> {
             Event::HandOver(answer) => self.hand_over(answer),
             Event::Command(command, answer) => {
                 let outcome = self.run(command);
-                // Whoever asked looks at the status next.
+                // The caller reads the status next.
                 self.publish_status(self.env.now_ms());
                 let _ = answer.send(outcome);
             }

@@ -1,4 +1,4 @@
-//! Which nodes this one knows of and stays connected to.
+//! Tracks the nodes that this node knows of and stays connected to.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,17 @@ use crate::greeting::Greeting;
 
 /// A blank node repeats its handshake several times a second. After this long it counts as gone.
 const BLANK_MS: u64 = 3000;
-/// A node that is no peer is forgotten after this long without contact.
+/// A node that is not a peer is forgotten after this long without contact.
 const FORGOTTEN_MS: u64 = 30_000;
-/// For how many election timeouts a request for its vote keeps a removed node in the elections.
+/// For how many election timeouts a vote request keeps a removed node in the elections.
 const NEEDED_ELECTIONS: u64 = 10;
 
 /// A node that has completed a handshake.
 pub(super) struct Known {
     pub greeting: Greeting,
     met_at: u64,
-    /// When its last message arrived. A handshake does not show that it receives this node's.
+    /// When its last message arrived. Handshakes do not count: they do not prove that it receives
+    /// this node's messages.
     pub heard_at: u64,
     /// Its connection has closed since that message.
     pub is_disconnected: bool,
@@ -64,7 +65,7 @@ impl<E: Environment> Machine<E> {
         if let Some(known) = self.known.values_mut().find(|known| known.greeting.node == id) {
             known.is_disconnected = true;
         }
-        // A leader of the previous release reads for most of an election timeout.
+        // A leader of the previous release serves reads for most of an election timeout.
         if self.board.is_finalized() && !self.is_removed() {
             self.step(|set| Some(set.disconnected(id)));
         }
@@ -78,8 +79,9 @@ impl<E: Environment> Machine<E> {
         self.removed_at.is_some_and(|at| !is_back(at))
     }
 
-    /// A node that asks for this one's vote may not know of its removal, and may be unable to win
-    /// against its longer log. This node then has to lead until the removal is committed again.
+    /// A node that asks for this node's vote may not know of the removal, and may be unable to win
+    /// against this node's longer log. This node then has to lead until the removal is committed
+    /// again.
     pub(super) fn note_election(&mut self, message: &Message, now: u64) {
         if message.is_vote_request() {
             self.needed_until = now + NEEDED_ELECTIONS * self.election_ms();
@@ -125,7 +127,7 @@ impl<E: Environment> Machine<E> {
                 peers.insert(greeting.name.clone(), greeting.address.clone());
             }
         }
-        // The operator knows best how this node reaches another.
+        // Addresses in the settings take precedence.
         for (name, address) in &self.settings.nodes {
             if self.roster().is_empty() || peers.contains_key(name) {
                 peers.insert(name.clone(), address.clone());

@@ -1,8 +1,8 @@
-//! Replaces a corrupt store with a healthy leader's.
+//! Replaces a corrupt store with a copy of a healthy leader's.
 //!
-//! A node says in every message whether its store is corrupt. A corrupt leader transfers
-//! leadership to a healthy node, and a healthy leader sends a snapshot to a corrupt one, which
-//! votes and replicates until then. Without a healthy node, nothing happens.
+//! Every message says whether the sender's store is corrupt. A corrupt leader transfers leadership
+//! to a healthy node, and a healthy leader sends a snapshot to a corrupt node, which votes and
+//! replicates until then. Without a healthy node, nothing happens.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ const STUCK_ELECTIONS: u64 = 3;
 /// A store that rejects frames again within this time is not reopened at once.
 const REPEATED_LOSS_MS: u64 = 10_000;
 
-/// What a node remembers about corruption. It outlasts the reopening of the store.
+/// A node's corruption and repair state. It survives reopening the store.
 #[derive(Default)]
 pub(super) struct Repair {
-    /// A corrupt place in the store, whether it is open or cannot be opened.
+    /// The location of a corruption in the store, whether that is open or cannot be opened.
     pub corruption: Option<String>,
     /// Corrupt stores that have been replaced since the node started.
     pub completed: u64,
@@ -32,7 +32,7 @@ pub(super) struct Repair {
     has_made_space: bool,
     /// Stores that were replaced or set aside may still hold frames that the open one lacks.
     keeps_old_stores: bool,
-    /// Snapshots for nodes that cannot go on without one come first until then.
+    /// Until this time, repairs yield to snapshots for nodes that cannot continue without one.
     yields_until: u64,
     /// By member, while this node leads with a corrupt store: where its log ends, and since when.
     ends: BTreeMap<u64, (u64, u64)>,
@@ -48,13 +48,13 @@ impl Repair {
         self.is_unopenable.then_some("the store is corrupt and does not open; waiting for a leader")
     }
 
-    /// Notes that the store has rejected frames, and says whether it has just done so before. A
-    /// leader of release 1eb4713 sends a corrupt frame again and again.
+    /// Records that the store has rejected frames, and returns whether it also did so recently. A
+    /// leader of release 1eb4713 keeps resending a corrupt frame.
     pub(super) fn is_repeated_loss(&mut self, now: u64) -> bool {
         self.lost_at.replace(now).is_some_and(|before| now < before + REPEATED_LOSS_MS)
     }
 
-    /// Another store is about to take the place of the node's.
+    /// Records that the node's store is about to be replaced.
     pub(super) fn note_replaced(&mut self) {
         self.is_restoring |= self.corruption.take().is_some();
         self.has_made_space = false;
@@ -86,7 +86,7 @@ impl<E: Environment> Machine<E> {
             repair.has_made_space = true;
             self.env.remove_old_store();
         }
-        // Only a leader can vouch that they hold nothing else. A forced recovery does not.
+        // Only a leader can confirm that the old stores are redundant. A forced recovery cannot.
         if repair.keeps_old_stores && !is_lossy && open.standing == Standing::Follower {
             repair.keeps_old_stores = false;
             self.env.remove_old_store();
@@ -103,7 +103,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// The leader's part, at every tick.
+    /// Runs the leader's part of repair. Called at every tick.
     pub(super) fn continue_repair(&mut self, now: u64) {
         // Corruption can keep a new leader from committing the frame that lets it serve.
         let is_corrupt = self.repair.corruption.is_some();
@@ -128,8 +128,8 @@ impl<E: Environment> Machine<E> {
         let best = able.max_by_key(|id| (!open.set.is_peer_corrupt(*id), open.set.matched(*id)));
         let Some(to) = best else { return };
         if open.set.is_peer_corrupt(to) {
-            // Its corruption may be in other frames. One try for each place at which a follower is
-            // stuck keeps leadership from circling.
+            // That node may be corrupt in other frames. Trying only once for each position at which
+            // a follower is stuck keeps leadership from circling.
             let Some((stuck, end)) = self.newly_stuck(now) else { return };
             self.repair.resigned_at.insert(stuck, end);
         }
@@ -164,12 +164,13 @@ impl<E: Environment> Machine<E> {
         let (set, members) = (&open.set, &self.member.member().members);
         let ids = members.voters.iter().chain(&members.learners).copied();
         let answering: Vec<u64> = ids.filter(|id| self.is_answering(*id, now)).collect();
-        // A repair can cost a node its vote for a moment, so it waits for those that have none.
+        // A repair can briefly cost a node its vote, so it waits while another node lacks its vote.
         let can_spare = |id: u64| answering.iter().all(|it| *it == id || !set.is_peer_lossy(*it));
         let mut corrupt: Vec<u64> = answering.clone();
         corrupt.retain(|id| set.is_peer_corrupt(*id) && can_spare(*id));
         if !corrupt.is_empty() {
-            // At random, so that one whose transfers keep failing does not block the others.
+            // Chosen at random, so that a node whose transfers keep failing does not block the
+            // others.
             let to = corrupt[self.env.random() as usize % corrupt.len()];
             self.send_snapshot(to);
         }
@@ -192,7 +193,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// The store does not open. Returns whether another node may be able to replace it.
+    /// Handles a store that does not open. Returns whether another node may be able to replace it.
     pub(super) fn unopenable(&mut self, place: String) -> bool {
         let (id, members) = (self.id(), &self.member.member().members);
         if members.voters.iter().chain(&members.leaving).all(|voter| *voter == id) {

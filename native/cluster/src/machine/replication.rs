@@ -12,7 +12,7 @@ use crate::event::Received;
 use crate::status::Standing;
 
 impl<E: Environment> Machine<E> {
-    /// The host has opened the store: the node takes part from now on.
+    /// Attaches the store that the host has opened. The node participates from now on.
     pub fn attach(&mut self, store: E::Store) {
         let mut log = log_of(&store.log_end());
         let loaded = self.claim_store().and_then(|()| self.load_changes(&mut log));
@@ -93,7 +93,7 @@ impl<E: Environment> Machine<E> {
                 log::info!("discarding uncommitted frames from {from} on");
                 return self.reopen(Some(from - 1));
             }
-            // A store that has led takes no frames until it has been reopened, which follows.
+            // A former leader's store accepts no frames until it has been reopened, which follows.
             let follows = open.standing != Standing::Leader;
             let last = open.set.last().number;
             if follows && let Err(error) = self.record_changes(from, changes) {
@@ -112,7 +112,7 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn sealed(&mut self, frame: FrameAt) {
-        // A frame that found no space is reported again with every try. It has been sent already,
+        // A frame that found no space is reported again on every retry. It has been sent already,
         // so it must not be given a membership change.
         let Some(open) = self.open.as_mut().filter(|it| it.last != frame.number) else { return };
         open.last = frame.number;
@@ -136,11 +136,11 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn lost(&mut self, reason: String) {
-        // A store that is being closed refuses frames as a matter of course.
+        // A store that is being closed is expected to refuse frames.
         if let Some(open) = self.open.as_ref().filter(|open| !open.closing) {
             let reason = open.store.failure().unwrap_or(reason);
             log::error!("reopening the store: {reason}");
-            // A host that has to reopen the store without pause gives up.
+            // Without a pause between repeated reopenings, the host would give up.
             if self.repair.is_repeated_loss(self.env.now_ms()) {
                 return self.pause(reason);
             }
@@ -159,7 +159,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Passes something to the replica set, and carries out what follows.
+    /// Passes an input to the replica set, and carries out the resulting actions.
     pub(super) fn step(&mut self, input: impl FnOnce(&mut ReplicaSet) -> Option<Actions>) {
         if let Some(actions) = self.open.as_mut().and_then(|open| input(&mut open.set)) {
             self.act(actions);
@@ -176,8 +176,8 @@ impl<E: Environment> Machine<E> {
         } else if let Some(role) = role {
             self.take_role(role);
         }
-        // Before anything else can apply a later change, and before the commit lets compaction
-        // remove the frame.
+        // Applied before anything else can apply a later change, and before the commit lets
+        // compaction remove the frame.
         if let Some((members, frame)) = members
             && let Err(error) = self.apply_change(members, frame)
         {
@@ -206,7 +206,7 @@ impl<E: Environment> Machine<E> {
         if let Some(Role::Follower { end, .. }) = role
             && steps_down
         {
-            // Only now: its vote may be the one that the next leader lacks.
+            // Only after sending: this node's vote may be the one that the next leader lacks.
             return self.reopen(Some(end.number));
         }
         for id in behind {
@@ -225,7 +225,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Lets compaction have the part of the log that no member will be sent.
+    /// Releases to compaction the part of the log that no member will be sent.
     pub(super) fn release_log(&mut self, now: u64) {
         self.conclude_snapshots(now);
         let Some(open) = &mut self.open else { return };
@@ -239,7 +239,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Has the store closed, and reopened without the frames after `last_frame`.
+    /// Asks the host to close the store and reopen it without the frames after `last_frame`.
     pub(super) fn reopen(&mut self, last_frame: Option<u64>) {
         self.stop_serving();
         if let Some(Err(error)) = last_frame.map(|last| self.forget_end(last)) {

@@ -16,7 +16,7 @@ use crate::status::Standing;
 const OPENING_MS: u64 = 600_000;
 const RETRY_MS: u64 = 1_000;
 
-/// A snapshot whose receiver has yet to go on from it. There is one transfer at a time.
+/// A snapshot whose receiver has not resumed replication yet. There is one transfer at a time.
 pub(super) struct Sending {
     to: u64,
     /// The log is kept from this frame on, so that the receiver can catch up.
@@ -26,7 +26,8 @@ pub(super) struct Sending {
 }
 
 impl<E: Environment> Machine<E> {
-    /// Sends a member a snapshot, unless one is on its way to any, or it is still opening one.
+    /// Sends a member a snapshot, unless any transfer is running or the member is still opening
+    /// one.
     pub(super) fn send_snapshot(&mut self, to: u64) {
         let now = self.env.now_ms();
         let is_obstacle =
@@ -43,7 +44,7 @@ impl<E: Environment> Machine<E> {
         let version = greeting.version;
         let peer = self.peers.iter().find(|peer| peer.name == greeting.name);
         let Some((peer, open)) = peer.zip(self.open.as_mut()) else { return };
-        // Only committed frames: the others may need this very receiver for their majority.
+        // Only committed frames: later ones may need this receiver to reach a majority.
         let last = open.set.applied();
         if let Some(from) = open.set.frame(last.number).or(open.set.frame(last.number + 1)) {
             open.store.commit(last.number);
@@ -53,12 +54,13 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Whether a snapshot is on its way, or a receiver has yet to go on from one.
+    /// Whether a snapshot is being sent, or a receiver has yet to resume replication after one.
     pub(super) fn is_sending_snapshot(&self, now: u64) -> bool {
         self.sending.iter().any(|sending| self.awaits(sending, now))
     }
 
-    /// A receiver that answers again has opened its snapshot. If it needs one, it needs another.
+    /// Whether the receiver is still busy with this snapshot. One that answers again has opened it,
+    /// so if it still needs a snapshot, it needs a new one.
     fn awaits(&self, sending: &Sending, now: u64) -> bool {
         let Some((ended_at, is_installed)) = sending.outcome else { return true };
         let is_silent = |known: &Known| known.heard_at < ended_at + RETRY_MS;
@@ -66,7 +68,7 @@ impl<E: Environment> Machine<E> {
             || is_installed && self.known_by_id(sending.to).is_some_and(is_silent)
     }
 
-    /// Forgets the snapshots whose receivers need the log no more.
+    /// Forgets the snapshots whose receivers no longer need the retained log.
     pub(super) fn conclude_snapshots(&mut self, now: u64) {
         let (Some(open), members) = (&self.open, &self.member.member().members) else { return };
         // A removed node may be gone for good, and its connection would take minutes to time out.
@@ -75,7 +77,7 @@ impl<E: Environment> Machine<E> {
         }
         self.sending.retain(|Sending { to, from, outcome }| {
             let Some((ended_at, is_installed)) = *outcome else { return true };
-            // A node that is being repaired has those frames only in the store that it gives up.
+            // A node that is being repaired has those frames only in the store that it discards.
             let is_behind = open.set.matched(*to) < from.id.number
                 || open.set.is_peer_corrupt(*to)
                 || open.set.is_peer_lossy(*to);
@@ -98,7 +100,8 @@ impl<E: Environment> Machine<E> {
         });
         let joining: Vec<u64> = joining.collect();
         if !joining.is_empty() {
-            // At random, so that one whose transfers keep failing does not block the others.
+            // Chosen at random, so that a node whose transfers keep failing does not block the
+            // others.
             let to = joining[self.env.random() as usize % joining.len()];
             self.send_snapshot(to);
         }
@@ -111,7 +114,8 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    /// Makes a snapshot the node's store if it is an improvement. Returns whether it has.
+    /// Makes a snapshot the node's store if it is newer or repairs corruption. Returns whether it
+    /// did.
     pub(super) fn install_snapshot(&mut self, snapshot: Snapshot) -> bool {
         let Snapshot { last, store, header } = snapshot;
         let sent = Configuration::decode(&header);
@@ -174,7 +178,7 @@ impl<E: Environment> Machine<E> {
         let mut member = self.member.member().clone();
         let is_foreign = sent.as_ref().is_some_and(|sent| sent.cluster != member.cluster);
         let is_newer = last.is_after(open.set.last());
-        // A corrupt store has gone on replicating while the current leader's snapshot was sent.
+        // A corrupt store has kept replicating while the current leader's snapshot was sent.
         let repairs = self.repair.corruption.is_some() && last.term == open.set.term();
         if is_foreign || !(is_newer || repairs) || open.closing || open.standing == Standing::Leader
         {
@@ -182,7 +186,8 @@ impl<E: Environment> Machine<E> {
         }
         // A node that has lost frames may have acknowledged more than the snapshot has.
         if !open.set.is_lossy() {
-            // If the snapshot ends before its own log, it has no vote until it has caught up.
+            // If the snapshot ends before the node's own log, the node has no vote until it catches
+            // up.
             member.end = Some(if is_newer { last } else { open.set.last() });
         }
         // Changes that are not applied belong to the log that is being replaced.

@@ -1,7 +1,8 @@
-//! Notices that this node's whole data directory was rolled back, which its own files cannot show.
+//! Detects that this node's whole data directory was rolled back, which its own files cannot show.
 //!
-//! Every node remembers how far the others' logs have reached, and tells them in each handshake,
-//! and so before any vote. A node that has less does not vote until a leader has sent it the rest.
+//! Every node remembers how far the others' logs have reached, and reports that in each handshake,
+//! and so before any vote. A node with a shorter log does not vote until a leader has sent it the
+//! rest.
 
 use ferric_consensus::member::Member;
 use ferric_consensus::{Disk, FrameId};
@@ -11,11 +12,11 @@ use crate::configuration::MAX_NODES;
 use crate::greeting::Greeting;
 use crate::status::Standing;
 
-/// Time between two writes of MEMBER for this. A crash forgets what was learned since the last.
+/// Minimum interval between saves to MEMBER. A crash loses what was learned since the last save.
 const SAVE_MS: u64 = 5000;
 
 impl<E: Environment> Machine<E> {
-    /// What this node has witnessed of the other members, saved or not.
+    /// The last frame that each other member is known to have acknowledged, saved or not.
     pub(super) fn witnessed(&self) -> Vec<(u64, FrameId)> {
         let (member, own) = (self.member.member(), self.board.own.read());
         let recent = self.open.iter().flat_map(|open| open.set.acknowledged());
@@ -51,7 +52,7 @@ impl<E: Environment> Machine<E> {
         let Some(&(_, frame)) = witnessed.filter(|_| greeting.cluster == member.cluster) else {
             return;
         };
-        // While the store is closed, MEMBER passes the frame on to the check at its opening.
+        // While the store is closed, the frame is recorded in MEMBER and checked on opening.
         let is_covered = match &self.open {
             Some(open) => open.set.is_lossy() || !frame.is_after(open.set.last()),
             None => member.end.is_some_and(|end| !frame.is_after(end)),

@@ -1,4 +1,4 @@
-//! Why a transfer fails.
+//! The errors of a snapshot transfer.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Snapshots: the leader's whole store, for a node that needs frames which compaction has removed.
 //!
-//! A data directory has places for two stores. A snapshot is received into the one that is not in
+//! A data directory has two store directories. A snapshot is received into the one that is not in
 //! use, and replaces the node's store by a single write to MEMBER once it has been verified.
 
 mod error;
@@ -40,20 +40,20 @@ use protocol::{Channel, Kind, decode_frame, encode_frame};
 use source::Source;
 
 pub(crate) const STORES: [&str; 2] = ["store", "store-2"];
-/// Where a node's first store is.
+/// The directory of a node's first store.
 pub(crate) const FIRST_STORE: &str = STORES[0];
-/// The backup that is being sent. Nearly all of it is hard links.
+/// The directory of the backup that is being sent. Nearly all its files are hard links.
 const OUTGOING: &str = "copy";
 /// A partial snapshot is removed if no transfer continues it for this long.
 const KEEP_PARTIAL_MS: u64 = 15 * 60_000;
 /// How long a new transfer waits for the one that it has interrupted.
 const TAKEOVER: Duration = Duration::from_secs(10);
-/// The pause after a failure other than a broken connection doubles between these. Every attempt
-/// costs the leader a backup.
+/// The backoff after a failure other than a broken connection doubles between these bounds. Every
+/// attempt costs the leader a backup.
 const MIN_BACKOFF_MS: u64 = 1_000;
 const MAX_BACKOFF_MS: u64 = 30_000;
 
-/// Told how many of a snapshot's bytes the receiver has, and how many there are.
+/// Called with the number of bytes that the receiver has, and the snapshot's total bytes.
 type Progress<'p> = &'p mut dyn FnMut(u64, u64);
 
 /// A snapshot that the receiver has installed.
@@ -73,11 +73,12 @@ struct Backoff {
 pub(crate) struct Snapshots {
     io: Arc<dyn Io>,
     dir: PathBuf,
-    /// Held while sending. By the receiver's name.
+    /// Backoffs by receiver name. The lock is held while sending.
     outgoing: Mutex<HashMap<String, Backoff>>,
     /// The connection of the outgoing transfer.
     sending: Mutex<Weak<TcpStream>>,
-    /// Held while the unused store directory is changed. When that last ended, by [`now_ms`].
+    /// Locked while the unused store directory is changed. Holds the end of the last change, by
+    /// [`now_ms`].
     incoming: Mutex<u64>,
     /// The connection of the latest incoming transfer.
     receiving: Mutex<Weak<TcpStream>>,
@@ -97,7 +98,7 @@ impl Snapshots {
         }
     }
 
-    /// Sends the store as it is now, which has the frame `last`. `header` is called once the backup
+    /// Sends the current store, which contains the frame `last`. `header` is called once the backup
     /// has been taken. Call this within [`Snapshots::sending`].
     fn send(
         &self,
@@ -147,7 +148,8 @@ impl Snapshots {
         }
     }
 
-    /// Runs `send` as the only outgoing transfer, unless the node `to` has to wait after a failure.
+    /// Runs `send` as the only outgoing transfer, unless the node `to` is in backoff after a
+    /// failure.
     fn sending(&self, to: &str, send: impl FnOnce() -> Result<Sent>) -> Result<Sent> {
         let mut backoffs = self.outgoing.try_lock().ok_or(Error::Busy)?;
         let now = now_ms();
@@ -166,7 +168,7 @@ impl Snapshots {
         sent
     }
 
-    /// Receives a snapshot beside the store of `node`. `install` says whether the node has
+    /// Receives a snapshot beside the store of `node`. `install` returns whether the node has
     /// switched to it.
     fn receive(
         &self,
@@ -220,10 +222,10 @@ impl Snapshots {
         let (partial, name) = self.unused(node)?;
         let received = receive(&partial, name);
         if received.is_ok() {
-            // `unused` tries again.
+            // On failure, `unused` retries.
             let _ = partial.unmark();
         } else if received.as_ref().is_err_and(Error::is_disk_full) {
-            // The node's own store needs the space. `clean_up` tries again.
+            // The node's own store needs the space. On failure, `clean_up` retries.
             let _ = partial.remove();
             self.offload.release();
         }
@@ -237,16 +239,17 @@ impl Snapshots {
             return Err(Error::MemberUnwritten);
         }
         let current = node.store.read().clone();
-        // After a crash during its installation, it must not pass for a partial snapshot later.
+        // A crash during installation can leave the marker in the current store, which must not be
+        // mistaken for a partial snapshot later.
         Partial::at(&self.io, self.dir.join(&current)).unmark()?;
         let name = STORES[usize::from(current == STORES[0])];
         Ok((Partial::at(&self.io, self.dir.join(name)), name))
     }
 
-    /// Removes the store that the current one has replaced, now that this one has opened.
+    /// Removes the replaced store, once the current store has opened.
     pub(crate) fn remove_old_store(&self, node: &Board) -> Result<()> {
         let opened = node.store.read().clone();
-        // A transfer that holds the lock for longer removes it too.
+        // A transfer that holds the lock for longer removes the old store itself.
         let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
         let (unused, name) = self.unused(node)?;
         if name == opened || unused.exists()? {
@@ -256,7 +259,7 @@ impl Snapshots {
         unused.remove()
     }
 
-    /// Removes what interrupted transfers have left: the outgoing backup, and a partial snapshot
+    /// Removes the remains of interrupted transfers: the outgoing backup, and a partial snapshot
     /// that has been abandoned or whose space is needed.
     fn clean_up(&self, node: &Board, is_full: bool, now: u64) -> Result<()> {
         if let Some(_idle) = self.outgoing.try_lock() {

@@ -70,7 +70,7 @@ pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, na
     }
 }
 
-/// Removes what interrupted transfers leave behind, until the node has stopped.
+/// Periodically removes the remains of interrupted transfers, until the node stops.
 pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
     loop {
         std::thread::sleep(CLEANUP_INTERVAL);

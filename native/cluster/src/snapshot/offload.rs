@@ -15,14 +15,14 @@ use super::{Error, Result};
 struct Offloaded {
     lease: Lease,
     len: u64,
-    /// Of its chunks, so that a later attempt can compare it without a download.
+    /// Digests of the file's chunks, so that a later attempt can compare it without a download.
     digests: Vec<Digest>,
 }
 
 #[derive(Default)]
 pub(crate) struct Offload {
     tier: OnceLock<Arc<CloudTier>>,
-    /// Those of the snapshot, until the store that has them is open.
+    /// The snapshot's offloaded files. They are held until the store that contains them is open.
     files: Mutex<HashMap<PathBuf, Offloaded>>,
 }
 
@@ -53,7 +53,7 @@ impl Offload {
         Some((file, found.digests.clone()))
     }
 
-    /// Takes a file that has been received.
+    /// Offloads a file that has been received.
     pub(super) fn take(&self, path: PathBuf, len: u64, digests: Vec<Digest>) -> Result<()> {
         let Some(tier) = self.tier.get() else { return Ok(()) };
         let lease = tier.offload(&path).map_err(std::io::Error::other);

@@ -1,8 +1,9 @@
 //! A snapshot on the receiver's disk, until it is installed.
 //!
-//! It lies in the directory that the node's store does not use, and outlives connections and
-//! restarts. Nothing records which parts are intact: each attempt reads what is there and compares
-//! digests with the sender, so lost writes and files of another backup need no special care.
+//! It is kept in the directory that the node's store does not use, and outlives connections and
+//! restarts. Nothing records which parts are intact: each attempt reads the existing files and
+//! compares digests with the sender, so lost writes and files of another backup need no special
+//! care.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -16,10 +17,10 @@ use ferric_engine::tools::{self, Meaning};
 use super::protocol::{CHUNK, Digest, chunks, digest};
 use super::{Error, Result, file_name, remove_dir};
 
-/// An empty file that tells a partial snapshot from a former store. The files of a store must
-/// never be written to here, because backups may be hard links to them.
+/// An empty file that distinguishes a partial snapshot from a former store. The files of a store
+/// must never be written to here, because backups may be hard links to them.
 const MARKER: &str = "PARTIAL";
-/// Bytes between two syncs. A sync of a log on the same disk may have to wait for as many.
+/// Bytes between two syncs. A log sync on the same disk may have to wait for that many bytes.
 const SYNC_EVERY: usize = 4 << 20;
 /// The disk space that a file may take beyond its length.
 const FILE_OVERHEAD: u64 = 8 << 10;
@@ -58,8 +59,9 @@ impl Partial {
         self.sync_names()
     }
 
-    /// Removes all but `files`, and checks that the rest of them fits on the disk. Says for each
-    /// whether it has its full length already. If it `offloads`, merged segments take no space.
+    /// Removes all files but `files`, and checks that their missing parts fit on the disk. Returns
+    /// for each whether it already has its full length. With `offloads`, merged segments take no
+    /// space.
     pub(super) fn prepare(&self, files: &[(String, u64)], offloads: bool) -> Result<Vec<bool>> {
         let paths = files.iter().map(|(name, _)| self.path(name)).collect::<Result<Vec<_>>>()?;
         if !self.exists()? {
@@ -108,7 +110,7 @@ impl Partial {
             self.io.remove(&path).map_err(Error::disk(&path))?;
         }
         let file = self.io.open(&path, OpenMode::Create).map_err(Error::disk(&path))?;
-        // Without its name, the file would be lost in a power failure.
+        // Without a durable directory entry, the file would be lost in a power failure.
         self.io.sync_dir(&self.dir).map_err(Error::disk(&self.dir))?;
         Ok((opened(file), Vec::new()))
     }
@@ -118,7 +120,7 @@ impl Partial {
         let path = self.path(name)?;
         let mut bytes = vec![0; remote.len().map_err(Error::disk(&path))? as usize];
         let read = remote.read_exact_at(&mut bytes, 0);
-        // Also after a failure, so that the next attempt does not need the object.
+        // Removed even if the read failed, so that the next attempt does not need the object.
         self.io.remove(&path).and(read).map_err(Error::disk(&path))?;
         let (mut file, _) = self.open(name, bytes.len() as u64)?;
         file.write(&bytes, 0)?;
@@ -139,7 +141,7 @@ impl Partial {
         self.sync_names()
     }
 
-    /// Notes that the directory has become the node's store.
+    /// Removes the marker, because the directory has become the node's store.
     pub(super) fn unmark(&self) -> Result<()> {
         if !self.exists()? {
             return Ok(());

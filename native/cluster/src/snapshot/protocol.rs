@@ -60,15 +60,15 @@ pub(super) fn chunks(len: u64) -> impl Iterator<Item = (u64, usize)> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The other side is alive, and busy with its disk.
+    /// The sender of this message is alive, and busy with its disk.
     Working = 0,
-    /// Why the other side gives up, as text.
+    /// Why the sender of this message aborts the transfer, as text.
     Failed = 1,
-    /// No other transfer is in the way.
+    /// No other transfer is in progress.
     Ready = 2,
     /// A frame that the snapshot contains, and the sender's configuration.
     Header = 3,
-    /// The name and greatest length of each file, in JSON.
+    /// The name and maximum length of each file, in JSON.
     Files = 4,
     /// For each of those files, 1 if the receiver has one of that name and length, else 0.
     Present = 5,
@@ -140,12 +140,12 @@ impl<'s> Channel<'s> {
         Ok(self.receive(&[kind])?.1)
     }
 
-    /// Runs `work`, which handles about `bytes` on disk, and keeps the other side waiting for it.
+    /// Runs `work`, which handles about `bytes` on disk, and sends the peer heartbeats meanwhile.
     pub(super) fn working<T>(&mut self, bytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let limit = MAX_WORK + Duration::from_secs(bytes / SLOWEST_DISK);
         let (started, (running, ended)) = (Instant::now(), channel::<()>());
         std::thread::scope(|scope| {
-            // A broken connection shows at the next message.
+            // A broken connection is detected at the next message.
             let heartbeat = move || {
                 while ended.recv_timeout(HEARTBEAT) == Err(RecvTimeoutError::Timeout)
                     && started.elapsed() < limit
@@ -159,7 +159,7 @@ impl<'s> Channel<'s> {
         })
     }
 
-    /// Tells the other side why this one gives up, so that both logs name the cause.
+    /// Reports a local error to the peer, so that both logs name the cause.
     pub(super) fn report(&mut self, error: &Error) {
         let is_local = !matches!(error, Error::Connection(_) | Error::Peer(_));
         if is_local && self.send(Kind::Failed, error.to_string().as_bytes()).is_ok() {

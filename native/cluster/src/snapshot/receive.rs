@@ -10,7 +10,7 @@ use super::partial::{Partial, PartialFile};
 use super::protocol::{Channel, Digest, Kind, chunks, digest};
 use super::{Error, Result};
 
-/// What the receiver has of a file.
+/// The receiver's existing copy of a file.
 enum Stored {
     Local(PartialFile),
     /// An earlier attempt has moved it to the cloud tier.
@@ -52,7 +52,7 @@ pub(super) fn receive(
         if let (Stored::Local(mut file), digests) =
             receive_file(channel, partial, (&name, len), copy)?
         {
-            // Also if nothing was written: an earlier attempt may have ended before its sync.
+            // Sync even if nothing was written: an earlier attempt may have ended before its sync.
             channel.working(len, || file.sync())?;
             if offloads {
                 channel.working(len, || offload.take(path, len, digests))?;
@@ -62,11 +62,12 @@ pub(super) fn receive(
     if !awaited.is_empty() {
         return Err(Error::Malformed);
     }
-    // A stub may be what is corrupt, so the next attempt receives those files again.
+    // The corruption may be in a stub, so the next attempt receives the offloaded files again.
     channel.working(total, || partial.verify().inspect_err(|_| offload.release()))
 }
 
-/// Brings `copy`, whose chunks have the digests `kept`, up to date. Returns it with its new digests.
+/// Brings `copy`, whose chunks have the digests `kept`, up to date. Returns it with its new
+/// digests.
 fn receive_file(
     channel: &mut Channel<'_>,
     partial: &Partial,

@@ -1,4 +1,4 @@
-//! What the sender reads: a backup of its store, verified file by file.
+//! The data that the sender reads: a backup of its store, verified file by file.
 
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
@@ -20,7 +20,7 @@ struct Backup {
 }
 
 impl Backup {
-    /// Tells the store of corruption, so that it gets repaired.
+    /// Reports corruption to the store, so that it gets repaired.
     fn report(&self, error: VerifyError) -> Error {
         match error {
             VerifyError::Io(error) => Error::disk(&self.dir)(error),
@@ -36,7 +36,7 @@ impl Backup {
 
 impl Drop for Backup {
     fn drop(&mut self) {
-        // `Snapshots::clean_up` tries again.
+        // On failure, `Snapshots::clean_up` retries.
         let _ = remove_dir(&*self.io, &self.dir);
     }
 }
@@ -89,9 +89,9 @@ impl Source {
         Ok(Verified { file, path, len })
     }
 
-    /// Gives up the link to a file that has been sent, so that compaction can free its space.
+    /// Removes the link to a file that has been sent, so that compaction can free its space.
     pub(super) fn release(&self, file: Verified) {
-        // What stays is removed with the directory.
+        // On failure, the file is removed with the directory.
         let _ = self.backup.io.remove(&file.path);
     }
 }

@@ -116,7 +116,7 @@ fn interrupt(leader: &Leader, io: &SimIo) {
     assert!(matches!((sent, received), (Err(Error::Connection(_)), Err(Error::Connection(_)))));
 }
 
-/// Both sides' errors.
+/// Runs a transfer that must fail, and returns the errors of both sides.
 fn failure(leader: &Leader, io: &SimIo) -> [String; 2] {
     let (sent, received) = exchange(io, |stream| leader.send(stream, u64::MAX));
     [sent.expect_err("not sent"), received.expect_err("not installed")].map(|it| it.to_string())
@@ -271,7 +271,7 @@ fn a_receiver_without_enough_space_says_so_and_frees_what_it_has() {
         assert!(failure(&leader, &io).iter().all(|error| error.contains(cause)));
         assert!(io.file_names().is_empty());
     }
-    // What has been received counts as available.
+    // Bytes already received count as available space.
     just_enough.disk_full_after(7 * MIB);
     transfer(&leader, &just_enough);
 }

@@ -79,7 +79,7 @@ fn a_node_without_its_store_has_no_vote_until_it_is_restored() {
         files.iter().for_each(|file| disk.remove(file).expect("removed"));
     }
     cluster.start(lagging);
-    // The second time it has a store again, but still not its log.
+    // On the second start the node has a store again, but still lacks its log.
     for _ in 0..2 {
         cluster.kill(emptied);
         cluster.start(emptied);
@@ -253,7 +253,7 @@ fn with_read_index_a_reply_needs_a_majority() {
     let (engine, followers) = wait_for("a read is confirmed", || {
         let [leader, followers @ ..] = cluster.roles();
         let engine = cluster.member(leader).engine()?;
-        // Otherwise it may be the store of a follower by now, which serves no reads.
+        // If it no longer serves, the store may be a follower's by now, which serves no reads.
         (cluster.member(leader).node.serves() && is_confirmed(&engine))
             .then_some((engine, followers))
     });

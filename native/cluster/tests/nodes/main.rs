@@ -21,10 +21,10 @@ use ferric_test_support::{Deadline, Receive, TIMEOUT, free_port, wait_for};
 
 const ELECTION: Duration = Duration::from_millis(400);
 const NOW: u64 = 1_000_000;
-/// Bytes of the log for nodes that are away; more than a test writes, but for that of copies.
+/// Bytes of log retained for offline nodes. Only the snapshot test writes more than this.
 const KEPT: u64 = 256 << 10;
 
-/// Tells the member's thread to open the store anew.
+/// Asks the member's thread to reopen the store.
 struct Reopener(Mutex<Sender<bool>>);
 
 impl Host for Reopener {
@@ -65,7 +65,7 @@ impl Member {
         };
         let (stop, reopen) = channel();
         let host = Arc::new(Reopener(Mutex::new(stop.clone())));
-        // The threads of a node that was stopped release its port in their own time.
+        // The threads of a stopped node release its port asynchronously.
         let node =
             wait_for("the port is free", || match Node::start(settings.clone(), host.clone()) {
                 Err(StartError::Io { source, .. }) if source.kind() == ErrorKind::AddrInUse => None,
@@ -86,7 +86,7 @@ impl Member {
         self.node.wait_for_cluster(TIMEOUT).expect("a cluster").dir
     }
 
-    /// As if it had lost power; returns its disk.
+    /// Simulates a power failure, and returns the resulting disk.
     fn kill(self, io: &SimIo) -> SimIo {
         let image = io.crash_images(1, 3).pop().expect("an image");
         if let Some(engine) = self.engine() {
@@ -96,14 +96,14 @@ impl Member {
         image
     }
 
-    /// In order; its disk can be used again.
+    /// Stops gracefully, so that the disk can be used again.
     fn stop(self) {
         let _ = self.stop.send(false);
         self.thread.join().expect("no panic");
     }
 }
 
-/// Opens the store, again and again, until it is told to stop.
+/// Opens the store, and reopens it on request, until it is asked to stop.
 fn serve(node: &Node, store: &Mutex<Option<Arc<Engine>>>, io: &SimIo, reopen: &Receiver<bool>) {
     loop {
         let Ok(place) = node.wait_for_cluster(Duration::from_millis(50)) else {
@@ -136,7 +136,7 @@ fn ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| free_port().expect("a free port")).collect()
 }
 
-/// Writes to whoever leads, until most have it.
+/// Writes to the current leader, and retries until a majority has the write.
 fn put(members: &[Option<Member>], name: &[u8], value: &[u8]) {
     wait_for("a write is acknowledged", || {
         let leader = members.iter().flatten().find(|member| member.node.serves())?;
@@ -202,7 +202,7 @@ fn three_nodes_lose_nothing_when_their_leaders_die() {
         let leader = wait_for("a node leads", || members.iter().position(leads));
         let killed = members[leader].take().expect("it is there");
         disks[leader] = killed.kill(&disks[leader]);
-        // The other two go on, and the third catches up.
+        // The other two continue, and the third catches up.
         put(&members, &name(round * 20), b"after");
         members[leader] = start(leader, &disks[leader]);
     }
@@ -231,7 +231,7 @@ fn a_leader_that_is_to_stop_has_another_one_lead() {
     put(&members, b"key", b"1");
     let leads = |member: &Option<Member>| member.as_ref().is_some_and(|it| it.node.serves());
     let leader = wait_for("a node leads", || members.iter().position(leads));
-    // The leader does not know it yet, and may ask that one first.
+    // The leader has not noticed the failure yet, and may pick the dead node first.
     let dead = (leader + 1) % 3;
     let disk = members[dead].take().expect("it runs").kill(&disks[dead]);
     // On a busy machine, leadership may have moved by itself meanwhile.
@@ -266,7 +266,7 @@ fn a_leader_tells_a_silent_node_from_one_that_answers() {
     }
 }
 
-/// The log's last frame as MEMBER remembers it.
+/// The log's last frame as recorded in MEMBER.
 fn remembered(disk: &SimIo) -> Option<FrameId> {
     let member = MemberFile::open(&disk.snapshot(), Path::new("/node")).expect("MEMBER");
     member.expect("it is a member").member().end
@@ -278,7 +278,8 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let start = |n: usize, disk: &SimIo| Some(Member::start(n, &ports, disk));
     let mut members: Vec<Option<Member>> = (0..3).map(|n| start(n, &disks[n])).collect();
-    // Until a leader stops in order, with a frame that nobody else has, before it notices that it is alone.
+    // Repeats until a leader stops gracefully, with a frame that no other node has, before it
+    // notices that it is alone.
     let (leader, given_up) = wait_for("a leader writes alone", || {
         put(&members, b"key", b"1");
         let leads = |member: &Option<Member>| member.as_ref().is_some_and(|it| it.node.serves());
@@ -300,7 +301,7 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
             deadline.check("the write is on the leader's disk");
             deadline.pause();
         }
-        // Else its end would wait for the others.
+        // Otherwise closing would wait for the other nodes.
         engine.abandon("the node stops");
         members[leader].take().expect("it is there").stop();
         let mut others_have = 0;
@@ -309,7 +310,8 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
             let end = wait_for("its store is open", || members[other].as_ref()?.engine()).log_end();
             others_have = others_have.max(end.frames.last().map_or(end.before.0, |it| it.number));
         }
-        // If it stepped down before it stopped, MEMBER has an earlier frame, which the others share.
+        // If it stepped down before it stopped, MEMBER has an earlier frame, which the others
+        // share.
         if let Some(end) = remembered(&disks[leader]).filter(|end| end.number > others_have) {
             return Some((leader, end));
         }
@@ -336,7 +338,7 @@ fn a_node_that_was_away_for_long_gets_a_copy() {
         (0..3).map(|n| Some(Member::start(n, &ports, &disks[n]))).collect();
     let name = |n: u64| format!("key{n}").into_bytes();
     put(&members, b"first", b"1");
-    // Twice: the copy of a copy has its place where the first store was.
+    // Twice, because the second snapshot goes into the directory of the first store.
     for round in 1..=2u64 {
         let leads = |member: &Option<Member>| member.as_ref().is_some_and(|it| it.node.serves());
         let leader = wait_for("a node leads", || members.iter().position(leads));
@@ -362,7 +364,7 @@ fn a_node_that_was_away_for_long_gets_a_copy() {
         assert_ne!(place, members[away].as_ref().map(Member::place), "it is a copy");
         assert_eq!(get(&engine, b"first").as_deref(), Some(&b"1"[..]));
         assert_eq!(get(&engine, &name(0)).as_deref(), Some(&value[..]));
-        // It counts as any other: with the third one away, both are needed.
+        // The restored node counts towards the majority: with the third one down, both are needed.
         let third = (leader + 2) % 3;
         disks[third] = members[third].take().expect("it runs").kill(&disks[third]);
         put(&members, b"both", &value);

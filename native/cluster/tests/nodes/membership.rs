@@ -1,4 +1,4 @@
-//! Members that come and go.
+//! Membership changes.
 
 use ferric_cluster::{Command, Refusal, Status};
 use ferric_test_support::wait_for;
@@ -52,7 +52,7 @@ impl Cluster {
         wait_for("a node leads", || self.members.iter().position(leads))
     }
 
-    /// Gives a command to whoever leads, until the result is there.
+    /// Repeats a command on the current leader until `is_done`.
     fn bring_about(&self, command: &Command, is_done: impl Fn(&Status) -> bool) {
         wait_for(&format!("{command:?} is done"), || {
             let leader = self.node(self.leader());
@@ -60,7 +60,7 @@ impl Cluster {
             if !status.is_changing && is_done(&status) {
                 return Some(());
             }
-            // Leadership can move at any time on a busy machine, so any refusal may pass.
+            // Leadership can move at any time on a busy machine, so any refusal may be transient.
             let _ = leader.run(command.clone());
             None
         });

@@ -136,7 +136,7 @@ fn a_store_that_does_not_open_is_untouched_until_there_is_a_leader() {
 fn corruption_on_every_node_changes_nothing_until_one_is_healthy() {
     let mut cluster = filled();
     let places: Vec<PathBuf> = (0..3).map(|n| cluster.member(n).place()).collect();
-    // On all disks before any node knows, so that none is ever a source.
+    // Corrupt all disks before any node detects it, so that none is ever a repair source.
     (0..3).for_each(|n| corrupt(&cluster.disks[n], &places[n]));
     wait_for("all know", || {
         let unaware = |n: &usize| cluster.member(*n).node.status().corruption.is_none();
@@ -150,7 +150,7 @@ fn corruption_on_every_node_changes_nothing_until_one_is_healthy() {
     put(&cluster.members, b"served", b"1");
     assert!((0..3).all(|n| cluster.member(n).node.status().repairs == 0));
 
-    // As if its disk had been mended.
+    // As if its disk had been repaired.
     cluster.kill(0);
     corrupt(&cluster.disks[0], &places[0]);
     cluster.start(0);

@@ -1,5 +1,5 @@
-//! Rules that the simulation can break on purpose, to show that its checks notice. All of them are
-//! broken in the store, the network, the host or the operator: the product has no such switch.
+//! Rules that the simulation can break on purpose, to show that its checks detect it. All of them
+//! are broken in the store, the network, the host or the operator: the product has no such switch.
 
 /// One broken rule, on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum Broken {
     BackupLinksTheLastSegment,
     /// A follower reads at once, without a read index.
     ReadsSkipTheBarrier,
-    /// A barrier is passed when the read index arrives, before its frame has been applied.
+    /// A barrier is released when the read index arrives, before its frame has been applied.
     BarrierIsPassedEarly,
     /// A follower shows whatever its index holds.
     ReadsAreNotValidated,
@@ -57,7 +57,7 @@ impl Broken {
     }
 }
 
-/// What can be broken with model stores, how the checks have to describe the result, and a seed
+/// The rules that can be broken with model stores, each with the expected violation text and a seed
 /// that shows it. If a change makes that seed miss, the test searches for another, which is slower.
 pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
     (Broken::VotesAreForgotten, "two leaders", 1),

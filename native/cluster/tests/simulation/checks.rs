@@ -8,10 +8,10 @@ use ferric_consensus::{FrameId, Members};
 /// A violated invariant: its name, a colon, and the details.
 pub type Outcome<T = ()> = Result<T, String>;
 
-/// What a client writes.
+/// A client's write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// Rises with every write, from 1.
+    /// Increases with every write, starting at 1.
     pub id: u64,
     pub key: u64,
 }
@@ -25,7 +25,7 @@ pub struct Reply {
     pub at_least: u64,
 }
 
-/// What has happened in one cluster. A forced recovery begins another.
+/// The history of one cluster. A forced recovery starts a new one.
 #[derive(Default)]
 pub struct History {
     pub cluster: u128,
@@ -66,7 +66,7 @@ impl History {
         self.configurations.iter().map(|(frame, (members, _))| (*frame, members))
     }
 
-    /// A node has applied the membership changes up to `frame`.
+    /// Records and checks that a node has applied the membership changes up to `frame`.
     pub fn configure(&mut self, frame: u64, mut members: Members, roster: Roster) -> Outcome {
         let Members { voters, learners, leaving, demoted } = &mut members;
         [voters, learners, leaving, demoted].into_iter().for_each(|ids| ids.sort_unstable());
@@ -87,7 +87,7 @@ impl History {
         *number = last.number.max(*number);
     }
 
-    /// A store has committed a frame.
+    /// Records and checks a frame that a store has committed.
     pub fn commit(&mut self, id: FrameId, digest: u64) -> Outcome {
         match self.committed.get(&id.number) {
             Some(frame) if *frame == (id, digest) => Ok(()),
@@ -121,7 +121,8 @@ impl History {
         Err(format!("no majority: {id:?} is committed, but too few voters have synced it"))
     }
 
-    /// A node has committed the frames up to `commit`, and applied the change in `members_of`.
+    /// Checks a node that has committed the frames up to `commit` and applied the change in
+    /// `members_of`.
     pub fn check_applied(&self, commit: u64, members_of: u64) -> Outcome {
         match self.configurations.range(..=commit).next_back() {
             Some((frame, _)) if *frame > members_of => {
@@ -131,7 +132,7 @@ impl History {
         }
     }
 
-    /// A node truncates its log at this frame.
+    /// Checks that a node may truncate its log at this frame.
     pub fn discard(&self, id: FrameId) -> Outcome {
         match self.committed.get(&id.number) {
             Some((committed, _)) if *committed == id => {
@@ -141,7 +142,7 @@ impl History {
         }
     }
 
-    /// A node whose log ends with `last` begins to lead.
+    /// Records and checks the election of a node whose log ends with `last`.
     pub fn lead(&mut self, node: u64, term: u64, last: FrameId) -> Outcome {
         if let Some(other) = self.leaders.insert(term, node) {
             return Err(format!("two leaders: {other} and {node} in term {term}"));
@@ -161,7 +162,7 @@ impl History {
         self.newest.get(&key).copied().unwrap_or(0)
     }
 
-    /// A client gets a reply from a node with this commit index.
+    /// Checks a reply that a client gets from a node with this commit index.
     pub fn reply(&mut self, reply: Reply, commit: u64) -> Outcome {
         if reply.write.id < reply.at_least {
             return Err(format!("stale read: {reply:?}"));
@@ -172,7 +173,7 @@ impl History {
         Ok(())
     }
 
-    /// At the end, a member's store shows these writes.
+    /// Checks the writes that a member's store contains at the end of the run.
     pub fn check_writes(&self, found: &[u64]) -> Outcome {
         let mut distinct = BTreeSet::new();
         if let Some(twice) = found.iter().find(|id| !distinct.insert(**id)) {

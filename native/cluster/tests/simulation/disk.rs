@@ -15,19 +15,19 @@ use parking_lot::Mutex;
 use crate::model::Log;
 
 pub const DIR: &str = "/node";
-/// How many possible results of a power cut one is drawn from.
+/// The maximum number of crash images from which the result of a power cut is drawn.
 const IMAGES: usize = 6;
 
-/// What is going to happen to a disk, and what has.
+/// The scheduled and active faults of a disk.
 #[derive(Default)]
 pub struct Fate {
-    /// Power is lost after so many more calls. The second number selects what survives.
+    /// Power is lost after this many more calls. The second number selects what survives.
     pub power_cut: Option<(u64, u64)>,
-    /// One call fails after so many others.
+    /// One call fails after this many others.
     pub error: Option<(u64, Fault)>,
     /// All writes fail.
     pub is_failing: bool,
-    /// What a power cut has left. Whatever the node does afterwards has not happened.
+    /// The disk's contents after a power cut. The node's later actions are discarded.
     left: Option<SimIo>,
 }
 
@@ -69,8 +69,8 @@ impl Disk {
             if fate.is_failing {
                 io.fail_at(call, Fault::Eio);
             }
-            // What the simulation does while a store's thread is here would be neither before nor
-            // after the power cut.
+            // Power is not cut on a store's thread: the simulation's concurrent steps would be
+            // neither before nor after the cut.
             if std::thread::current().id() != thread || fate.is_off() {
                 return;
             }
@@ -118,7 +118,7 @@ impl Disk {
         }
     }
 
-    /// Leaves so many bytes free, or makes space again.
+    /// Leaves this many bytes free, or ends the shortage if `None`.
     pub fn fill(&mut self, free: Option<u64>) {
         self.is_full = free.is_some();
         self.io.disk_full_after(free.map_or(1 << 40, |free| self.io.used() + free));
@@ -160,7 +160,7 @@ impl Disk {
         self.io.sync_dir(dir)
     }
 
-    /// Changes MEMBER behind the back of a stopped node.
+    /// Edits the MEMBER file of a stopped node.
     pub fn edit_member(&self, edit: impl FnOnce(&mut Member)) {
         if let Ok(Some(mut file)) = MemberFile::open(&self.io, Path::new(DIR)) {
             let mut member = file.member().clone();

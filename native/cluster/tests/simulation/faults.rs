@@ -1,4 +1,4 @@
-//! Chooses what goes wrong next.
+//! Chooses and injects faults.
 
 use ferric_engine::io::sim::Fault as DiskFault;
 
@@ -41,7 +41,7 @@ enum Fault {
     Maintenance,
 }
 
-/// With their relative frequencies.
+/// The faults that only some runs enable, with their relative frequencies.
 const OPTIONAL: [(Fault, u32); 23] = [
     (Fault::Partition, 6),
     (Fault::SlowLink, 2),
@@ -94,7 +94,7 @@ impl World {
             log::debug!("{fault:?}");
             self.inject(fault, at)?;
         }
-        // What shows a broken rule is more frequent where that is looked for.
+        // With a broken rule, the faults that expose it are made more frequent.
         match (self.broken, self.leader()) {
             (Some(Broken::OldClusterIsHeard), _) if self.histories.len() == 1 => self.recover(0)?,
             (Some(Broken::ReadsIgnoreTheLease | Broken::ReadsAreNotConfirmed), Some(leader))
@@ -170,7 +170,8 @@ impl World {
             }
             (Fault::FailingDisk, _) => node.disk.fate.lock().is_failing = true,
             (Fault::HungDisk, _) => node.disk.hung_until = self.now + 3 * duration,
-            // A real store would act on a full disk in its own time, which a seed cannot repeat.
+            // A real store would react to a full disk asynchronously, which a seed cannot
+            // reproduce.
             (Fault::FullDisk, _) => node.disk.fill(Some(u64::from(self.kind == Kind::Real) << 30)),
             (Fault::RepairDisk, _) if node.disk.is_full || node.disk.has_failed() => {
                 node.disk.repair();
@@ -211,7 +212,7 @@ impl World {
         for at in 0..self.nodes.len() {
             self.nodes[at].disk.repair();
             for log in self.nodes[at].disk.logs.values() {
-                // The scrub gets there.
+                // The scrub would find the corruption eventually.
                 log.borrow_mut().corruption.iter_mut().for_each(|it| it.is_known = true);
             }
             // After a failed sync of a directory, a file system has to be mounted again.

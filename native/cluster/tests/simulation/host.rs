@@ -25,7 +25,7 @@ enum Phase {
     #[default]
     Closed,
     Opening,
-    /// The node has been told that the store is corrupt.
+    /// The node has been notified that the store is corrupt.
     Unopenable(Receiver<bool>),
     Open,
     Closing,
@@ -43,7 +43,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// Whether it has an open store and keeps it so.
+    /// Whether the store is open and no reopening or shutdown is pending.
     pub fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Open) && !self.must_reopen && self.stopping.is_none()
     }

@@ -12,10 +12,10 @@ use crate::world::{Due, World};
 /// Time between two attempts to connect.
 const DIAL_MS: u64 = 200;
 
-/// An established connection: the life and the cluster of the node that has accepted it.
+/// An established connection: the start count and the cluster of the node that accepted it.
 pub type Connection = Option<(u32, u128)>;
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone)]
 pub struct Parcel {
     from: usize,
@@ -49,7 +49,7 @@ impl World {
         Ok(())
     }
 
-    /// Introduces two nodes if they can reach each other, and returns their clusters.
+    /// Exchanges hello messages if two nodes can reach each other, and returns their clusters.
     pub fn handshake(&mut self, from: usize, to: usize) -> Outcome<Option<(u128, u128)>> {
         if !self.network.connects(from, to) {
             return Ok(None);

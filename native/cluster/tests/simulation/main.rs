@@ -29,9 +29,9 @@ use broken::Broken;
 use checks::Outcome;
 use world::{Kind, POSITION, READER_SEEDS, Summary, World};
 
-/// A run ends after so many failing seeds.
+/// A test stops after this many failing seeds.
 const MAX_FAILURES: usize = 20;
-/// Within how many seeds a broken rule must be caught.
+/// A broken rule must be caught within this many seeds.
 const MAX_ATTEMPTS: u64 = 3000;
 
 /// Prints what the nodes log and what happens to them, with the simulated time.
@@ -50,7 +50,7 @@ impl log::Log for Trace {
     fn flush(&self) {}
 }
 
-/// As many seeds as the variable `count` says, from `FERRIC_TEST_SEED` on.
+/// The number of seeds that the variable `count` gives, starting at `FERRIC_TEST_SEED`.
 fn seeds(count: &str, usual: u64) -> Range<u64> {
     let first = first_seed();
     first..first.saturating_add(from_env(count).unwrap_or(usual))
@@ -76,7 +76,7 @@ fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
     summary
 }
 
-/// As many seeds, of those that have readers on all nodes.
+/// The same number of seeds, taken from those that have readers on all nodes.
 fn with_readers(seeds: Range<u64>) -> Range<u64> {
     let first = READER_SEEDS + seeds.start % READER_SEEDS;
     first..first + (seeds.end - seeds.start)

@@ -1,4 +1,4 @@
-//! What operators and bad disks do to data directories.
+//! Operator mistakes and disk faults that change data directories.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ impl Node {
         Some(member::store_dir(&self.disk.io, Path::new(DIR))).filter(|dir| dir != Path::new(DIR))
     }
 
-    /// Puts `image` in the place of the store, and returns what was there.
+    /// Replaces the store with `image`, and returns the previous contents.
     fn replace_store(&mut self, image: &Image) -> Option<Image> {
         let dir = self.store_dir()?;
         let own = self.disk.copy(&dir);
@@ -31,7 +31,7 @@ impl World {
     fn take_offline(&mut self, at: usize) -> Outcome<bool> {
         let node = &self.nodes[at];
         let is_member = node.record.history.is_some();
-        // The previous release does not notice.
+        // The previous release does not detect tampering.
         if node.is_old || !is_member || node.record.displaced.is_some() || self.habits.losses == 0 {
             return Ok(false);
         }
@@ -71,7 +71,7 @@ impl World {
         Ok(())
     }
 
-    /// Damages a model store. The engine's own tests do that to real ones.
+    /// Corrupts a model store. The engine's own tests cover real ones.
     pub fn corrupt_store(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let log = node.store_dir().and_then(|dir| node.disk.logs.get(&dir));
@@ -113,7 +113,7 @@ impl World {
         Ok(())
     }
 
-    /// Does either of the things that the node's error message advises.
+    /// Applies one of the two remedies that the node's error message suggests.
     pub fn answer_refused_store(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let own = node.record.displaced.take().filter(|_| self.rng.bool());

@@ -19,7 +19,7 @@ use crate::world::MAX_KEYS;
 
 /// The file by which the node knows that there is a store.
 pub const MANIFEST: &str = "STORE";
-/// Why a corrupt store does not open.
+/// The error of a corrupt store that does not open.
 pub const CORRUPT: &str = "the store is corrupt";
 /// The distance between the addresses of two frames.
 pub const STRIDE: u64 = 4096;
@@ -50,12 +50,12 @@ fn word(bytes: &[u8], index: usize) -> u64 {
     u64::from_le_bytes(bytes[8 * index..8 * index + 8].try_into().unwrap())
 }
 
-/// What a model store has on disk.
+/// The on-disk state of a model store.
 #[derive(Clone, Default)]
 pub struct Log {
     /// All frames from the first.
     entries: Vec<Entry>,
-    /// Of so many, only the writes are left.
+    /// The number of leading frames that are compacted, so that only their writes remain.
     compacted: usize,
     /// The commit index of the last checkpoint.
     checkpoint: u64,
@@ -84,14 +84,14 @@ pub struct Model {
     synced: usize,
     commit: u64,
     keep_from: u64,
-    /// The term in which it takes writes.
+    /// The term in which the store accepts writes.
     term: Option<u32>,
     /// The writes of the next frame, if there is going to be one.
     unsealed: Option<Vec<Write>>,
     events: VecDeque<Event>,
     failure: Option<String>,
     broken: Option<Broken>,
-    /// The frames that it has applied whole. Of the next one, it shows the first half.
+    /// The number of fully applied frames. The first half of the next frame is visible too.
     applied: usize,
     /// Whether applying frames takes a step of its own, after they have been synced.
     pub applies_slowly: bool,

@@ -29,7 +29,7 @@ impl Network {
         !self.cut[one][other] && !self.cut[other][one]
     }
 
-    /// After how many milliseconds each copy of a message with so many frames arrives.
+    /// The delay in milliseconds of each copy of a message with this many frames.
     pub fn delays(
         &mut self,
         (from, to): (usize, usize),
@@ -58,7 +58,7 @@ impl Network {
         self.slow = Some((node, 0));
     }
 
-    /// This node reaches few others, or none.
+    /// Cuts most or all of the links of `node`.
     pub fn isolate(&mut self, node: usize, rng: &mut Rng) {
         for other in (0..MAX_NODES).filter(|_| rng.f64() < 0.8) {
             (self.cut[node][other], self.cut[other][node]) = (true, true);

@@ -23,7 +23,7 @@ use crate::snapshots::Transfer;
 use crate::store::{HEADER, Handle, Store, frame_of};
 use crate::world::{Due, MAX_NODES, World, index_of};
 
-/// What the state machine has asked of its environment.
+/// A request from the state machine to its environment.
 enum Output {
     Send(usize, Message),
     DisconnectExcept(Vec<u64>),
@@ -102,7 +102,7 @@ impl machine::Environment for Environment {
     fn changed(&mut self, _: Standing) {}
 }
 
-/// What the node's thread waits for.
+/// An input of the node's thread.
 pub enum Input {
     Event(Event),
     Attached(Handle),
@@ -119,9 +119,10 @@ pub struct Process {
     /// To each other node.
     pub connections: [Connection; MAX_NODES],
     pub transfer: Option<Transfer>,
-    /// Until when nothing in it runs.
+    /// The whole process is paused until this time.
     pub paused_until: u64,
-    /// Until when the node's thread waits, as for a write to MEMBER. Clients are still served.
+    /// The node's thread is blocked until this time, as by a write to MEMBER. Clients are still
+    /// served.
     pub blocked_until: u64,
     /// The store's work has been scheduled.
     pub is_working: bool,
@@ -133,9 +134,9 @@ pub struct Process {
 pub struct Node {
     pub disk: Disk,
     pub process: Option<Process>,
-    /// Counts its starts.
+    /// The number of times it has been started.
     pub life: u32,
-    /// What its clock showed at time 0, and its speed in thousandths.
+    /// Its clock's reading at time 0, and its speed in thousandths.
     pub clock: (u64, u64),
     pub election_ms: u64,
     /// It runs the previous release.
@@ -144,7 +145,7 @@ pub struct Node {
     pub record: Record,
 }
 
-/// What the simulation remembers about the contents of a data directory.
+/// The simulation's record of the contents of a data directory.
 #[derive(Default)]
 pub struct Record {
     /// An index into [`World::histories`].
@@ -209,7 +210,7 @@ impl World {
         self.run_node(at)
     }
 
-    /// Lets a node's thread handle all that is waiting.
+    /// Lets a node's thread handle all queued inputs.
     pub fn run_node(&mut self, at: usize) -> Outcome {
         loop {
             self.collect_events(at);
@@ -259,7 +260,7 @@ impl World {
         self.plan(at, delay, Due::Tick);
     }
 
-    /// Moves what the store has reported into the node's inbox.
+    /// Moves the store's events into the node's inbox.
     pub fn collect_events(&mut self, at: usize) {
         let Node { process: Some(process), record, .. } = &mut self.nodes[at] else { return };
         let Some(mut store) = process.store.as_ref().map(|it| it.borrow_mut()) else { return };
@@ -318,7 +319,7 @@ impl World {
         }
     }
 
-    /// The store's disk completes what it was asked to do.
+    /// Completes the store's pending disk work.
     pub fn work(&mut self, at: usize) -> Outcome {
         let is_hasty = self.breaks(Broken::AcknowledgesBeforeSync);
         let Node { process: Some(process), disk, .. } = &mut self.nodes[at] else { return Ok(()) };
@@ -423,7 +424,8 @@ impl World {
             None => (0, Members::voting(&own.members), Roster::default()),
         };
         drop((own, header));
-        // After a power cut, the new cluster has not reached the disk, and nobody hears of it.
+        // After a power cut, the new cluster has not reached the disk, and no other node learns of
+        // it.
         if self.nodes[at].disk.is_off() && self.histories.iter().all(|it| it.cluster != cluster) {
             return Ok(());
         }

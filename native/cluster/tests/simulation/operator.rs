@@ -52,7 +52,7 @@ impl World {
         Ok(())
     }
 
-    /// What a process on every leader does in production.
+    /// Promotes learners, as a process on every leader does in production.
     pub fn promote_learners(&mut self) -> Outcome {
         if self.now < self.operator.promoted_at + PROMOTION_MS {
             return Ok(());
@@ -67,7 +67,7 @@ impl World {
         Ok(())
     }
 
-    /// Runs a command about `target`, whether or not it makes sense.
+    /// Runs a random command on `target`, whether or not it makes sense.
     pub fn run_any_command(&mut self, target: usize) -> Outcome {
         let at = self.leader().unwrap_or(target);
         let name = name_of(target);
@@ -102,7 +102,7 @@ impl World {
         self.start(at)
     }
 
-    /// Takes one of the steps that restore a node, while faults go on.
+    /// Takes one of the steps that restore a node, while faults continue.
     pub fn maintain(&mut self, at: usize) -> Outcome {
         if self.nodes[at].is_old && self.rng.u8(..3) == 0 {
             self.nodes[at].is_old = false;
@@ -118,7 +118,7 @@ impl World {
             let node = &mut self.nodes[at];
             let was_old = std::mem::take(&mut node.is_old);
             let disk = node.process.as_ref().map(|it| it.board.status.lock().disk);
-            // A leader with a failed store goes on if it is needed for a majority.
+            // A leader with a failed store keeps leading if it is needed for a majority.
             if was_old || disk.is_none() || disk == Some(Disk::Failed) && node.leads() {
                 self.start(at)?;
                 is_done = false;
@@ -159,7 +159,7 @@ impl World {
             let is_healthy = own.problem.is_none() && own.corruption.is_none();
             return Ok(is_settled && is_healthy && own.members == cluster.members);
         } else if own.cluster != 0 {
-            // While faults go on, this leader may be an old one, and others stay for a while.
+            // While faults continue, this leader may be stale, and outside nodes stay for a while.
             if !self.is_troubled || self.rng.u8(..3) == 0 && self.is_outside(leader, at) {
                 self.wipe(at)?;
             }
@@ -176,7 +176,7 @@ impl World {
         Ok(false)
     }
 
-    /// Whether a node has been removed from the cluster of `leader`, or is left of an earlier one.
+    /// Whether a node has been removed from the cluster of `leader`, or belongs to an earlier one.
     fn is_outside(&self, leader: usize, at: usize) -> bool {
         let (theirs, own) = (&self.nodes[leader].record, &self.nodes[at].record);
         (own.history, own.members_of) < (theirs.history, theirs.members_of)

@@ -1,4 +1,4 @@
-//! Clients that read behind a barrier, on any node, and what their replies must satisfy.
+//! Clients that read behind a barrier, on any node, and the checks of their replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,9 +12,9 @@ use crate::world::{Kind, MAX_KEYS, World};
 
 /// A read that waits for a barrier.
 pub enum Read {
-    /// Of all keys at once, with the newest write to each that any client knew of.
+    /// A read of all keys at once, with the newest write to each that any client knew of.
     Keys(Vec<u64>),
-    /// The next page of the scan, if that is still at this page.
+    /// The next page of the scan, if the scan is still at this page.
     Page(u64),
 }
 
@@ -25,13 +25,13 @@ struct Scan {
     cursor: u64,
     /// Counts the pages of all scans.
     page: u64,
-    /// Keys that existed when it began, and that it has not returned. No key is ever deleted.
+    /// Keys that existed when the scan began, and that it has not returned. No key is ever deleted.
     missing: BTreeSet<u64>,
 }
 
 #[derive(Default)]
 pub struct Readers {
-    /// By the ID of a write: its frame, and all writes in that.
+    /// By the ID of a write: its frame, and all writes in that frame.
     frames: BTreeMap<u64, (FrameId, Rc<[Write]>)>,
     /// The number and the term of every frame that some store has committed.
     pub committed: BTreeSet<(u64, u64)>,
@@ -89,7 +89,7 @@ impl World {
         self.run_node(at)
     }
 
-    /// Executes the reads whose barriers have been passed.
+    /// Executes the reads whose barriers have been released.
     pub fn finish_reads(&mut self, at: usize) -> Outcome {
         let Some(store) = self.nodes[at].store() else { return Ok(()) };
         let ended = store.borrow_mut().engine.take_ended_barriers();
@@ -136,12 +136,13 @@ impl World {
         Ok(())
     }
 
-    /// The node `at` sees its connection from the node with this ID end.
+    /// Notifies the node `at` that its connection from the node with this ID has ended.
     pub fn report_disconnect(&mut self, at: usize, id: u64) -> Outcome {
         if self.habits.has_readers { self.tell(at, Event::Disconnected(id)) } else { Ok(()) }
     }
 
-    /// All others see their connections from a node end, whether it still runs or not.
+    /// Notifies all other nodes that their connections from a node have ended, even if it still
+    /// runs.
     pub fn reset_connections_from(&mut self, from: usize) -> Outcome {
         let Some(id) = self.nodes[from].status().map(|status| status.id) else { return Ok(()) };
         let others = (0..self.nodes.len()).filter(|at| *at != from);

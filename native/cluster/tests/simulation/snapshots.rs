@@ -14,7 +14,7 @@ use crate::world::{Due, World};
 
 enum Stage {
     Connecting,
-    /// This and the later stages end with the receiver's life.
+    /// This and the later stages fail if the receiver stops or restarts.
     BackingUp,
     Sending(Image, Vec<u8>),
     Installing(Receiver<bool>),

@@ -1,5 +1,5 @@
-//! An open store as the node sees it, with the follower's thread and the clients that wait. It
-//! does for both kinds of [`Engine`] what `follower.rs` does in production.
+//! An open store as the node sees it, with the follower's thread and the waiting clients. It does
+//! for both kinds of [`Engine`] what `follower.rs` does in production.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +19,7 @@ use crate::readers::Read;
 /// Bytes at the start of a frame in which replicas may differ.
 pub const HEADER: usize = 64;
 
-/// What the simulation needs of a storage engine. Positions are the engine's own.
+/// The storage engine interface that the simulation needs. Positions are the engine's own.
 pub trait Engine {
     fn log_end(&self) -> LogEnd;
     /// The next [`Event::Sealed`], [`Event::Written`] or [`Event::BarrierWanted`].
@@ -27,7 +27,7 @@ pub trait Engine {
     fn receive(&mut self, frames: &[u8]) -> Outcome;
     fn lead(&mut self, term: u32) -> Outcome;
     fn force_frame(&mut self);
-    /// Goes on with sealing and syncing. Returns whether more remains to be done.
+    /// Continues sealing and syncing. Returns whether more work remains.
     fn flush(&mut self) -> bool;
     fn commit(&mut self, number: u64);
     fn abandon(&mut self, reason: &str);
@@ -49,7 +49,7 @@ pub trait Engine {
     fn take_barrier(&mut self) -> Option<u64>;
     fn grant_barrier(&mut self, number: u64);
     fn refuse_barrier(&mut self, round: u64);
-    /// The IDs of the barriers that have ended, each with whether it was passed.
+    /// The IDs of the barriers that have ended, each with whether it was released.
     fn take_ended_barriers(&mut self) -> Vec<(u64, bool)>;
     /// The highest position of a write in this frame.
     fn end_of(&self, frame: &FrameAt) -> u64;
@@ -88,7 +88,7 @@ pub struct Store {
     pub is_full: bool,
     /// Each waits for a position, and for the confirmation of a ticket.
     pub replies: Vec<(u64, u64, Reply)>,
-    /// The last ticket that was given out, that the node has taken, and that it has confirmed.
+    /// The last tickets that were issued, taken by the node, and confirmed by it.
     pub tickets: [u64; 3],
     /// Writes that are in no frame yet, with their positions.
     pub unsealed: Vec<(u64, Write)>,
@@ -146,7 +146,7 @@ impl Store {
         Ok(None)
     }
 
-    /// Takes out the replies that may be sent.
+    /// Removes and returns the replies that may be sent.
     pub fn take_replies(&mut self) -> Vec<Reply> {
         let is_due = |(position, ticket, _): &mut (u64, u64, Reply)| {
             self.engine.is_committed(*position) && *ticket <= self.tickets[2]

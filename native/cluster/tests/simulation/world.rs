@@ -20,7 +20,7 @@ use crate::seeds::{SEED_WRITES, write_seed};
 pub const MAX_NODES: usize = 5;
 pub const MAX_KEYS: u64 = 20;
 pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
-/// For how long faults happen, and how long the cluster and its operator have afterwards.
+/// The duration of the fault phase, and the time that the cluster and its operator have to recover.
 pub const TROUBLE_MS: u64 = 15_000;
 const RECOVERY_MS: u64 = 45_000;
 /// From this seed on, runs have [`Habits::has_readers`]. Lower seeds that once showed a bug keep
@@ -52,14 +52,15 @@ pub enum Due {
     Arrival(Box<Parcel>),
 }
 
-/// What is usual in one run. Each leaves out some kinds of faults, so that the others go deeper.
+/// The random parameters of one run. Each run omits some kinds of faults, so that the others are
+/// explored more deeply.
 pub struct Habits {
     /// The nodes that bootstrap the cluster. The others can be added.
     pub founders: usize,
     /// The share of commands that are writes.
     writes: f64,
     keys: u64,
-    /// The higher, the rarer are faults.
+    /// A higher value makes faults rarer.
     pub calm: u32,
     /// One bit for each kind of fault that happens.
     pub faults: u64,
@@ -98,7 +99,7 @@ impl Habits {
     }
 }
 
-/// What has happened in some runs.
+/// Event counts, summed over runs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub frames: u64,
@@ -125,7 +126,7 @@ pub struct World {
     pub histories: Vec<History>,
     pub readers: Readers,
     pub summary: Summary,
-    /// By time, and then in the order of scheduling: the node, its life, and what happens to it.
+    /// Ordered by time and then by scheduling order: the node, its start count, and the event.
     queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
     scheduled: u64,
     writes: u64,
@@ -206,7 +207,7 @@ impl World {
         }
         self.end_faults()?;
         let mut stable_since = self.now;
-        // Delayed messages may still disturb it, and a write has to get through.
+        // Delayed messages may still disturb the cluster, and a write has to get through.
         while self.now < stable_since + 300 || !self.has_converged() {
             if self.now > TROUBLE_MS + RECOVERY_MS {
                 return Err(format!("no progress: {}", self.describe()));
@@ -223,7 +224,7 @@ impl World {
         self.check_stores()
     }
 
-    /// Whether all nodes have committed all that any of them has.
+    /// Whether all nodes have committed every frame that any of them has.
     fn has_converged(&self) -> bool {
         self.nodes.iter().all(|node| {
             node.store().zip(node.record.history).is_some_and(|(store, history)| {
@@ -303,7 +304,7 @@ impl World {
                 Due::Reader => self.run_reader(at)?,
                 Due::Arrival(parcel) => self.arrive(at, *parcel)?,
                 Due::Resume => {
-                    // Clients come before the node learns what it has missed.
+                    // Client commands arrive before the node learns what it has missed.
                     (0..5).try_for_each(|_| self.run_client(at))?;
                     self.run_node(at)?;
                 }
@@ -321,7 +322,7 @@ impl World {
         process.is_some_and(|it| it.paused_until <= self.now && it.board.serves(|| now_ms))
     }
 
-    /// Clients ask whoever serves them, and most often when several nodes do.
+    /// Sends commands to every node that serves, and more of them when several do.
     fn run_clients(&mut self) -> Outcome {
         let serving: Vec<usize> = (0..self.nodes.len()).filter(|at| self.serves(*at)).collect();
         for _ in 0..if serving.len() > 1 { 10 } else { 2 } {
@@ -340,7 +341,7 @@ impl World {
     /// Whether a node that serves may read without a barrier.
     fn may_read(&self, at: usize) -> bool {
         let node = &self.nodes[at];
-        // The last two confirm their replies, or never vote early.
+        // In the last two cases, replies are confirmed or nodes never vote early.
         node.process.as_ref().is_some_and(|it| it.board.has_read_lease(|| node.now_ms(self.now)))
             || self.breaks(Broken::ReadsIgnoreTheReadLease)
             || self.habits.read_index

@@ -37,7 +37,7 @@ impl Receiver {
         Receiver { io, bucket, tier, snapshots }
     }
 
-    /// Receives a whole snapshot, and installs it if it `installs`.
+    /// Receives a whole snapshot, and installs it if `installs` is true.
     fn receive(&self, leader: &Leader, installs: bool) -> Result<Sent> {
         let (near, far) = sockets();
         std::thread::scope(|scope| {

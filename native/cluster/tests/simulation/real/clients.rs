@@ -1,8 +1,8 @@
-//! Commands of clients, and what a store must show after them.
+//! Client commands, and the state that a store must have after them.
 //!
-//! Each command appends its number to a list, its *journal*, and does something else in the same
-//! batch that follows from this number alone. So the journals tell which commands a store has, and
-//! these tell what else must be in it.
+//! Each command appends its number to a list, its *journal*, and in the same batch runs another
+//! operation that is derived from this number alone. So the journals show which commands a store
+//! has, and those determine the rest of its contents.
 
 use ferric_engine::{Access, Engine, Lsn, Meta, Op, ReadError, WriteError};
 
@@ -13,13 +13,13 @@ use crate::common::rng::Rng;
 use crate::common::{NOW, key, run};
 use crate::world::MAX_KEYS;
 
-/// The key space of the journals: the others are emptied now and then.
+/// The key space of the journals. The other key spaces are emptied now and then.
 const JOURNALS: u16 = 3;
 const META: Meta = Meta { expiry_ms: 0, contents_expiry_ms: 0, kind: KIND, flags: 0 };
-/// Bytes of an entry, so that a journal soon is an object with deltas.
+/// Bytes of an entry, enough for a journal to soon become an object with deltas.
 const ENTRY: usize = 40;
 
-/// Executes a command; returns what its reply depends on.
+/// Executes a command, and returns the position that its reply depends on.
 pub fn execute(engine: &Engine, write: Write) -> Result<Lsn, WriteError> {
     let command = |access: &mut Access<'_>| {
         access.set_commits(true);
@@ -55,7 +55,7 @@ fn note(engine: &Engine, access: &mut Access<'_>, write: Write) -> Result<(), Wr
     locked.put(&key, META, &List::of(&list).image())
 }
 
-/// The commands that a journal tells of, and what this answer depends on.
+/// The commands that a journal lists, and the position that this read depends on.
 pub fn journal(engine: &Engine, journal: u64) -> Result<(Vec<u64>, Lsn), ReadError> {
     let name = name(journal);
     run(engine, NOW, |access| {
@@ -103,7 +103,7 @@ pub fn commands(engine: &Engine, journals: u64) -> Result<Vec<u64>, String> {
         }
         all.extend(ids);
     }
-    // Later frames have later commands: whoever leads has all that is agreed.
+    // Later frames have later commands, because a leader has every committed frame.
     all.sort_unstable();
     let mut expected = Model::default();
     all.iter().for_each(|id| expected.apply(&step_of(*id)));

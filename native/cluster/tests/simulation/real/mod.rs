@@ -33,7 +33,7 @@ use crate::world::MAX_KEYS;
 pub const SEGMENT_SHIFT: u32 = 16;
 const SEGMENT_PREFIX: &str = "segment-";
 
-/// Collects what the engine reports until the power is cut.
+/// Collects the engine's events until the power is cut.
 struct Listener {
     fate: Arc<Mutex<Fate>>,
     events: Mutex<VecDeque<Event>>,
@@ -285,7 +285,7 @@ impl Engine for Real {
 
     fn close(&mut self, _: &mut Rng) {
         self.engine.commit();
-        // It would wait for the other nodes, which do not run meanwhile.
+        // Closing would wait for the other nodes, which do not run meanwhile.
         if self.engine.undurable() > 0 {
             self.engine.abandon("the store is closed");
         }
@@ -308,8 +308,8 @@ fn is_segment(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(SEGMENT_PREFIX))
 }
 
-/// Backups share inodes with their store, so any frame that is written to one of those shows in a
-/// backup. The index that may be appended behind a segment's frames is no frame.
+/// Backups share inodes with their store, so a frame written to a shared file would show in a
+/// backup. The index that may be appended after a segment's frames is ignored.
 pub fn check_backups(disk: &Disk) -> Outcome {
     let frames = |bytes: &[u8]| bytes[..bytes.len().min(1 << SEGMENT_SHIFT)].to_vec();
     for (dir, image) in disk.backups.borrow().iter() {
