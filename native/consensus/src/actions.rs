@@ -1,4 +1,4 @@
-//! What a member has to do, as its [`crate::ReplicaSet`] says.
+//! The actions that a [`crate::ReplicaSet`] asks its caller to carry out.
 
 use thiserror::Error;
 
@@ -6,76 +6,80 @@ use crate::frame::{FrameId, Members};
 use crate::message::Message;
 use crate::pending::Ballot;
 
-/// To be done in the order of the fields, `write` and `ballot` at the same time if that is quicker.
+/// Carry these out in the order of the fields. `write` and `ballot` may run concurrently.
 #[must_use]
 #[derive(Debug, Default)]
 pub struct Actions {
-    /// It has another role from now on.
+    /// The node's new role.
     pub role: Option<Role>,
-    /// Only for the message that was just received: cut the log at this frame, if it is that long, and write those that came with the
-    /// message from there on. Then [`crate::ReplicaSet::frames_written`].
+    /// Only for the message that was just received: truncate the log at this frame, if it is that
+    /// long, and write the message's frames from there on. Then call
+    /// [`crate::ReplicaSet::frames_written`].
     pub write: Option<u64>,
-    /// To be written to MEMBER. Then [`crate::ReplicaSet::ballot_written`].
+    /// The hard state to write to MEMBER. Then call [`crate::ReplicaSet::ballot_written`].
     pub ballot: Option<Ballot>,
-    /// May go out at once, each with the frames that it lists.
+    /// Messages that may be sent at once, each with the frames that it lists.
     pub send: Vec<Message>,
-    /// All frames up to this one are agreed, and on this node's disk.
+    /// All frames up to this one are committed, and on this node's disk.
     pub agreed: Option<u64>,
-    /// The members that an agreed frame has left, and which frame that was. MEMBER must have them before merging removes that frame.
+    /// The members after a committed change, and the frame of that change. MEMBER must have them
+    /// before compaction removes that frame.
     pub members: Option<(Members, FrameId)>,
     /// Reads with a ticket up to this one may be answered.
     pub confirmed: Option<u64>,
     /// The answer to [`crate::ReplicaSet::request_read_index`].
     pub read_index: Option<u64>,
-    /// Members that need frames which merging has removed here: each needs a copy of the store.
+    /// Members that need a snapshot, because compaction has removed frames that they lack.
     pub behind: Vec<u64>,
 }
 
-/// What a node is within its group.
+/// A node's role in its Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The engine opens the term with an empty frame, at once, and passes it to [`crate::ReplicaSet::sealed`]; nothing is sent before.
-    /// It takes commands when that frame is agreed.
+    /// The engine must open the term with an empty frame at once, and pass it to
+    /// [`crate::ReplicaSet::sealed`]; nothing is sent before that. The node accepts commands when
+    /// that frame is committed.
     Leader {
-        /// That frame.
+        /// The term's first frame.
         opening: FrameId,
     },
-    /// A node that was leader takes no more writes, and cuts its log behind `end`: that is all the group may ever hear of.
+    /// A former leader accepts no more writes, and truncates its log after `end`: the group can
+    /// never learn of later frames.
     Follower {
-        /// Who leads, if that is known.
+        /// The leader, if it is known.
         leader: Option<u64>,
-        /// The last frame of its log.
+        /// The last frame of this node's log.
         end: FrameId,
     },
 }
 
-/// Why something cannot be done.
+/// Why the replica set refuses a request or a message.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Refused {
-    /// Another node leads, or none.
+    /// This node does not lead.
     #[error("this node is not the leader")]
     NotLeading,
     /// The engine and its group disagree about the log.
     #[error("expected frame {expected}, got frame {got}")]
     WrongNumber {
-        /// What was sealed.
+        /// The number of the sealed frame.
         got: u64,
-        /// What would have followed.
+        /// The number that the next frame should have.
         expected: u64,
     },
-    /// It takes part in no vote.
+    /// The node with this ID is not a voter.
     #[error("{0} is not a voting member")]
     NoVoter(u64),
-    /// One change at a time.
+    /// Only one membership change may be in progress.
     #[error("a membership change is already in progress")]
     Changing,
-    /// A change that names nobody.
+    /// The change names no member.
     #[error("the membership change is empty")]
     NoChange,
-    /// No change is under way that could be finished.
+    /// There is no change in progress to finish.
     #[error("no membership change is in progress")]
     NotChanging,
-    /// Nobody would be left to decide.
+    /// The change would leave no voter.
     #[error("a group needs at least one voting member")]
     NoVoters,
     /// A message that no member of this group can have sent.

@@ -1,27 +1,28 @@
-//! Frames as the consensus knows them, and the members that some of them change.
+//! Frames as the consensus layer sees them, and the membership changes that some of them carry.
 
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
 
-/// Number and term of a frame: these two fix it and all frames before it.
+/// The number and term of a frame. Together they identify it and all frames before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct FrameId {
     /// Consecutive, from 1.
     pub number: u64,
-    /// Whose lead it was written under.
+    /// The term of the leader that wrote the frame.
     pub term: u64,
 }
 
 impl FrameId {
-    /// Whether a log that ends with this frame has what one that ends with `other` lacks, as elections see it.
+    /// Whether a log that ends with this frame is more up to date, by Raft's election rule, than
+    /// one that ends with `other`.
     #[must_use]
     pub fn is_after(self, other: FrameId) -> bool {
         (self.term, self.number) > (other.term, other.number)
     }
 
-    /// A bound behind every frame of `term`. As [`crate::Log::expected`], it says that a member
+    /// An upper bound for every frame of `term`. As [`crate::Log::expected`], it says that a member
     /// has lost its log and does not know how much of that term it had acknowledged.
     #[must_use]
     pub fn end_of_term(term: u64) -> FrameId {
@@ -40,20 +41,20 @@ impl FrameId {
 pub struct Frame {
     /// Number and term.
     pub id: FrameId,
-    /// Where it stands in the log, on every member.
+    /// The frame's position in the log, which is the same on every member.
     pub address: u64,
     /// Bytes, without the padding to the next block.
     pub len: u64,
 }
 
-/// Who decides, and who only listens.
+/// The voters and learners of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// A majority of these decides.
+    /// A majority of these elects a leader and commits a frame.
     pub voters: Vec<u64>,
-    /// They get all frames and do not vote.
+    /// These receive all frames and do not vote.
     pub learners: Vec<u64>,
-    /// While members change: a majority of these must agree, too.
+    /// The outgoing voters of a joint configuration. A majority of these is required too.
     pub leaving: Vec<u64>,
     /// Voters of `leaving` that will be learners.
     pub demoted: Vec<u64>,
@@ -120,21 +121,21 @@ impl Members {
     }
 }
 
-/// What a frame changes about the members.
+/// A membership change that a frame carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// From its agreement on both sets decide together.
+    /// Enters a joint configuration: once it is committed, both voter sets must have a majority.
     Begin {
-        /// They will vote.
+        /// The nodes that become voters.
         voters: Vec<u64>,
-        /// They will only listen.
+        /// The nodes that become learners.
         learners: Vec<u64>,
-        /// They will be no members.
+        /// The nodes that are removed.
         removed: Vec<u64>,
         /// The caller's own description of the change, at most [`Change::MAX_CONTEXT`] bytes.
         context: Vec<u8>,
     },
-    /// The new set decides alone.
+    /// Leaves the joint configuration, so that only the new voters count.
     Finish,
 }
 
@@ -142,7 +143,8 @@ impl Change {
     /// The longest context of a change, in bytes.
     pub const MAX_CONTEXT: usize = 12 << 10;
 
-    /// Never one that `raft` would end by an entry of its own, since only the committer gives numbers to frames.
+    /// Never a change that `raft` would finish with an entry of its own, since only the committer
+    /// numbers frames.
     pub(crate) fn to_raft(&self) -> ConfChangeV2 {
         let Change::Begin { voters, learners, removed, context } = self else {
             return ConfChangeV2::default();
@@ -162,7 +164,7 @@ impl Change {
         }
     }
 
-    /// As an entry of `raft` has it.
+    /// Encodes the change as the data of a `raft` entry.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.to_raft().write_to_bytes().unwrap_or_default()

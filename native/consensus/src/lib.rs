@@ -1,8 +1,9 @@
-//! What the members of a cluster agree on, and who leads them.
+//! Raft consensus for a cluster: log replication and leader election.
 //!
-//! The engine's log is the Raft log: a frame is an entry, its number the index, its incarnation the term. This crate knows frames by
-//! number, term, address and length; it never sees a record. [`ReplicaSet`] is the state of one member: events go in, [`Actions`] come
-//! out, and it does nothing else, so that a test can play any order of events. README.md tells how it is used.
+//! The engine's log is the Raft log: a frame is an entry, with its number as the index. This crate
+//! knows frames by number, term, address and length; it never sees a record. [`ReplicaSet`] is the
+//! state of one member: events go in, [`Actions`] come out, and it has no other effects, so that a
+//! test can play any order of events. README.md explains how it is used.
 #![forbid(unsafe_code)]
 
 mod actions;

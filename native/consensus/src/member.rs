@@ -1,9 +1,10 @@
-//! The file MEMBER: who this node is, and what it must not forget about elections.
+//! The file MEMBER: this node's identity, and its Raft hard state.
 //!
-//! Two blocks, written in turn, so that a crash within a write leaves the one before. That was never needed: what depends on a block is
-//! said only when it is on disk.
+//! Two blocks are written alternately, so that a crash during a write leaves the previous one
+//! intact. The torn block is never needed: a message that depends on a block is sent only once it
+//! is on disk.
 //!
-//! A member with an [`extension`](Member::extension) uses two larger slots behind these blocks, and
+//! A member with an [`extension`](Member::extension) uses two larger slots after these blocks, and
 //! erases the blocks, so that a version which knows nothing of membership changes refuses to start.
 
 use std::io;
@@ -18,7 +19,7 @@ use crate::pending::Ballot;
 
 /// The file's name, beside the store's directory.
 pub const NAME: &str = "MEMBER";
-/// Its name until it is whole.
+/// The file's name while it is being created.
 const NEW: &str = "MEMBER.new";
 
 const BLOCK: usize = 4096;
@@ -28,27 +29,28 @@ const SLOT: usize = 128 << 10;
 const EXTENDED_MAGIC: &[u8; 8] = b"FERMEMB2";
 /// The longest [`Member::extension`], in bytes.
 pub const MAX_EXTENSION: usize = SLOT - BLOCK;
-/// Ids in each list of members.
+/// The maximum number of IDs in each list of members.
 const MAX_MEMBERS: usize = 100;
-/// Bytes of the name of the store's directory.
+/// The maximum length of the name of the store's directory, in bytes.
 const MAX_NAME: usize = 255;
 
-/// What the file says.
+/// The contents of MEMBER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     /// The cluster's identity.
     pub cluster: u128,
-    /// This node's; random, never 0. A disk that is lost has none, so nobody votes twice under an old name.
+    /// This node's ID: random, and never 0. The ID is lost with the disk, so a node never votes
+    /// twice under an old ID.
     pub node: u64,
-    /// Which of the cluster's groups.
+    /// The Raft group within the cluster.
     pub group: u32,
     /// Term and vote.
     pub ballot: Ballot,
     /// The group's members.
     pub members: Members,
-    /// The frame that left them so.
+    /// The frame whose change resulted in `members`.
     pub members_of: FrameId,
-    /// Name of the store's directory. Another one takes its place by this alone.
+    /// The name of the store's directory. Changing only this field switches to another store.
     pub store: String,
     /// A frame that the log must reach: [`crate::Log::expected`]. It is the last frame after a
     /// graceful shutdown, a committed frame otherwise, and [`FrameId::end_of_term`] while the node
@@ -66,24 +68,25 @@ pub struct Member {
     pub extension: Vec<u8>,
 }
 
-/// Why there is no member.
+/// Why MEMBER cannot be read or written.
 #[derive(Debug, Error)]
 pub enum MemberError {
-    /// The file system refuses.
+    /// The file system reports an error.
     #[error("{NAME}: {0}")]
     Io(#[from] io::Error),
-    /// Neither block is whole. This node may have voted, and does not know for whom.
+    /// Neither block is intact. This node may have voted, and does not know for whom.
     #[error(
         "{NAME} is damaged, so this node cannot rejoin. If a majority of the cluster is healthy, \
          move the data directory away, start the node, and run `cluster replace` with its name"
     )]
     Damaged,
-    /// More members, or a longer name, than the file has room for.
+    /// The file has no space for this many members, or for this long a name.
     #[error("{NAME} cannot hold {0}")]
     NoRoom(&'static str),
 }
 
-/// The directory of the store that belongs to the data directory `dir`: another one if that is a node's. For those who only read.
+/// The store's directory for the data directory `dir`: a subdirectory for a cluster node, otherwise
+/// `dir` itself. For read-only callers.
 #[must_use]
 pub fn store_dir(io: &dyn Io, dir: &Path) -> PathBuf {
     let file = io.open(&dir.join(NAME), OpenMode::Read).ok();
@@ -91,10 +94,10 @@ pub fn store_dir(io: &dyn Io, dir: &Path) -> PathBuf {
     member.map_or_else(|| dir.to_owned(), |(_, member)| dir.join(member.store))
 }
 
-/// The newest whole block, and how often the file had been written before.
+/// The newest intact block, with the number of writes that preceded it.
 fn newest(file: &dyn File) -> Option<(u64, Member)> {
     let read = |(is_extended, parity): (bool, u64)| {
-        // A block that cannot be read is like a torn one: the other counts.
+        // An unreadable block is treated like a torn one: the other block is used.
         let bytes = read_block(file, offset(is_extended, parity)).ok()?;
         decode(&bytes).filter(|(writes, _)| writes % 2 == parity)
     };
@@ -102,13 +105,13 @@ fn newest(file: &dyn File) -> Option<(u64, Member)> {
     places.into_iter().filter_map(read).max_by_key(|(writes, _)| *writes)
 }
 
-/// Where the write with this count goes.
+/// The file offset for the write with this count.
 fn offset(is_extended: bool, writes: u64) -> u64 {
     let (start, size) = if is_extended { (2 * BLOCK, SLOT) } else { (0, BLOCK) };
     start as u64 + writes % 2 * size as u64
 }
 
-/// A block, and the extension behind it if it has one.
+/// Reads a block, and the extension after it if it has one.
 fn read_block(file: &dyn File, offset: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; BLOCK];
     file.read_exact_at(&mut bytes, offset)?;
@@ -120,29 +123,29 @@ fn read_block(file: &dyn File, offset: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// It stands in the last four bytes of the block.
+/// The length is stored in the last four bytes of the block.
 fn extension_len(bytes: &[u8]) -> usize {
     let block = bytes.get(..BLOCK).filter(|block| block.starts_with(EXTENDED_MAGIC));
     block.and_then(<[u8]>::last_chunk).map_or(0, |len| u32::from_le_bytes(*len) as usize)
 }
 
-/// The file, and what it says.
+/// The open MEMBER file and its contents.
 pub struct MemberFile {
     file: Arc<dyn File>,
     member: Member,
-    /// How often it has been written. The next write goes to the block of this parity.
+    /// The number of writes so far. The next write goes to the block of this parity.
     writes: u64,
-    /// After a failure nobody knows what is on disk.
+    /// A write has failed, so the contents on disk are unknown.
     failed: bool,
     /// The slots are allocated, and the two blocks before them erased.
     is_extended: bool,
 }
 
 impl MemberFile {
-    /// Makes the file in `dir`, which has none.
+    /// Creates the file in `dir`.
     ///
     /// # Errors
-    /// It is there, or cannot be written, or `member` is too large.
+    /// The file exists or cannot be written, or `member` is too large.
     pub fn create(io: &dyn Io, dir: &Path, member: Member) -> Result<MemberFile, MemberError> {
         let path = dir.join(NAME);
         if io.list(dir)?.contains(&path) {
@@ -165,10 +168,10 @@ impl MemberFile {
         MemberFile { file, member, writes, failed: false, is_extended: false }
     }
 
-    /// Reads the file in `dir`; `None` if there is none, which is a node without identity.
+    /// Reads the file in `dir`. `None` if there is none, which means that the node has no identity.
     ///
     /// # Errors
-    /// It is damaged, or cannot be read or written.
+    /// The file is corrupt, or cannot be read or written.
     pub fn open(io: &dyn Io, dir: &Path) -> Result<Option<MemberFile>, MemberError> {
         let path = dir.join(NAME);
         if !io.list(dir)?.contains(&path) {
@@ -177,12 +180,12 @@ impl MemberFile {
         let file = io.open(&path, OpenMode::Write)?;
         let (writes, member) = newest(&*file).ok_or(MemberError::Damaged)?;
         let mut this = MemberFile::at(file, member, writes + 1);
-        // What was read may be in the system's memory alone, after a sync that failed.
+        // After a failed sync, the contents that were read may exist only in the page cache.
         this.write(this.member.clone())?;
         Ok(Some(this))
     }
 
-    /// What the file says.
+    /// The file's current contents.
     #[must_use]
     pub fn member(&self) -> &Member {
         &self.member
@@ -203,7 +206,7 @@ impl MemberFile {
         Ok(())
     }
 
-    /// Creates the file again if it has been deleted while it was open, and says whether it was.
+    /// Recreates the file if it has been deleted while it was open, and returns whether it was.
     ///
     /// # Errors
     /// The directory cannot be read or written.
@@ -215,10 +218,10 @@ impl MemberFile {
         Ok(is_deleted)
     }
 
-    /// Has the file say this, durably.
+    /// Writes `member` to the file, durably.
     ///
     /// # Errors
-    /// It cannot be written, now or at an earlier time: then it must be opened again.
+    /// This write or an earlier one has failed. The file must then be reopened.
     pub fn write(&mut self, member: Member) -> Result<(), MemberError> {
         if self.failed {
             return Err(io::Error::other("an earlier write has failed").into());
@@ -247,7 +250,7 @@ impl MemberFile {
     }
 }
 
-/// README.md draws it.
+/// README.md describes the layout.
 fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     let Member { cluster, node, group, ballot, members, members_of, store, end, .. } = member;
     let extension = &member.extension;
@@ -295,7 +298,7 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     Ok(out)
 }
 
-/// `None` for a block that is torn, damaged or was never written.
+/// `None` for a block that is torn, corrupt or was never written.
 fn decode(block: &[u8]) -> Option<(u64, Member)> {
     let rest = block.strip_prefix(MAGIC).or_else(|| block.strip_prefix(EXTENDED_MAGIC))?;
     let (crc, rest) = rest.split_first_chunk()?;

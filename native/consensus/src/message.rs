@@ -1,20 +1,21 @@
-//! What members tell each other.
+//! The Raft messages that members exchange.
 
 use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
 
 use crate::frame::{Change, Frame, FrameId};
 
-/// From one member to another. [`crate::wire`] makes bytes of it; the frames it lists go behind it.
+/// A message between two members. [`crate::wire`] encodes it, and the frames that it lists follow
+/// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     pub(crate) raft: RaftMessage,
     /// The sender's clock when it was sent.
     pub(crate) sent: u64,
-    /// The latest `sent` that the sender has had from the receiver as its leader in this term.
+    /// The latest `sent` that the sender has received from the receiver as its leader in this term.
     pub(crate) heard: u64,
     /// The last frame of the sender's log.
     pub(crate) end: u64,
-    /// It may have lost frames behind that which it had answered for.
+    /// The sender may have lost acknowledged frames after `end`.
     pub(crate) lossy: bool,
     /// The sender's disk is full, stalled or failed.
     pub(crate) impaired: bool,
@@ -23,13 +24,13 @@ pub struct Message {
 }
 
 impl Message {
-    /// Whom it is for.
+    /// The receiver's ID.
     #[must_use]
     pub fn to(&self) -> u64 {
         self.raft.to
     }
 
-    /// Who sends it.
+    /// The sender's ID.
     #[must_use]
     pub fn from(&self) -> u64 {
         self.raft.from
@@ -65,7 +66,7 @@ impl Message {
         matches!(self.raft.msg_type, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
     }
 
-    /// Whether it asks for a read index or brings one. Release 1eb4713 knows neither.
+    /// Whether it is a read index request or response. Release 1eb4713 knows neither.
     #[must_use]
     pub fn is_read_index(&self) -> bool {
         matches!(self.raft.msg_type, MessageType::MsgReadIndex | MessageType::MsgReadIndexResp)
@@ -90,7 +91,7 @@ impl Message {
         matches!(kind, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse)
     }
 
-    /// The frames that must go with it, or have come with it.
+    /// The frames that accompany the message.
     pub fn frames(&self) -> impl ExactSizeIterator<Item = Frame> {
         self.raft.entries.iter().map(frame_of)
     }
@@ -102,10 +103,10 @@ impl Message {
     }
 }
 
-/// Bytes of a frame's place within an entry.
+/// Bytes of a frame's location (address and length) within an entry.
 const PLACE: usize = 16;
 
-/// Address and length, as an entry has them.
+/// Encodes a frame's address and length for an entry.
 pub(crate) fn encode_place(address: u64, len: u64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PLACE);
     bytes.extend_from_slice(&address.to_le_bytes());

@@ -1,4 +1,4 @@
-//! What may not be said before it is on disk.
+//! Messages that must not be sent until the state that they depend on is on disk.
 
 use std::collections::VecDeque;
 
@@ -6,34 +6,35 @@ use crate::frame::FrameId;
 use crate::message::Message;
 use crate::storage::LogView;
 
-/// Term, and the member that got this node's vote in it (0: none yet). Never goes back.
+/// Raft's hard state: the term, and this node's vote in it. It never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot {
     /// The highest term this node knows of.
     pub term: u64,
-    /// Who got its vote.
+    /// The member that got this node's vote, or 0 if it has not voted yet.
     pub vote: u64,
 }
 
-/// One step of `raft`: what must be durable, and what is said then.
+/// One step of `raft`: the state that must be durable, and the messages to send afterwards.
 pub(crate) struct Step {
-    /// By which `raft` hears of it.
+    /// The number by which the step is reported to `raft` as persisted.
     pub number: u64,
     pub ballot: Ballot,
-    /// The last frame it added.
+    /// The last frame that the step added.
     pub last: Option<FrameId>,
     pub messages: Vec<Message>,
 }
 
-/// Steps whose frames or votes are being written, in their order. While a disk stands still a leader asks again with each heartbeat, so
-/// there are some ten more a second, of a few hundred bytes.
+/// Steps whose frames or votes are being written, in order. While a disk is stalled, the leader
+/// repeats its request with each heartbeat, which adds about ten steps per second of a few hundred
+/// bytes each.
 #[derive(Default)]
 pub(crate) struct Pending {
     steps: VecDeque<Step>,
-    /// Answers to who asks for a vote. They say nothing about frames, so they do not wait for these: with a full or a slow disk a
-    /// member votes all the same.
+    /// Responses to vote requests. They make no claim about frames, so they do not wait for them: a
+    /// member with a full or slow disk still votes.
     votes: Vec<(Ballot, Message)>,
-    /// What MEMBER says.
+    /// The hard state that is in MEMBER.
     ballot: Ballot,
     /// All frames of the log up to this one are on disk.
     frames: u64,
@@ -48,12 +49,12 @@ impl Pending {
         self.steps.push_back(step);
     }
 
-    /// An answer that goes out when this ballot is on disk.
+    /// Queues a vote response until `ballot` is on disk.
     pub(crate) fn add_vote(&mut self, ballot: Ballot, answer: Message) {
         self.votes.push((ballot, answer));
     }
 
-    /// Takes out the answers whose ballots are on disk.
+    /// Removes and returns the vote responses whose hard state is on disk.
     pub(crate) fn votes(&mut self) -> impl Iterator<Item = Message> {
         let on_disk = self.ballot;
         self.votes.extract_if(.., move |(ballot, _)| *ballot <= on_disk).map(|(_, answer)| answer)
@@ -67,19 +68,20 @@ impl Pending {
         self.ballot = self.ballot.max(ballot);
     }
 
-    /// What is written to the log's place from `number` on is not on disk yet.
+    /// Records that the log is overwritten from `number` on, so those frames are not on disk yet.
     pub(crate) fn cut(&mut self, number: u64) {
         self.frames = self.frames.min(number - 1);
     }
 
-    /// `last` and what is before it are on disk, unless the log has another frame there by now.
+    /// Records that the frames up to `last` are on disk, unless `last` has been replaced since.
     pub(crate) fn frames_written(&mut self, last: FrameId, log: &LogView) {
         if log.has(last) {
             self.frames = self.frames.max(last.number);
         }
     }
 
-    /// Takes out the steps that are done. One whose frames were cut away is done with the step that did it.
+    /// Removes and returns the completed steps. A step whose frames were truncated completes with
+    /// the step that truncated them.
     pub(crate) fn done(&mut self, log: &LogView) -> Vec<Step> {
         let on_disk = |last: FrameId| last.number <= self.frames && log.has(last);
         let count = self

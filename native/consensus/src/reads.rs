@@ -1,30 +1,31 @@
-//! When a leader may answer reads: confirmations that all waiting reads share, and the lease.
+//! Decides when a leader may answer reads: confirmations that all waiting reads share, and the
+//! lease.
 
 use std::collections::HashSet;
 
 use raft::ProgressTracker;
 
-/// One confirmation is under way at a time; reads that come meanwhile share the next one.
+/// One confirmation is in progress at a time; reads that arrive meanwhile share the next one.
 #[derive(Default)]
 pub(crate) struct Reads {
     /// The ticket of the newest read.
     wanted: u64,
-    /// Up to which ticket the confirmation under way goes.
+    /// The last ticket that the confirmation in progress covers.
     asking: Option<u64>,
     confirmed: u64,
 }
 
 impl Reads {
-    /// A ticket for a read that has been done and waits for its reply.
+    /// A ticket for a read that has been executed and whose reply is waiting.
     pub(crate) fn ticket(&mut self) -> u64 {
-        // Those that wait for the next confirmation have the same one.
+        // All reads that wait for the next confirmation share one ticket.
         if self.wanted == self.asking.unwrap_or(self.confirmed) {
             self.wanted += 1;
         }
         self.wanted
     }
 
-    /// What to ask the others now, if anything.
+    /// Starts the next confirmation, if one is due, and returns its ticket.
     pub(crate) fn next(&mut self) -> Option<u64> {
         if self.asking.is_some() || self.wanted == self.confirmed {
             return None;
@@ -33,7 +34,7 @@ impl Reads {
         self.asking
     }
 
-    /// The others have confirmed what was asked.
+    /// Records that a majority has confirmed `ticket`.
     pub(crate) fn answered(&mut self, ticket: u64) -> Option<u64> {
         if self.asking != Some(ticket) {
             return None;
@@ -43,30 +44,32 @@ impl Reads {
         Some(ticket)
     }
 
-    /// The lead is lost: nobody who waits gets an answer. Tickets go on, so that no late one is taken for a new one.
+    /// Called when leadership is lost: no waiting read is confirmed. Tickets keep increasing, so
+    /// that a late confirmation is not mistaken for a new one.
     pub(crate) fn reset(&mut self) {
         self.asking = None;
         self.confirmed = self.wanted;
     }
 }
 
-/// For how long no other leader can have been elected.
+/// The time during which no other leader can be elected.
 ///
-/// A member that has heard from its leader withholds its vote for its own election timeout. It tells
-/// the leader that timeout, and which message it has received, by the leader's clock at the time of
-/// sending. When the response arrives does not matter.
+/// After a message from its leader, a member withholds its vote for its own election timeout. It
+/// reports that timeout to the leader, and identifies the message by the leader's clock at the time
+/// of sending. When the response arrives does not matter.
 #[derive(Default)]
 pub(crate) struct Lease {
-    /// Until when each member votes for nobody else, in this term.
+    /// Until when each member votes for no other node, in this term.
     promises: Vec<(u64, u64)>,
-    /// Until when a majority does.
+    /// Until when a majority has promised that.
     until: Option<u64>,
-    /// A hand-over has begun: whoever gets the lead may be elected at any time, even if it is given up.
+    /// A leadership transfer has begun. The transferee may be elected at any time, even if the
+    /// transfer is aborted.
     over: bool,
 }
 
 impl Lease {
-    /// `member` votes for nobody else before `until`.
+    /// Records that `member` votes for no other node before `until`.
     pub(crate) fn extend(&mut self, own: u64, member: u64, until: u64, members: &ProgressTracker) {
         match self.promises.iter_mut().find(|(id, _)| *id == member) {
             Some((_, latest)) => *latest = until.max(*latest),
@@ -75,8 +78,8 @@ impl Lease {
         self.recount(own, members);
     }
 
-    /// Finds until when a majority of `members` has promised. After a membership change, those
-    /// that gave the lease may not be those that elect the next leader.
+    /// Computes until when a majority of `members` has promised. After a membership change, the
+    /// nodes that granted the lease may not be those that elect the next leader.
     pub(crate) fn recount(&mut self, own: u64, members: &ProgressTracker) {
         self.promises.retain(|(id, _)| members.get(*id).is_some());
         self.promises.sort_unstable_by_key(|(_, latest)| std::cmp::Reverse(*latest));
@@ -91,12 +94,12 @@ impl Lease {
         }
     }
 
-    /// None in this term any more.
+    /// Ends the lease for the rest of this term.
     pub(crate) fn end(&mut self) {
         self.over = true;
     }
 
-    /// When it ends, if there is one.
+    /// The end of the lease, if there is one.
     pub(crate) fn until(&self) -> Option<u64> {
         self.until.filter(|_| !self.over)
     }

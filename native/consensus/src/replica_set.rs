@@ -30,28 +30,29 @@ use disk::Health;
 use failover::Suspicion;
 use read_index::ReadIndex;
 
-/// Bytes of frames that go with one message, but for a single longer frame.
+/// Limit on the bytes of frames in one message. A single longer frame is still sent.
 const MESSAGE_SIZE: u64 = 1 << 20;
-/// Messages with frames that are under way to one member, so 256 MiB of them.
+/// Limit on the messages with frames that are in flight to one member: 256 MiB in total.
 const UNDER_WAY: usize = 256;
 
-/// What a member is told when it starts.
+/// The settings of a member.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Its identity; not 0.
+    /// The member's ID; not 0.
     pub node: u64,
-    /// Milliseconds between two calls of [`ReplicaSet::tick`], and never less.
+    /// The minimum interval between two calls of [`ReplicaSet::tick`], in milliseconds.
     pub tick: u64,
-    /// Ticks between a leader's signs of life.
+    /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Ticks of silence after which others may be elected. A member stands after one to two times as many.
+    /// The election timeout in ticks: the silence after which another leader may be elected. A
+    /// member campaigns after one to two times as many.
     pub election_ticks: usize,
-    /// For how long exactly it waits. Each member has another one.
+    /// The seed that randomizes the election timeout. It must differ between members.
     pub seed: u64,
-    /// The election timeout with which it ran before, in milliseconds. A leader may still rely on
-    /// it, so the member neither votes nor campaigns for that long.
+    /// The election timeout of the member's previous run, in milliseconds. A leader may still rely
+    /// on it, so the member neither votes nor campaigns for that long.
     pub promised_ms: u64,
-    /// Whether a read index may rest on the leader's lease, rather than on a confirmation round.
+    /// Whether a read index may rely on the leader's lease, rather than on a confirmation round.
     pub trusts_lease: bool,
 }
 
@@ -63,16 +64,18 @@ impl Settings {
     }
 }
 
-/// The log as it was found.
+/// The state of the log at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
-    /// The frame before the first of `frames`; 0 and 0 if nothing was merged away yet.
+    /// The frame before the first of `frames`; number and term 0 if nothing has been compacted yet.
     pub before: FrameId,
-    /// All others, with what each changes about the members.
+    /// The remaining frames, each with its membership change, if any.
     pub frames: Vec<(Frame, Option<Change>)>,
-    /// The group had agreed up to here at least: the higher one of what the last frame says and where the checkpoint ends.
+    /// A lower bound of the commit index: the higher of the index recorded in the last frame and
+    /// the end of the checkpoint.
     pub agreed: u64,
-    /// A frame that it had once, by what MEMBER says. If it is missing, so may be others that this node has answered for.
+    /// A frame that the log once contained, according to MEMBER. If it is missing, other frames
+    /// that this node has acknowledged may be missing too.
     pub expected: FrameId,
 }
 
@@ -81,51 +84,55 @@ pub struct ReplicaSet {
     raft: RawNode<LogView>,
     settings: Settings,
     rng: Rng,
-    /// The latest time this has heard of.
+    /// The latest time that the caller has passed in.
     now: u64,
-    /// Ticks of silence after which it stands for election.
+    /// The randomized election timeout: the ticks of silence after which this member campaigns.
     patience: usize,
-    /// Ticks since it has heard of a leader, or was started.
+    /// Ticks since the last contact with a leader, or since startup.
     silence: usize,
-    /// Whom it has heard as leader, in which term, and when that was sent.
+    /// The last contact with a leader: its ID, its term, and the send time of its message.
     heard: (u64, u64, u64),
     role: Option<(Role, u64)>,
     /// The frame that opens this node's term, until it is sealed.
     opening: Option<FrameId>,
-    /// Frames that were sealed while the lead is being handed over.
+    /// Frames that were sealed during a leadership transfer.
     waiting: VecDeque<Entry>,
-    /// The last frame of this node's lead that is on its disk; it may be one that waits.
+    /// The last frame of this leader's term that is on its disk. It may still be in `waiting`.
     written: Option<FrameId>,
     pending: Pending,
-    /// The newest ballot that was given out to be written.
+    /// The newest hard state that the caller has been asked to write.
     ballot: Ballot,
     reads: Reads,
     lease: Lease,
     read_index: ReadIndex,
     suspicion: Option<Suspicion>,
-    /// Until a frame at or behind this one is agreed, it may lack frames that it has answered for, so its vote counts for nothing.
+    /// Until this frame or a later one is committed, the log may lack acknowledged frames, so this
+    /// member has no vote.
     lacking: Option<FrameId>,
-    /// What leaders have said of the members' logs, and the member that this one has named last.
+    /// The acknowledged frames that leaders have reported for each member. `last_named` is the
+    /// member that this leader's latest heartbeat reported on.
     witnessed: BTreeMap<u64, FrameId>,
     last_named: u64,
     /// The last frame whose membership change was in effect at the start. A member that has lost
     /// its log receives such frames again.
     members_of: u64,
-    /// It began as the only member.
+    /// The group started with this node as its only member.
     was_founded_alone: bool,
-    /// Others that may lack frames, as they say themselves.
+    /// Other members that have reported that they may lack frames.
     lossy: BTreeSet<u64>,
-    /// Ticks until [`Settings::promised_ms`] has passed, if that is longer than its own timeout.
+    /// Ticks until [`Settings::promised_ms`] has passed, if that is longer than the election
+    /// timeout.
     promised_ticks: u64,
     health: Health,
     catch_up: CatchUp,
 }
 
 impl ReplicaSet {
-    /// A member as it is after a start. `members` are those that the frame `members_of` has left, as MEMBER says.
+    /// Creates the state of a member at startup. `members` are those after the frame `members_of`,
+    /// as recorded in MEMBER.
     ///
     /// # Errors
-    /// `members` are none that a group can have.
+    /// `members` is not a valid Raft configuration.
     pub fn new(
         settings: Settings,
         log: &Log,
@@ -138,14 +145,15 @@ impl ReplicaSet {
             view.push(*frame, change.as_ref().map(Change::encode));
         }
         let last = view.last();
-        // Members only change when the change before is agreed. Whoever did not know that might be elected by those who were
-        // members long ago, while the new ones go on without them.
+        // A membership change is only proposed once the previous one is committed. A node that
+        // ignored this could be elected by long-removed members, while the new ones continue
+        // without them.
         let changes = log.frames.iter().rev().filter(|(_, change)| change.is_some());
         let change_before = changes.skip(1).map(|(frame, _)| frame.id.number).next();
-        // The frame that left the members as they are was agreed, too.
+        // The frame of the current configuration was committed too.
         let known_agreed = log.agreed.max(members_of).max(change_before.unwrap_or(0));
         let agreed = known_agreed.clamp(log.before.number, last.number);
-        // A frame may be on disk before the term it brought: then no vote was given in that.
+        // A frame may reach the disk before its term does. No vote was cast in that term then.
         let known = ballot.max(Ballot { term: last.term, vote: 0 });
         let hard = HardState { term: known.term, vote: known.vote, commit: agreed };
         view.start(RaftState::new(hard, members.state()));
@@ -153,7 +161,7 @@ impl ReplicaSet {
             id: settings.node,
             election_tick: settings.election_ticks,
             heartbeat_tick: settings.heartbeat_ticks,
-            // Changes of members in agreed frames behind this one are still to be made.
+            // Membership changes in committed frames after this one have yet to be applied.
             applied: members_of.clamp(log.before.number, agreed),
             max_size_per_msg: MESSAGE_SIZE,
             max_inflight_msgs: UNDER_WAY,
@@ -201,20 +209,20 @@ impl ReplicaSet {
         Ok(this)
     }
 
-    /// The last frame of the log as the group may know it.
+    /// The last frame of the log that the group may know of.
     #[must_use]
     pub fn last(&self) -> FrameId {
         self.raft.store().last()
     }
 
-    /// The frame with this number, unless it has been forgotten or is yet to come.
+    /// The frame with this number, unless it has been compacted or does not exist yet.
     #[must_use]
     pub fn frame(&self, number: u64) -> Option<Frame> {
         self.raft.store().frame(number)
     }
 
-    /// Time has passed: at least [`Settings::tick`] since the last call. `now` is a clock that never goes back and counts
-    /// while the machine sleeps, in milliseconds.
+    /// Advances time, by at least [`Settings::tick`] since the last call. `now` is in milliseconds,
+    /// on a monotonic clock that keeps running while the machine sleeps.
     pub fn tick(&mut self, now: u64) -> Actions {
         self.now = now;
         self.silence += 1;
@@ -229,13 +237,15 @@ impl ReplicaSet {
         self.tick_read_index(&mut actions);
         self.replace_lost_leader();
         if !self.may_stand() || self.delays_campaign() {
-            // Time still passes: `raft` gives no vote within an election timeout of its leader.
+            // The timer still advances: `raft` grants no vote within an election timeout of its
+            // leader.
             let elapsed = &mut self.raft.raft.election_elapsed;
             *elapsed = self.settings.election_ticks.min(*elapsed + 1);
             return self.drive_on(actions);
         }
         if self.was_founded_alone && self.is_alone() && !self.leads() {
-            // Who has always been alone has nobody to wait for. Where others have gone, one of them may have a lease.
+            // A node that has always been alone need not wait. If other members were removed, one
+            // of them may still have a lease.
             let _ = self.raft.campaign();
         }
         self.raft.raft.set_randomized_election_timeout(self.patience);
@@ -246,10 +256,11 @@ impl ReplicaSet {
         self.drive_on(actions)
     }
 
-    /// A message has come, with all frames that it lists, each intact and the one that is listed.
+    /// Handles a message. The caller must have received all frames that it lists, and checked that
+    /// each is intact and matches the list.
     ///
     /// # Errors
-    /// No member of this group can have sent it. Nothing has changed.
+    /// No member of this group can have sent the message. Nothing has changed.
     pub fn receive(&mut self, message: Message, now: u64) -> Result<Actions, Refused> {
         self.now = now;
         self.check(&message)?;
@@ -273,14 +284,15 @@ impl ReplicaSet {
             self.note_named_member(&message);
         }
         if kind == MessageType::MsgRequestPreVoteResponse && message.reject {
-            // What a member knows to be agreed is so, though it has missed a term, and `raft` would not hear it. It may be the only
-            // one that knows, and one that may not be elected itself.
+            // The sender's commit index is valid even if it has missed a term, but `raft` would
+            // ignore the message. The sender may be the only member that knows of the commit, and
+            // may be unable to win an election itself.
             message.term = self.raft.raft.term.max(term);
         }
         if self.leads() && term == self.raft.raft.term {
             self.find_end(from, end, lossy);
         }
-        // It only fails for answers of a node that is no member any more.
+        // This fails only for responses from a node that is no longer a member.
         let _ = self.raft.step(message);
         let raft = &self.raft.raft;
         match kind {
@@ -304,10 +316,12 @@ impl ReplicaSet {
         Ok(self.drive())
     }
 
-    /// The leader's engine has sealed a frame, and is about to write it. `change` is what the frame says about the members.
+    /// Reports that the leader's engine has sealed a frame, and is about to write it. `change` is
+    /// the membership change that the frame carries.
     ///
     /// # Errors
-    /// The frame is not in the log: this node does not lead any more, or one of the two has lost count. The engine cuts it.
+    /// The frame was not added to the log, because this node no longer leads, or it and the engine
+    /// disagree about the frame's number. The engine must truncate the frame.
     pub fn sealed(&mut self, frame: Frame, change: Option<&Change>) -> Result<Actions, Refused> {
         let told = matches!(self.role, Some((Role::Leader { .. }, _)));
         if !told || !self.leads() || frame.id.term != self.raft.raft.term {
@@ -329,8 +343,8 @@ impl ReplicaSet {
         Ok(self.drive())
     }
 
-    /// This frame and all before it are on this node's disk. After a [`Actions::write`] that cut the log while a sync was under way, it
-    /// is the last one that was left.
+    /// Reports that this frame and all before it are on this node's disk. If an [`Actions::write`]
+    /// truncated the log during the sync, pass the last frame that remained.
     pub fn frames_written(&mut self, last: FrameId) -> Actions {
         if self.leads() && last.term == self.raft.raft.term {
             self.written = Some(last);
@@ -340,19 +354,20 @@ impl ReplicaSet {
         self.drive()
     }
 
-    /// MEMBER has this ballot.
+    /// Reports that this hard state is in MEMBER.
     pub fn ballot_written(&mut self, ballot: Ballot) -> Actions {
         self.pending.ballot_written(ballot);
         self.drive()
     }
 
-    /// Merging has removed the frames up to `number`, all of which were agreed.
+    /// Reports that compaction has removed the frames up to `number`, all of which were committed.
     pub fn merged(&mut self, number: u64) {
         let number = number.min(self.raft.raft.raft_log.applied);
         self.raft.mut_store().forget(number);
     }
 
-    /// A read has been done and waits for its reply: it may go out when [`Actions::confirmed`] has come as far as the ticket.
+    /// Returns a ticket for a read that has been executed. Its reply may be sent once
+    /// [`Actions::confirmed`] has reached the ticket.
     ///
     /// # Errors
     /// This node does not lead.
@@ -364,20 +379,22 @@ impl ReplicaSet {
         Ok((ticket, self.drive()))
     }
 
-    /// Whether it still counts as leader at `now`. Reads need [`ReplicaSet::has_read_lease`].
+    /// Whether this node still counts as leader at `now`. Reads need
+    /// [`ReplicaSet::has_read_lease`].
     #[must_use]
     pub fn has_lease(&self, now: u64) -> bool {
         self.serves_until().is_some_and(|until| now < until)
     }
 
-    /// Clocks may differ in speed, and a member counts in whole ticks: a fifth is left for that.
+    /// A fifth of the timeout is a margin for clock drift, and for members counting in whole ticks.
     fn lease_length(&self, promise_ms: Option<u64>) -> u64 {
         let own = self.settings.election_ms();
         promise_ms.map_or(own, |promised| promised.min(own)) * 4 / 5
     }
 
-    /// Has another member lead. Writes are best refused before, and all that is written agreed. Frames that are sealed meanwhile
-    /// wait; if it fails, this node goes on after an election time.
+    /// Transfers leadership to `to`. Ideally the caller first stops writes and lets all frames
+    /// commit. Frames that are sealed meanwhile wait. If the transfer fails, this node resumes
+    /// after an election timeout.
     ///
     /// # Errors
     /// This node does not lead, or `to` cannot.
@@ -393,7 +410,8 @@ impl ReplicaSet {
         Ok(self.drive())
     }
 
-    /// Whether the member that was chosen may still take over. If it does not within an election time, this one goes on.
+    /// Whether a leadership transfer is in progress. If the transferee does not take over within an
+    /// election timeout, this node resumes.
     #[must_use]
     pub fn is_handing_over(&self) -> bool {
         self.raft.raft.lead_transferee.is_some()
@@ -412,12 +430,12 @@ impl ReplicaSet {
         self.rng.usize(least..2 * least)
     }
 
-    /// Does what follows from the last event.
+    /// Advances `raft` after an event, and collects the resulting actions.
     fn drive(&mut self) -> Actions {
         self.drive_on(Actions::default())
     }
 
-    /// The same, adding to `actions`.
+    /// Like `drive`, but adds to `actions`.
     fn drive_on(&mut self, mut actions: Actions) -> Actions {
         loop {
             self.follow_role(&mut actions);
@@ -443,7 +461,7 @@ impl ReplicaSet {
         actions
     }
 
-    /// One at a time, so that a message lists no more frames than it may.
+    /// Proposes one frame at a time, so that no message lists more frames than allowed.
     fn propose(&mut self) {
         if self.raft.has_ready() || self.raft.raft.lead_transferee.is_some() {
             return;
@@ -458,7 +476,7 @@ impl ReplicaSet {
             };
             let done = self.raft.step(message);
             debug_assert!(done.is_ok(), "a leader that hands nothing over takes entries");
-            // `raft` makes an ordinary entry of a change that it refuses.
+            // `raft` turns a change that it refuses into an ordinary entry.
             let taken = self.raft.raft.raft_log.unstable.entries.last();
             debug_assert_eq!(taken.map(|entry| entry.entry_type), Some(kind));
         }
@@ -499,7 +517,7 @@ impl ReplicaSet {
         let mut step =
             Step { number: ready.number(), ballot: self.ballot, last, messages: Vec::new() };
         let at_once = ready.take_messages().into_iter().map(|message| (durable, message));
-        // An answer to a heartbeat promises nothing about frames.
+        // A heartbeat response promises nothing about frames.
         let later = ready.take_persisted_messages().into_iter().map(|message| {
             (durable && message.msg_type == MessageType::MsgHeartbeatResponse, message)
         });

@@ -1,4 +1,4 @@
-//! The log as the crate `raft` sees it: terms and places of frames, in memory.
+//! The log as the `raft` crate sees it: the terms and locations of frames, in memory.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,32 +9,33 @@ use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 use crate::frame::{Change, Frame, FrameId};
 use crate::message::{encode_place, frame_of};
 
-/// Frames that one message lists at most, but for one that has just been sealed.
+/// The maximum number of frames that one message lists, not counting one that has just been sealed.
 pub(crate) const MAX_LISTED: usize = 1024;
 
-/// Where a frame stands: 16 bytes for each that may still be sent.
+/// A frame's location in the log. This costs 16 bytes for each frame that may still be sent.
 #[derive(Clone, Copy)]
 struct Place {
     address: u64,
     len: u64,
 }
 
-/// Frames from the first that was not merged away.
+/// The frames that compaction has not removed.
 pub(crate) struct LogView {
-    /// The one before the first.
+    /// The frame before the first retained one.
     before: FrameId,
     places: VecDeque<Place>,
-    /// The first frame here of each term.
+    /// The first retained frame of each term.
     terms: VecDeque<FrameId>,
-    /// Frames that change members, by number.
+    /// The encoded membership changes, by frame number.
     changes: BTreeMap<u64, Vec<u8>>,
     start: RaftState,
-    /// Members that need frames from before the first. `raft` asks through a shared reference.
+    /// Members that need compacted frames. A `RefCell`, because `raft` asks through a shared
+    /// reference.
     behind: RefCell<Vec<u64>>,
 }
 
 impl LogView {
-    /// A log that goes on behind `before`.
+    /// An empty log that continues after `before`.
     pub(crate) fn new(before: FrameId) -> LogView {
         LogView {
             before,
@@ -46,7 +47,7 @@ impl LogView {
         }
     }
 
-    /// What `raft` is told when it starts.
+    /// Sets the initial state that `raft` reads when it starts.
     pub(crate) fn start(&mut self, start: RaftState) {
         self.start = start;
     }
@@ -71,7 +72,6 @@ impl LogView {
         Some(self.terms[next - 1].term)
     }
 
-    /// Whether the log has this frame.
     pub(crate) fn has(&self, id: FrameId) -> bool {
         self.term_of(id.number) == Some(id.term)
     }
@@ -82,7 +82,7 @@ impl LogView {
         Some(Frame { id, address: place.address, len: place.len })
     }
 
-    /// Adds a frame behind the last one.
+    /// Appends a frame.
     pub(crate) fn push(&mut self, frame: Frame, change: Option<Vec<u8>>) {
         debug_assert_eq!(frame.id.number, self.last().number + 1, "frames follow one another");
         if frame.id.term != self.last().term || self.terms.is_empty() {
@@ -94,7 +94,7 @@ impl LogView {
         }
     }
 
-    /// Takes the frames from `number` on away.
+    /// Removes the frames from `number` on.
     pub(crate) fn cut(&mut self, number: u64) {
         self.places.truncate(number.saturating_sub(self.before.number + 1) as usize);
         while self.terms.back().is_some_and(|first| first.number >= number) {
@@ -103,7 +103,7 @@ impl LogView {
         self.changes.split_off(&number);
     }
 
-    /// Puts `entries` behind the frame before the first of them, whatever is there.
+    /// Writes `entries` to the log, discarding any frames from the first entry's index on.
     pub(crate) fn write(&mut self, entries: &[Entry]) {
         if let Some(first) = entries.first() {
             self.cut(first.index);
@@ -114,7 +114,7 @@ impl LogView {
         }
     }
 
-    /// Forgets the frames up to `number`: merging has removed them.
+    /// Forgets the frames up to `number`, which compaction has removed.
     pub(crate) fn forget(&mut self, number: u64) {
         let number = number.min(self.last().number);
         let Some(term) = self.term_of(number) else { return };
@@ -132,7 +132,7 @@ impl LogView {
         self.changes = self.changes.split_off(&(number + 1));
     }
 
-    /// Members that asked for what is not here any more, each once.
+    /// Takes the members that have needed compacted frames, each listed once.
     pub(crate) fn take_behind(&mut self) -> Vec<u64> {
         self.behind.take()
     }
@@ -149,7 +149,7 @@ impl LogView {
     }
 }
 
-/// An entry for `raft` to take over: its place, and what it changes about the members.
+/// The entry to propose to `raft` for a frame: its location, and its membership change, if any.
 pub(crate) fn proposal(frame: Frame, change: Option<&Change>) -> Entry {
     Entry {
         entry_type: change.map_or(EntryType::EntryNormal, |_| EntryType::EntryConfChangeV2),
@@ -164,7 +164,7 @@ impl Storage for LogView {
         Ok(self.start.clone())
     }
 
-    /// `max_size` counts the frames' bytes: it bounds what is under way to a member.
+    /// `max_size` counts the frames' bytes, so it bounds the data in flight to a member.
     fn entries(
         &self,
         low: u64,
@@ -175,7 +175,8 @@ impl Storage for LogView {
         if low <= self.before.number {
             return Err(Error::Store(StorageError::Compacted));
         }
-        // Only what is sent may be a part: of the rest `raft` wants to see every change of members.
+        // Only a result that is sent may be partial: otherwise `raft` must see every membership
+        // change.
         let most = if context.can_async() { MAX_LISTED } else { usize::MAX };
         let mut room = max_size.into().unwrap_or(u64::MAX);
         let mut entries = Vec::new();
@@ -206,7 +207,8 @@ impl Storage for LogView {
         Ok(self.last().number)
     }
 
-    /// There never is one: who is too far behind gets a copy of the store, and starts with that.
+    /// Never returns a snapshot: a member that is too far behind gets a copy of the store outside
+    /// `raft`, and restarts from that.
     fn snapshot(&self, _: u64, to: u64) -> Result<Snapshot> {
         let mut behind = self.behind.borrow_mut();
         if !behind.contains(&to) {

@@ -1,7 +1,8 @@
-//! Messages and pieces of frames as bytes.
+//! The wire encoding of messages and frame chunks.
 //!
-//! A packet is a header of [`HEADER`] bytes and a body. The header says how long the body is, and [`body_len`] refuses what is too long
-//! before anybody makes room for it. The pieces of the frames that a message lists follow it, in their order.
+//! A packet is a header of [`HEADER`] bytes and a body. The header gives the body's length, and
+//! [`body_len`] rejects an excessive length before a buffer is allocated. A message is followed by
+//! the chunks of the frames that it lists, in order.
 
 use std::collections::VecDeque;
 
@@ -12,20 +13,21 @@ use crate::frame::{Change, Frame, FrameId};
 use crate::message::{Message, encode_place, frame_of};
 use crate::storage::MAX_LISTED;
 
-/// Bytes in front of each body: its length, a checksum of all that follows, version, kind, flags.
+/// Bytes of the header: the body's length, a checksum of all that follows, version, kind and flags.
 pub const HEADER: usize = 12;
-/// Bytes of a frame that one packet has at most.
+/// The maximum number of a frame's bytes in one packet.
 pub const PIECE: usize = 256 << 10;
 
-/// Nodes of other versions are refused: they hear of each other's versions before they connect.
+/// The protocol version. Others are refused: nodes learn each other's versions before they connect.
 const VERSION: u16 = 1;
-/// A body's greatest length: a piece and where it belongs, or a message that lists as many frames as it may.
+/// The maximum length of a body: enough for a chunk with its position, or for a message that lists
+/// the maximum number of frames.
 const MAX_BODY: usize = 1 << 20;
-/// Bytes of the longest frame that a log can have.
+/// The maximum length of a frame, in bytes.
 const MAX_FRAME: u64 = 1 << 36;
-/// Bytes that go around with a heartbeat, or say why a vote is wanted.
+/// The maximum bytes of the context that accompanies a heartbeat or gives a vote request's reason.
 const MAX_CONTEXT: usize = 32;
-/// Bytes of the longest change of members: 256 of them, and its context.
+/// The maximum bytes of a membership change: 256 members, and its context.
 const MAX_CHANGE: usize = 2 + 256 * 9 + Change::MAX_CONTEXT;
 
 const KIND_PIECE: u8 = 0xff;
@@ -35,7 +37,8 @@ const LOSSY: u8 = 2;
 const IMPAIRED: u8 = 4;
 const CORRUPT: u8 = 8;
 
-/// Messages that members send each other, by the number they have here. All others are a node's own affair.
+/// The message types that members exchange, indexed by their wire code. All others are local to a
+/// node.
 const KINDS: [MessageType; 11] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -50,7 +53,7 @@ const KINDS: [MessageType; 11] = [
     MessageType::MsgReadIndexResp,
 ];
 
-/// Why bytes are no packet.
+/// Why bytes are not a valid packet.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Malformed {
     /// Another version of the protocol.
@@ -59,38 +62,38 @@ pub enum Malformed {
     /// Longer than any packet.
     #[error("invalid packet length: {0} bytes")]
     TooLong(u64),
-    /// Bytes were changed on the way.
+    /// The packet was corrupted in transit.
     #[error("packet checksum mismatch")]
     Checksum,
-    /// What it says cannot be.
+    /// The packet's contents are invalid.
     #[error("malformed packet: {0}")]
     Nonsense(&'static str),
 }
 
-/// What one packet holds.
+/// The contents of one packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet<'a> {
-    /// A message; the frames it lists follow in pieces.
+    /// A message. The frames that it lists follow in chunks.
     Message(Box<Message>),
-    /// A piece of a frame.
+    /// A chunk of a frame.
     Piece(Piece<'a>),
 }
 
-/// A part of a frame's bytes.
+/// A chunk of a frame's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Piece<'a> {
-    /// Which frame.
+    /// The frame that the chunk belongs to.
     pub frame: FrameId,
-    /// Where in the frame.
+    /// The chunk's offset within the frame.
     pub offset: u64,
-    /// Not empty.
+    /// The chunk's data; never empty.
     pub bytes: &'a [u8],
 }
 
-/// The length of the body behind this header.
+/// The length of the body that follows this header.
 ///
 /// # Errors
-/// Another version, or a length that no packet has.
+/// The version differs, or the length exceeds the maximum.
 pub fn body_len(header: &[u8; HEADER]) -> Result<usize, Malformed> {
     let mut fields = Fields(header);
     let (len, _, version) = (fields.u32()?, fields.u32()?, fields.u16()?);
@@ -103,10 +106,10 @@ pub fn body_len(header: &[u8; HEADER]) -> Result<usize, Malformed> {
     Ok(len as usize)
 }
 
-/// Reads one packet: header and body.
+/// Decodes one packet: header and body.
 ///
 /// # Errors
-/// It is none.
+/// The bytes are not a valid packet.
 pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
     let (header, body) = packet.split_first_chunk().ok_or(Malformed::Nonsense("truncated"))?;
     if body_len(header)? != body.len() {
@@ -129,7 +132,7 @@ pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
     Ok(read)
 }
 
-/// A message as a packet.
+/// Encodes a message as a packet.
 #[must_use]
 pub fn encode(message: &Message) -> Vec<u8> {
     let mut out = Vec::new();
@@ -137,7 +140,7 @@ pub fn encode(message: &Message) -> Vec<u8> {
     out
 }
 
-/// Adds a message to `out` as a packet.
+/// Appends a message to `out` as a packet.
 pub fn push(out: &mut Vec<u8>, message: &Message) {
     let at = out.len();
     let raft = &message.raft;
@@ -177,7 +180,7 @@ pub fn push(out: &mut Vec<u8>, message: &Message) {
     finish(&mut out[at..]);
 }
 
-/// The packets that carry a frame of these bytes.
+/// The packets that carry a frame with these bytes.
 pub fn pieces(frame: FrameId, bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     bytes.chunks(PIECE).enumerate().map(move |(number, piece)| {
         let mut out = Vec::new();
@@ -187,7 +190,8 @@ pub fn pieces(frame: FrameId, bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// Adds one packet to `out`, with a frame's bytes from `offset` on, at most [`PIECE`] of them, that `fill` puts there.
+/// Appends one packet to `out`. `fill` appends the frame's bytes from `offset` on, at most
+/// [`PIECE`] of them.
 pub fn push_piece<T>(
     out: &mut Vec<u8>,
     frame: FrameId,
@@ -204,31 +208,31 @@ pub fn push_piece<T>(
     filled
 }
 
-/// Which pieces are still to come behind a message.
+/// Tracks the chunks that are still expected after a message.
 #[derive(Debug)]
 pub struct Awaited {
     frames: VecDeque<Frame>,
-    /// Bytes of the first that have come.
+    /// Bytes of the first frame that have arrived.
     offset: u64,
 }
 
 impl Awaited {
-    /// All frames that `message` lists.
+    /// Expects all frames that `message` lists.
     #[must_use]
     pub fn new(message: &Message) -> Awaited {
         Awaited { frames: message.frames().collect(), offset: 0 }
     }
 
-    /// Whether the message is whole.
+    /// Whether all chunks have arrived.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// Takes note of a piece that has come, and says at which address of the log its bytes belong.
+    /// Records a received chunk, and returns the log address of its bytes.
     ///
     /// # Errors
-    /// It is not the next one.
+    /// The chunk is not the next one expected.
     pub fn place(&mut self, piece: &Piece<'_>) -> Result<u64, Malformed> {
         let frame = self.frames.front().ok_or(Malformed::Nonsense("fragment without a frame"))?;
         let end = self.offset + piece.bytes.len() as u64;
@@ -245,7 +249,7 @@ impl Awaited {
     }
 }
 
-/// A packet without its body, length and checksum.
+/// Appends a packet header, whose length and checksum `finish` fills in.
 fn start(out: &mut Vec<u8>, kind: u8, flags: u8) {
     out.extend_from_slice(&[0; 8]);
     out.extend_from_slice(&VERSION.to_le_bytes());

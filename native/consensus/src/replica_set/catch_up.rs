@@ -1,11 +1,11 @@
-//! How a member's log compares with its leader's: whether it has lost frames, and whether it lags.
+//! Compares a member's log with its leader's, to detect lost frames and lag.
 
 use raft::eraftpb::Message as RaftMessage;
 
 use super::ReplicaSet;
 use crate::frame::FrameId;
 
-/// Measures how long a follower takes to reach what was the end of the leader's log.
+/// Measures how long a follower takes to reach a sampled end of the leader's log.
 #[derive(Default)]
 pub(super) struct CatchUp {
     target: Option<FrameId>,
@@ -49,8 +49,8 @@ impl ReplicaSet {
         if may_diverge { 0 } else { heartbeat.commit.min(last.number) }
     }
 
-    /// The leader's log ends with this frame, so it contains all that this member has acknowledged
-    /// and that can still be committed.
+    /// Records the end of the leader's log. That log contains every frame that this member has
+    /// acknowledged and that can still be committed.
     pub(super) fn note_leader_end(&mut self, end: FrameId) {
         if self.lacking == Some(FrameId::end_of_term(end.term)) {
             self.lacking = Some(end);

@@ -33,7 +33,7 @@ pub(super) struct Health {
     persisted: u64,
     stalled_ticks: usize,
     impaired_ticks: usize,
-    /// The term in which this leader has begun a transfer after which it will not go on.
+    /// The term in which this leader has begun a transfer, after which it steps down in any case.
     resigned: Option<u64>,
     /// Other members whose disks are not healthy.
     peers: BTreeSet<u64>,
@@ -43,8 +43,8 @@ pub(super) struct Health {
 }
 
 impl ReplicaSet {
-    /// Reports what the store knows about its disk, and whether it has uncommitted writes. Stalls
-    /// are detected here. Takes effect with the next tick.
+    /// Reports the disk state that the store knows of, and whether it has uncommitted writes.
+    /// Stalls are detected here. Takes effect with the next tick.
     pub fn report_disk(&mut self, disk: Disk, has_writes: bool) {
         (self.health.reported, self.health.has_writes) = (disk, has_writes);
     }
@@ -64,7 +64,7 @@ impl ReplicaSet {
         self.health.peers.contains(&member)
     }
 
-    /// Reports whether the store has corrupt files. The member then tells the others, and lets
+    /// Reports whether the store has corrupt files. The member then notifies the others, and lets
     /// them campaign first. It still writes and votes, so its disk does not count as impaired.
     pub fn report_corruption(&mut self, is_corrupt: bool) {
         self.health.is_corrupt = is_corrupt;
@@ -122,7 +122,7 @@ impl ReplicaSet {
         Ok(actions)
     }
 
-    /// Transfers leadership if this member cannot write and the others can go on without it.
+    /// Transfers leadership if this member cannot write and the others can continue without it.
     pub(super) fn resign_if_impaired(&mut self) {
         if !self.leads() || self.opening.is_some() || self.is_handing_over() {
             return;

@@ -12,7 +12,7 @@ use raft::eraftpb::{Message as RaftMessage, MessageType};
 use super::ReplicaSet;
 use crate::actions::Actions;
 
-/// The connection from the leader has ended, and nothing has come from it since.
+/// The connection from the leader has ended, and no message has arrived from it since.
 #[derive(Clone, Copy)]
 pub(super) struct Suspicion {
     term: u64,
@@ -21,8 +21,8 @@ pub(super) struct Suspicion {
 }
 
 impl ReplicaSet {
-    /// A connection on which `member` sent has ended. Only for groups in which every leader keeps
-    /// to [`ReplicaSet::has_read_lease`].
+    /// Reports that a connection from `member` has ended. Only for groups in which every leader
+    /// respects [`ReplicaSet::has_read_lease`].
     pub fn disconnected(&mut self, member: u64) -> Actions {
         if !self.leads() && self.leader() == Some(member) {
             self.suspicion = Some(Suspicion { term: self.term(), yields: false });
@@ -31,7 +31,7 @@ impl ReplicaSet {
         self.drive()
     }
 
-    /// By how much the read lease ends before [`ReplicaSet::serves_until`].
+    /// How many milliseconds before [`ReplicaSet::serves_until`] the read lease ends.
     #[must_use]
     pub fn read_lease_margin(&self) -> u64 {
         self.settings.election_ms() - self.settings.election_ms() / 5 * 2
@@ -72,8 +72,8 @@ impl ReplicaSet {
     }
 
     /// All followers begin at about the same time, and would split the vote. So only the one with
-    /// the longest log, or else the highest ID, goes on. Returns true if `message` is the request of
-    /// another, which gets this member's request in place of an answer.
+    /// the longest log, or else the highest ID, keeps campaigning. Returns true if `message` is a
+    /// lower-ranked rival's request, which is answered with this member's own request.
     pub(super) fn outranks(&mut self, message: &RaftMessage) -> bool {
         let (term, last) = (self.term(), self.last());
         let is_rival = message.msg_type == MessageType::MsgRequestPreVote && message.term > term;

@@ -1,5 +1,5 @@
-//! What `raft` leaves to its user: messages that would stop or confuse it, votes that must not be given, members that it would
-//! never reach again.
+//! Checks that `raft` leaves to its user: messages that would crash or confuse it, votes that must
+//! not be granted, and members that it would never reach again.
 
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
@@ -9,7 +9,8 @@ use crate::actions::Refused;
 use crate::message::Message;
 
 impl ReplicaSet {
-    /// Others only vote for what is on this node's disk. Who is alone is elected at once, and `raft` relies on it all the same.
+    /// Whether this member may campaign. Other nodes only vote for a log that is on this node's
+    /// disk. A sole voter is elected at once, but `raft` still relies on its log being on disk.
     pub(super) fn may_stand(&self) -> bool {
         let log = &self.raft.raft.raft_log;
         let all_on_disk = log.persisted == log.last_index();
@@ -17,15 +18,17 @@ impl ReplicaSet {
         self.leads() || self.lacking.is_none() && can_write && (all_on_disk || !self.is_alone())
     }
 
-    /// Whether it must wait before it campaigns on its own. A leader can still transfer to it.
+    /// Whether this member must wait before it campaigns on its own. A leader can still transfer
+    /// leadership to it.
     pub(super) fn delays_campaign(&self) -> bool {
-        // Healthy members go first. If all are full, one must still lead so that clients can delete.
+        // Healthy members go first. If all are full, one must still lead so that clients can
+        // delete.
         let is_second_choice = self.disk() == Disk::Full || self.is_corrupt() && !self.is_alone();
         let yields = is_second_choice && self.silence < 2 * self.settings.election_ticks;
         !self.leads() && (self.promised_ticks > 0 || yields)
     }
 
-    /// What would stop `raft` with a panic, or confuse it.
+    /// Rejects messages that would make `raft` panic, or confuse it.
     pub(super) fn check(&self, message: &Message) -> Result<(), Refused> {
         let (message, log) = (&message.raft, self.raft.store());
         let agreed = self.raft.raft.raft_log.committed;
@@ -54,12 +57,13 @@ impl ReplicaSet {
         Ok(())
     }
 
-    /// Requests for a vote that this node must not give, whatever `raft` thinks.
+    /// Whether this is an election message that this node must ignore, even if `raft` would not.
     pub(super) fn ignores(&self, message: &RaftMessage) -> bool {
         match message.msg_type {
             MessageType::MsgTimeoutNow => !self.may_stand(),
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
-                // It may have told a leader that it is there just before it was started again: that one's lease must hold.
+                // This node may have responded to a leader just before it restarted, and that
+                // leader's lease must hold.
                 let handed_over = message.context == CAMPAIGN_TRANSFER;
                 let is_free =
                     self.promised_ticks == 0 && self.silence >= self.settings.election_ticks;
@@ -70,8 +74,9 @@ impl ReplicaSet {
         }
     }
 
-    /// Begins anew where a member's log ends, if that is not where `raft` would go on: the member has lost frames that it had answered
-    /// for, or it has got a copy of a store meanwhile. `raft` would send nothing that helps.
+    /// Restarts replication at the end of a member's log, if `raft` would continue elsewhere: the
+    /// member has lost acknowledged frames, or has installed a snapshot meanwhile. Otherwise `raft`
+    /// would send nothing that the member can use.
     pub(super) fn find_end(&mut self, member: u64, end: u64, lossy: bool) {
         let (first, last) = (self.raft.store().before().number, self.last().number);
         if let Some(progress) = self.raft.raft.mut_prs().get_mut(member)

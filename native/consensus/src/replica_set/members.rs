@@ -1,4 +1,4 @@
-//! Members that come, go, or change their part.
+//! Checks and applies membership changes.
 
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType};
 
@@ -7,10 +7,10 @@ use crate::actions::{Actions, Refused};
 use crate::frame::{Change, FrameId, Members};
 
 impl ReplicaSet {
-    /// Whether a frame may change the members so. To be asked before it is sealed.
+    /// Checks whether a frame may carry this change. Call this before the frame is sealed.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why the change is not allowed now.
     pub fn can_change(&self, change: &Change) -> Result<(), Refused> {
         let raft = &self.raft.raft;
         let joint = !raft.prs().conf().to_conf_state().voters_outgoing.is_empty();
@@ -36,7 +36,7 @@ impl ReplicaSet {
         for entry in changes.filter(|entry| entry.index > applied) {
             let mut change = ConfChangeV2::default();
             let read = protobuf::Message::merge_from_bytes(&mut change, &entry.data);
-            // The leader had checked it, and every member has the same ones.
+            // The leader has checked the change, and every member applies the same changes.
             if let Ok(state) =
                 read.map_err(raft::Error::from).and_then(|()| self.raft.apply_conf_change(&change))
             {
@@ -52,7 +52,8 @@ impl ReplicaSet {
         }
     }
 
-    /// Members have changed, and this leader votes no more. `raft` would lead on and take no entries.
+    /// Steps down after a membership change has removed this leader's vote. `raft` would keep
+    /// leading, but accept no entries.
     pub(super) fn leave(&mut self) {
         let raft = &mut self.raft.raft;
         let voters = raft.prs().iter().filter(|(id, _)| raft.prs().conf().voters().contains(**id));

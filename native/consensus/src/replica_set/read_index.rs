@@ -8,7 +8,7 @@ use raft::eraftpb::{Message as RaftMessage, MessageType};
 use super::ReplicaSet;
 use crate::actions::Actions;
 
-/// A leader's answers that wait for a confirmation round.
+/// A request whose answer waits for a confirmation round.
 struct Waiting {
     member: u64,
     request: u64,
@@ -17,12 +17,12 @@ struct Waiting {
 
 pub(super) struct ReadIndex {
     /// The ID of this member's last request. It starts at a random number, so that an answer from
-    /// before a restart is not taken for a new one.
+    /// before a restart is not mistaken for a new one.
     request: u64,
     is_open: bool,
     /// At most one for each member.
     waiting: Vec<Waiting>,
-    /// For how many more ticks a leader tells the followers of each commit at once.
+    /// For how many more ticks a leader notifies the followers of each commit at once.
     notice_ticks: usize,
 }
 
@@ -32,15 +32,16 @@ impl ReadIndex {
         ReadIndex { request, is_open: false, waiting: Vec::new(), notice_ticks: 0 }
     }
 
-    /// This member's role has changed. Those who have asked repeat their requests.
+    /// Called when this member's role changes. The requesters repeat their requests.
     pub(super) fn reset(&mut self) {
         self.waiting.clear();
     }
 }
 
 impl ReplicaSet {
-    /// Asks for a frame number that includes everything committed before this call. It comes in
-    /// [`Actions::read_index`], unless a later call or [`ReplicaSet::cancel_read_index`] is first.
+    /// Requests a frame number that includes everything committed before this call. It arrives in
+    /// [`Actions::read_index`], unless a later call or [`ReplicaSet::cancel_read_index`] comes
+    /// first.
     pub fn request_read_index(&mut self, now: u64) -> Actions {
         self.now = now;
         self.read_index.request = self.read_index.request.wrapping_add(1);

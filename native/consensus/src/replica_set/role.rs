@@ -1,4 +1,4 @@
-//! Beginning to lead, and ending it.
+//! Transitions into and out of leadership.
 
 use raft::eraftpb::MessageType;
 
@@ -34,7 +34,8 @@ impl ReplicaSet {
         }
         if let Role::Leader { opening } = role {
             self.opening = Some(opening);
-            // Who is alone is elected before its vote for itself is on disk. It must not lead in the same term twice.
+            // A sole voter is elected before its vote for itself is on disk. It waits for the
+            // write, so that it never leads twice in the same term.
             if !self.keep_ballot(actions) {
                 return;
             }
@@ -48,7 +49,8 @@ impl ReplicaSet {
         actions.role = Some(role);
     }
 
-    /// Has term and vote written, if they are new. Whether they are on disk.
+    /// Asks the caller to write the term and vote if they have changed. Returns whether they are on
+    /// disk.
     pub(super) fn keep_ballot(&mut self, actions: &mut Actions) -> bool {
         let raft = &self.raft.raft;
         let ballot = Ballot { term: raft.term, vote: raft.vote };
@@ -59,7 +61,8 @@ impl ReplicaSet {
         self.pending.has(self.ballot)
     }
 
-    /// `raft` has made the entry that opens the term by itself, and messages with it: now it has its place.
+    /// `raft` has created the term's first entry by itself, and messages that contain it. This
+    /// fills in the frame's address and length, now that they are known.
     pub(super) fn place_opening(&mut self, frame: Frame) {
         let raft = &mut self.raft.raft;
         let sent = raft.msgs.iter_mut().flat_map(|message| message.entries.iter_mut());
@@ -69,7 +72,8 @@ impl ReplicaSet {
         }
     }
 
-    /// The lead is lost before its first frame was sealed: nobody has heard of that, and nobody will.
+    /// Discards the term's first entry if leadership is lost before its frame was sealed. No other
+    /// node has received it, and none will.
     pub(super) fn forget_opening(&mut self, opening: FrameId) {
         let raft = &mut self.raft.raft;
         let unstable = &mut raft.r.raft_log.unstable;

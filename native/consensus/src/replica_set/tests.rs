@@ -1,4 +1,4 @@
-//! Single situations, among members whose disks take no time.
+//! Individual scenarios, with members whose disk writes complete at once.
 
 mod failover;
 mod faults;
@@ -9,14 +9,14 @@ use super::*;
 const TICK: u64 = 50;
 const ELECTION: usize = 10;
 
-/// Members by their ids, and what is under way between them.
+/// The members by ID, and the messages in flight between them.
 struct Group {
     sets: Vec<(u64, ReplicaSet)>,
     logs: Vec<Vec<Frame>>,
     under_way: VecDeque<Message>,
-    /// Nothing reaches these, nor comes from them.
+    /// Members that neither receive nor send messages.
     away: Vec<u64>,
-    /// The disks of these do not finish.
+    /// Members whose syncs do not complete.
     slow: Vec<u64>,
     now: u64,
     /// The read indexes that have been found, each with its member.
@@ -61,7 +61,7 @@ impl Group {
         &mut self.sets[at].1
     }
 
-    /// Does what a member has to do; its disk is done at once.
+    /// Carries out a member's actions. Disk writes complete at once.
     fn act(&mut self, id: u64, actions: Actions, came: &[Frame]) {
         let at = self.at(id);
         if let Some(Role::Follower { end, .. }) = actions.role {
@@ -135,7 +135,7 @@ impl Group {
         self.sets.iter().find(|set| leads(set)).map(|(id, _)| *id)
     }
 
-    /// Time passes until somebody leads.
+    /// Ticks until a leader is elected.
     fn elect(&mut self) -> u64 {
         let ids: Vec<u64> = self.sets.iter().map(|(id, _)| *id).collect();
         for _ in 0..20 * ELECTION {
@@ -243,7 +243,7 @@ fn who_has_just_started_gives_no_vote_at_once() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let (restarted, lonely) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    // `lonely` does not hear of the leader, `restarted` has just answered it.
+    // `lonely` has lost contact with the leader; `restarted` has just responded to it.
     group.away = vec![leader];
     let at = group.at(restarted);
     let log = Log {
@@ -344,7 +344,7 @@ fn a_member_is_replaced_while_the_group_goes_on() {
     let members = group.set(4).raft.raft.prs().conf().to_conf_state();
     assert!(members.voters.contains(&4) && !members.voters.contains(&removed));
 
-    // A member that starts again learns of changes from its log, if MEMBER was older.
+    // A restarted member learns of changes from its log, if MEMBER was older.
     let log = group.logs[group.at(leader)].iter();
     let mut frames: Vec<_> = log.map(|frame| (*frame, None)).collect();
     frames[2].1 = Some(begin);
@@ -488,7 +488,7 @@ fn a_change_of_members_proves_after_a_start_that_the_one_before_is_agreed() {
         ..Log::default()
     };
     assert_eq!(start(1, &log(2), &[1, 2, 3]).agreed(), 0);
-    // So 1 and 3 alone elect nobody any more: 2 may go on without them.
+    // So 1 and 3 alone can no longer elect a leader: 2 may continue without them.
     assert_eq!(start(1, &log(4), &[1, 2, 3]).agreed(), 2);
 }
 
@@ -525,7 +525,7 @@ fn who_is_left_alone_waits_for_the_end_of_the_old_lease() {
     let begin = Change::Begin { voters: vec![], learners: vec![], removed, context: vec![] };
     group.seal(leader, term, Some(&begin)).unwrap();
     group.deliver();
-    // It leads on until the change is on its own disk.
+    // The leader keeps leading until the change is on its own disk.
     group.slow.push(leader);
     group.seal(leader, term, Some(&Change::Finish)).unwrap();
     group.deliver();

@@ -1,8 +1,8 @@
-//! What the members know of each other's logs, so that one whose disk was rolled back is noticed.
+//! The members' knowledge of each other's logs, which detects a member whose disk was rolled back.
 //!
 //! A leader names one member in each heartbeat, with a committed frame that this member has
-//! acknowledged. That travels in fields which `raft` does not use there, so earlier releases
-//! ignore it.
+//! acknowledged. That travels in fields which `raft` does not use there, so earlier releases ignore
+//! it.
 
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 
@@ -28,7 +28,7 @@ impl ReplicaSet {
         if heartbeat.msg_type != MessageType::MsgHeartbeat {
             return;
         }
-        // A round has one heartbeat less than there are members, so each follower hears of all.
+        // A round has one heartbeat fewer than there are members, so each follower learns of all.
         let members = || self.raft.raft.prs().iter().map(|(id, _)| *id);
         let next = members().filter(|id| *id > self.last_named).min().or_else(|| members().min());
         self.last_named = next.unwrap_or(0);

@@ -2,10 +2,10 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What a log may have happen to it.
+/// An operation on a log.
 #[derive(Clone, Debug)]
 enum Step {
-    /// So many frames, under a lead that is so much later.
+    /// Appends this many frames, after raising the term by the second number.
     Push(u64, u64),
     Cut(u64),
     Forget(u64),
@@ -21,7 +21,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// Beside a plain list of all frames.
+    /// Compares the log with a plain list of all frames.
     #[test]
     fn terms_and_places_are_those_of_a_plain_list(steps in steps()) {
         let mut log = LogView::new(FrameId::default());
@@ -38,7 +38,7 @@ proptest! {
                         list.push(id);
                     }
                 }
-                // What was merged away is never cut.
+                // Compacted frames are never truncated.
                 Step::Cut(number) if number > first => {
                     log.cut(number);
                     list.truncate(number as usize);

@@ -41,7 +41,7 @@ prop_compose! {
     }
 }
 
-/// Makes the header fit the rest again, so that a change is not noticed by its checksum.
+/// Recomputes the length and the checksum, so that they do not reveal a change.
 fn seal(mut packet: Vec<u8>) -> Vec<u8> {
     if packet.len() >= HEADER {
         finish(&mut packet);
@@ -82,7 +82,7 @@ proptest! {
         let _ = decode(&seal(packet));
     }
 
-    /// What is read from damaged messages is a message: it has the same bytes again.
+    /// If a corrupted packet decodes, the result is a valid message that survives re-encoding.
     #[test]
     fn damaged_messages_are_refused_or_mean_something(
         message in messages(),

@@ -15,7 +15,7 @@ fn running() -> (Group, u64, [u64; 2]) {
 }
 
 impl Group {
-    /// Restarts a member with what is in `logs`.
+    /// Restarts a member with its frames in `logs`.
     fn restart(&mut self, settings: Settings, expected: FrameId) {
         let at = self.at(settings.node);
         let frames = self.logs[at].iter().map(|frame| (*frame, None)).collect();
@@ -50,7 +50,7 @@ fn a_member_without_its_log_does_not_elect_one_that_lags() {
 #[test]
 fn a_vote_returns_only_with_the_whole_log_of_the_leader() {
     let (mut group, leader, [emptied, _]) = running();
-    // More than one append holds.
+    // More frames than one append can hold.
     let last = (0..=MAX_LISTED).fold(FrameId::default(), |_, _| group.write(leader).id);
     group.truncate(emptied, 0);
     // MEMBER knows only of the first frame.
@@ -184,7 +184,7 @@ fn a_healthy_member_is_elected_before_an_impaired_one() {
 fn a_leader_steps_down_if_the_transfer_fails() {
     let (mut group, leader, followers) = running();
     group.set(leader).report_disk(Disk::Failed, false);
-    // The member that is asked to take over never receives the request.
+    // The transferee never receives the request.
     while !group.set(leader).is_handing_over() {
         group.tick(&followers, 1);
         let now = group.now;

@@ -27,7 +27,7 @@ fn a_follower_learns_the_commit_index_and_then_every_commit_at_once() {
     let next = group.write(leader).id.number;
     assert_eq!(group.agreed(follower), next);
 
-    // The notices cost messages, so they end when nobody reads.
+    // Commit notifications cost messages, so they stop when there are no reads.
     group.tick(&[1, 2, 3], 2 * ELECTION);
     let last = group.write(leader).id.number;
     assert!(group.agreed(follower) < last);
