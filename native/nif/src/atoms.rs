@@ -1,4 +1,4 @@
-//! Every atom this library makes; none is ever made from data.
+//! Every atom that this library creates. None is ever created from data.
 
 rustler::atoms! {
     ok,
@@ -28,7 +28,7 @@ rustler::atoms! {
     embedded,
     // sessions
     refused,
-    // what to do next
+    // a session's next step
     read,
     unfinished,
     again,
@@ -45,7 +45,7 @@ rustler::atoms! {
     close,
     // waiting
     done,
-    // what a certifier is asked
+    // requests to a certifier
     sign,
     generate_key,
     shared_secret,
@@ -70,12 +70,12 @@ rustler::atoms! {
     ferric_reopen,
     ferric_request,
     ferric_standing,
-    // a node's place in its cluster
+    // a node's role in its cluster
     blank,
     seeking,
     follower,
     leader,
-    // figures
+    // metrics
     running,
     paused,
     failed,

@@ -59,7 +59,7 @@ impl CloudTierTerm {
 #[rustler(encode)]
 pub(crate) struct CloudTierMetrics {
     state: &'static str,
-    /// By their names in INFO, without the prefix.
+    /// Keyed by their names in INFO, without the prefix.
     numbers: Vec<(&'static str, u64)>,
 }
 

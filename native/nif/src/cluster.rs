@@ -1,4 +1,4 @@
-//! A node of a cluster, beside its store; see `ferric_cluster`.
+//! The NIFs that run a cluster node beside its store; see `ferric_cluster`.
 
 mod links;
 mod operations;
@@ -26,7 +26,7 @@ use crate::cloud_tier::CloudTierTerm;
 use crate::{atoms, waiting};
 use operations::Responder;
 
-/// Bytes of the log that are kept for nodes that are away.
+/// Bytes of log retained for offline nodes.
 const KEPT: u64 = 1 << 30;
 
 /// How long clients wait while a leader finishes the commands that it has begun.
@@ -51,7 +51,7 @@ impl Resource for ClusterNode {}
 #[rustler(decode)]
 struct NodeOptions {
     name: String,
-    /// Names of all nodes, and where they hear each other.
+    /// The names and peer addresses of all nodes.
     nodes: Vec<(String, String)>,
     listen: Vec<String>,
     clients: String,
@@ -61,7 +61,7 @@ struct NodeOptions {
     election_ms: u64,
     read_index: bool,
     segment_size: u64,
-    /// The store's, which a node without data needs for its first snapshot.
+    /// The store's cloud tier, which a node without data needs for its first snapshot.
     cloud_tier: Option<CloudTierTerm>,
     s3: Vec<(String, String)>,
 }
@@ -74,7 +74,7 @@ impl NodeOptions {
     }
 }
 
-/// Tells the process that has started the node.
+/// Sends the node's events to the Erlang process that started it.
 struct Teller {
     pid: LocalPid,
     responder: Arc<Responder>,
@@ -84,7 +84,7 @@ struct Teller {
 
 impl Teller {
     fn tell(&self, message: impl Encoder) {
-        // It lives as long as the node: an error means that both are ending.
+        // The process lives as long as the node, so an error means that both are stopping.
         let _ = OwnedEnv::new().send_and_clear(&self.pid, |_| message);
     }
 }
@@ -113,7 +113,7 @@ impl Host for Teller {
     }
 
     fn serve(&self, name: &str, channel: Channel) {
-        // Before the store is open there are none, and the other node connects again.
+        // There are no links before the store is open. The other node then reconnects.
         let links = self.links.lock().upgrade();
         if let Some(links) = links {
             links.serve(name, Box::new(channel));
@@ -130,7 +130,7 @@ fn atom_of(standing: Standing) -> Atom {
     }
 }
 
-/// What the server asks before it answers a client.
+/// The gate that the server consults before it answers a client.
 struct Leads(Arc<Node>, Hmac<Sha256>);
 
 impl Gate for Leads {
@@ -186,10 +186,10 @@ impl Gate for Leads {
 }
 
 impl ClusterNode {
-    /// What the store needs to be a member's.
+    /// Sets the options that the store needs as a cluster member.
     ///
     /// # Errors
-    /// There is no cluster yet.
+    /// The node has no cluster yet.
     pub(crate) fn join(&self, options: &mut Options) -> Result<(), String> {
         let place = self.node.wait_for_cluster(Duration::ZERO)?;
         options.dir = place.dir;
@@ -204,7 +204,7 @@ impl ClusterNode {
         self.node.open_failed(error)
     }
 
-    /// Makes a new server this node's, with links to the others.
+    /// Connects a new server to this node, and starts its forwarding links to the other nodes.
     pub(crate) fn begin(
         &self,
         server: &Arc<Server>,
@@ -218,12 +218,12 @@ impl ClusterNode {
         Ok(links)
     }
 
-    /// The server over the store's latest opening.
+    /// The server of the most recently opened store.
     fn server(&self) -> Option<Arc<Server>> {
         self.server.lock().upgrade()
     }
 
-    /// The store is open.
+    /// Attaches the store, which is now open, to the node.
     pub(crate) fn attach(&self, server: &Arc<Server>) {
         *self.server.lock() = Arc::downgrade(server);
         self.node.attach(Arc::clone(server.engine()));
@@ -231,15 +231,16 @@ impl ClusterNode {
 
     /// Closes the store.
     pub(crate) fn close(&self, server: &Server) {
-        // Until it is closed the others say what they have: what is agreed is in its last checkpoint. If another node goes on
-        // with its log, it has failed, and whoever asks has been told why.
+        // The node receives acknowledgements until the store is closed, so the last checkpoint
+        // covers all committed frames. If another node has taken over the log, the store has
+        // failed, and its callers have already been given the reason.
         self.node.begin_closing();
         let _ = server.engine().close();
         self.node.detach();
     }
 }
 
-/// Starts a node; the calling process is told when its store has to be opened anew.
+/// Starts a node. The calling process is notified when the store has to be reopened.
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     let server: Arc<Mutex<Weak<Server>>> = Arc::default();
@@ -296,14 +297,14 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     }
 }
 
-/// Waits for so long until the node belongs to a cluster; what is missing if it does not.
+/// Waits up to the timeout for the node to join a cluster. The error says what is missing.
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_wait(node: ResourceArc<ClusterNode>, patience_ms: u64) -> Result<Atom, String> {
     let joined = node.node.wait_for_cluster(Duration::from_millis(patience_ms));
     joined.map(|_| atoms::ok())
 }
 
-/// Has another node lead, if this one does.
+/// Transfers leadership to another node, if this one leads.
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_hand_over(env: Env<'_>, node: ResourceArc<ClusterNode>) -> bool {
     let server = node.server();

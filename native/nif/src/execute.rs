@@ -1,4 +1,4 @@
-//! Running commands: bytes in and out for connections, terms for the embedded API.
+//! Runs commands: as bytes for connections, and as terms for the embedded API.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{atoms, json, terms, waiting};
 
 /// Reply buffers larger than this are not kept for the next call.
 const KEPT_REPLY: usize = 64 << 10;
-/// Words of a command for which no memory is taken.
+/// The number of a command's arguments that fit without a heap allocation.
 const WORDS: usize = 8;
 /// A scheduler's time slice in microseconds.
 const SLICE_US: u128 = 1000;
@@ -47,7 +47,7 @@ fn call_dirty<'a>(
     run_one(env, &client, command, true)
 }
 
-/// Has the calling process told, by `reference`, when the command that it has called last may be called again.
+/// Notifies the calling process, tagged with `reference`, when its last command may be retried.
 #[rustler::nif]
 fn await_news<'a>(
     env: Env<'a>,
@@ -65,7 +65,7 @@ fn await_news<'a>(
     Ok(waiting::call_again(env, of, awaited, caller))
 }
 
-/// Has the calling process told, by `reference`, when the log is durable up to `position`.
+/// Notifies the calling process, tagged with `reference`, when the log is durable up to `position`.
 #[rustler::nif]
 fn await_durable<'a>(
     env: Env<'a>,
@@ -82,7 +82,7 @@ fn await_durable<'a>(
     Ok(waiting::call_when_durable(env, server.engine(), position, caller))
 }
 
-/// What has been published to a client since it was asked last.
+/// The messages that have been published to a client since the last call.
 #[rustler::nif]
 fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term<'a>>> {
     let mut working = working(&client)?;
@@ -107,7 +107,7 @@ fn version_of<'a>(
     server.unconfirmed_version_of(database, &key).map(|it| (atoms::unconfirmed(), it)).encode(env)
 }
 
-/// Has the caller told when this node has every write that was acknowledged before the call.
+/// Notifies the caller when this node has every write that was acknowledged before the call.
 #[rustler::nif]
 fn await_barrier<'a>(env: Env<'a>, store: ResourceArc<Store>, reference: Term<'a>) -> Term<'a> {
     let caller = Caller::new(store.messenger, reference);
@@ -120,7 +120,7 @@ fn is_in_doubt(client: ResourceArc<Client>) -> bool {
     working(&client).is_ok_and(|working| working.session.is_in_doubt())
 }
 
-/// The time is over for which a client was to wait for a key: its process is told like by anybody else.
+/// Ends a client's wait for a key at its timeout. Its process is notified as for any other wake-up.
 #[rustler::nif]
 fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
     working(&client)?.session.end_wait();
@@ -136,7 +136,7 @@ fn cancel_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
     Ok(atoms::ok())
 }
 
-/// Tells the scheduler how much of the process's time slice a call took.
+/// Reports to the scheduler how much of the process's time slice a call took.
 fn charge(env: Env<'_>, took: Duration) {
     let percent = took.as_micros() * 100 / SLICE_US;
     if percent > 0 {
@@ -144,7 +144,7 @@ fn charge(env: Env<'_>, took: Duration) {
     }
 }
 
-/// The session, if it is open and nobody else is using it.
+/// The session, if it is open and no other call is using it.
 fn working(client: &Client) -> NifResult<MappedMutexGuard<'_, Working>> {
     let guard = client.session.try_lock().ok_or(Error::BadArg)?;
     MutexGuard::try_map(guard, Option::as_mut).map_err(|_| Error::BadArg)
@@ -214,7 +214,7 @@ fn run_arguments<'a>(
         Next::Control(Control::Block(_)) => Some(Awaited::Key),
         _ => None,
     };
-    // Those whose wait for a key this call has ended.
+    // Wakes the clients whose wait for a key this call has ended.
     waiting::deliver_here(env);
     let result = (reply, wait, next_term(env, session, &progress.next)).encode(env);
     if replies.capacity() > KEPT_REPLY {
@@ -223,7 +223,7 @@ fn run_arguments<'a>(
     Ok(result)
 }
 
-/// The triple of replies, position to wait for, and what to do next.
+/// Builds the triple of the replies, the position to wait for, and the next step.
 fn finish<'a>(
     env: Env<'a>,
     (client, server): (&Client, &Server),
@@ -241,7 +241,7 @@ fn finish<'a>(
         Next::Control(Control::Block(_)) => waiting::for_key(env, session),
         _ => {}
     }
-    // Those whose wait for a key this call has ended, too.
+    // This also wakes the clients whose wait for a key this call has ended.
     waiting::deliver_here(env);
     (replies, wait, next).encode(env)
 }

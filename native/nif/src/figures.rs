@@ -1,4 +1,4 @@
-//! The figures behind metrics, health and the ready line.
+//! The statistics behind metrics, health and the ready line.
 
 use ferric_engine::Durability;
 use ferric_server::replicaof::Field;
@@ -140,7 +140,8 @@ fn archive(server: &ferric_server::Server) -> Option<Archive> {
     })
 }
 
-/// Measuring waits for the lock of every shard, which a long command may have: no normal scheduler does that.
+/// Runs on a dirty scheduler, because it waits for the lock of every shard, which a long command
+/// may hold.
 #[rustler::nif(schedule = "DirtyIo")]
 fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
     let server = store.server();
@@ -251,7 +252,7 @@ fn field(env: Env<'_>, field: Field) -> Term<'_> {
     }
 }
 
-/// What operators should hear of and have not yet: whether it is bad, and a line.
+/// Takes the pending log messages for operators: whether each reports a problem, and its text.
 #[rustler::nif]
 fn notices(store: ResourceArc<Store>) -> Vec<(bool, String)> {
     let notices = store.server().engine().notices().into_iter();

@@ -11,7 +11,7 @@ use rustler::{Binary, Env, NifResult, Term, TermType};
 pub(crate) use self::commands::with_arguments;
 use crate::{atoms, terms};
 
-/// A reply as JSON. With `encoded` texts are in base64, but for `OK`.
+/// Encodes a reply as JSON. With `encoded`, strings other than `OK` are in base64.
 #[rustler::nif]
 fn json_reply<'a>(env: Env<'a>, reply: Term<'a>, encoded: bool) -> NifResult<Term<'a>> {
     reply_text(env, reply, encoded)
@@ -28,7 +28,7 @@ fn reply_text<'a>(env: Env<'a>, reply: Term<'a>, encoded: bool) -> NifResult<Ter
     Ok(terms::binary(env, &out))
 }
 
-/// As deep as the reply is nested, which the parser of replies bounds.
+/// Recurses as deep as the reply is nested, which the reply parser bounds.
 fn write(term: Term<'_>, encoded: bool, out: &mut Vec<u8>) -> NifResult<()> {
     match term.get_type() {
         TermType::Binary => {
@@ -98,7 +98,7 @@ fn object<'a>(
     Ok(())
 }
 
-/// JSON has no other bytes than UTF-8.
+/// Replaces invalid UTF-8, which JSON cannot represent.
 fn text(bytes: &[u8], out: &mut Vec<u8>) {
     let text = String::from_utf8_lossy(bytes);
     // Writing to memory does not fail.

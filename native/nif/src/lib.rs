@@ -1,8 +1,8 @@
-//! The Erlang NIF: decodes terms, calls the executor, encodes what comes of it.
+//! The Erlang NIF: decodes terms, calls the executor, and encodes the results.
 //!
-//! Nothing here decides anything. Calls on normal schedulers only touch memory and are bounded by
-//! the executor's time slice; what may take long runs on dirty schedulers; what waits for the disk
-//! is told by message from the engine's own threads (see `waiting`).
+//! This crate holds no policy. Calls on normal schedulers only touch memory and are bounded by the
+//! executor's time slice. Work that may take long runs on dirty schedulers. A process that waits
+//! for the disk is notified by a message from the engine's own threads (see `waiting`).
 
 mod atoms;
 mod catalog;

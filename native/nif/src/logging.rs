@@ -1,7 +1,7 @@
 //! The bridge from the `log` crate to Elixir's Logger.
 //!
-//! Any thread may log, also a scheduler or one that holds a lock: a line only goes into a bounded
-//! queue. A thread of its own notifies `FerricStore.NativeLog`, which then takes the lines. So a
+//! Any thread may log, even a scheduler or one that holds a lock: a line only goes into a bounded
+//! queue. A dedicated thread notifies `FerricStore.NativeLog`, which then takes the lines. So a
 //! slow Logger costs dropped lines, which are counted, and neither memory nor the caller's time.
 
 use std::thread;
@@ -32,7 +32,7 @@ struct Queue {
     lines: Vec<(LoggerLevel, String)>,
     dropped: u64,
     subscriber: Option<LocalPid>,
-    /// The subscriber has been told of the lines, and has not taken them yet.
+    /// The subscriber has been notified of the lines, and has not taken them yet.
     notified: bool,
 }
 
@@ -83,7 +83,7 @@ fn notify_subscriber() {
         let subscriber = queue.subscriber;
         drop(queue);
         if let Some(pid) = subscriber {
-            // If it has ended, its successor is notified when it subscribes.
+            // If the subscriber has exited, its successor is notified when it subscribes.
             let _ = messages.send_and_clear(&pid, |_| atoms::ferric_log());
         }
     }

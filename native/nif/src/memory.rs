@@ -1,5 +1,5 @@
-//! The memory of stores that were given none of their own: together they take the share of the machine that one alone
-//! would.
+//! The memory budget of stores that have no limit of their own. Together they get the share of the
+//! machine that a single store would.
 
 use std::sync::{Arc, Weak};
 
@@ -9,18 +9,18 @@ use parking_lot::Mutex;
 
 static SHARING: Mutex<Vec<Weak<Server>>> = Mutex::new(Vec::new());
 
-/// What a store may take that is about to join them.
+/// The budget of a store that is about to join.
 pub(crate) fn next_share() -> u64 {
     part(SHARING.lock().len() + 1)
 }
 
-/// Has a store share with the others.
+/// Adds a store to those that share the budget.
 pub(crate) fn join(server: &Arc<Server>) {
     SHARING.lock().push(Arc::downgrade(server));
     divide();
 }
 
-/// Gives the part of a store that is closed to the others.
+/// Redistributes the budget of a closed store among the others.
 pub(crate) fn leave(server: &Arc<Server>) {
     SHARING.lock().retain(|other| !std::ptr::eq(other.as_ptr(), Arc::as_ptr(server)));
     divide();

@@ -43,7 +43,7 @@ enum Outcome {
 #[derive(Default)]
 pub(super) struct Responder(Mutex<Option<LocalPid>>);
 
-/// Where the response to one request goes.
+/// Receives the response to one request.
 struct Caller(SyncSender<Vec<u8>>);
 
 #[rustler::resource_impl]
