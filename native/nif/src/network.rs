@@ -1,4 +1,4 @@
-//! The sockets of a server's clients, which threads of our own serve; see `ferric_net`.
+//! Starts and stops the native threads that serve client sockets; see `ferric_net`.
 
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use rustler::{Atom, Encoder, Env, Monitor, Resource, ResourceArc, Term};
 use crate::store::Store;
 use crate::{atoms, waiting};
 
-/// The threads that serve the clients of a process that listens for them.
+/// The network threads of one listener process.
 pub(crate) struct Clients(pub(crate) Network);
 
 #[rustler::resource_impl]
 impl Resource for Clients {
     const IMPLEMENTS_DOWN: bool = true;
 
-    /// Who listened for them has ended, and could not stop them.
+    /// The listener process has exited without stopping the threads.
     fn down<'a>(&'a self, _env: Env<'a>, _pid: LocalPid, _monitor: Monitor) {
         self.0.end();
     }
 }
 
-/// What the threads tell the virtual machine.
+/// Reports events from the network threads to the Erlang VM.
 struct Vm {
     listener: LocalPid,
     messenger: LocalPid,
@@ -45,7 +45,7 @@ impl Host for Vm {
     }
 }
 
-/// Starts the threads for the clients of the calling process.
+/// Starts the network threads, with the calling process as their listener.
 #[rustler::nif(schedule = "DirtyIo")]
 fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     let server = Arc::clone(&store.server());
@@ -55,14 +55,15 @@ fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
         Err(error) => (atoms::error(), error.to_string()).encode(env),
         Ok(network) => {
             let clients = ResourceArc::new(Clients(network));
-            // Without it the clients would stay until somebody listens in the place of this process.
+            // Without the monitor, clients would stay connected until another listener replaces
+            // this one.
             let _ = env.monitor(&clients, &listener);
             (atoms::ok(), clients).encode(env)
         }
     }
 }
 
-/// Serves the clients that arrive on a listening socket, which may be closed after this.
+/// Accepts clients on a listening socket. The caller may close its descriptor afterwards.
 #[rustler::nif]
 fn serve(clients: ResourceArc<Clients>, fd: RawFd) -> Result<Atom, String> {
     let served = duplicate(fd).and_then(|socket| clients.0.listen(socket));
@@ -76,13 +77,13 @@ fn publish_sentinel_events(store: ResourceArc<Store>) -> Atom {
     atoms::ok()
 }
 
-/// A socket of the calling process, for us to keep.
+/// Duplicates a socket of the calling process, so that native code can keep it.
 pub(crate) fn duplicate(fd: RawFd) -> std::io::Result<OwnedFd> {
-    // SAFETY: the calling process has the socket open while it calls.
+    // SAFETY: the calling process keeps the socket open during the call.
     unsafe { BorrowedFd::borrow_raw(fd) }.try_clone_to_owned()
 }
 
-/// Ends all connections, each when its command is done, and returns when they have ended.
+/// Closes each connection once its command has finished, and returns when all are closed.
 #[rustler::nif(schedule = "DirtyIo")]
 fn network_stop(clients: ResourceArc<Clients>, patience_ms: u64) -> Atom {
     clients.0.stop(Duration::from_millis(patience_ms));

@@ -6,7 +6,7 @@
 
 use std::io::Result;
 
-/// Has an entry for each open descriptor, named by its number.
+/// A directory with an entry for each open descriptor, named by its number.
 pub(crate) const DESCRIPTORS: &str =
     if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
 
@@ -20,7 +20,7 @@ pub(crate) fn start_strings() -> Result<(Vec<u8>, Vec<u8>)> {
 #[cfg(target_os = "macos")]
 pub(crate) fn start_strings() -> Result<(Vec<u8>, Vec<u8>)> {
     let strings = ferric_server::platform::macos::StartStrings::of(std::process::id())?;
-    // Without the kernel's additions. Erlang changes only its own copy of the variables.
+    // Omits the kernel's additions. Erlang changes only its own copy of the variables.
     let variables = std::env::vars_os().flat_map(|(name, value)| {
         [name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat()
     });

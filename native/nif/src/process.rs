@@ -1,4 +1,4 @@
-//! What an operator does to the whole process: signals, and starting it anew.
+//! Signal handling and in-place restart of the operating system process.
 
 use std::ffi::OsStr;
 use std::os::fd::{BorrowedFd, RawFd};
@@ -15,15 +15,17 @@ use rustler::{Env, OwnedEnv};
 
 use crate::{atoms, platform};
 
-/// Signals that ask a server to end.
+/// Signals that request a shutdown.
 const ENDING: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
 
-/// Who is told of them.
+/// The Erlang process that is notified of shutdown signals.
 static LISTENER: Mutex<Option<LocalPid>> = Mutex::new(None);
 
-/// Has the calling process told by `{ferric_signal, name}` of signals that ask the server to end, also of those that
-/// have come before. That is so for the ones which the start script holds back: the virtual machine would drop what
-/// comes while it boots. False if none is held back: then they stay its business.
+/// Subscribes the calling process to shutdown signals, including pending ones, as
+/// `{ferric_signal, name}`.
+///
+/// This covers the signals that the start script blocks, because the VM would drop those that
+/// arrive while it boots. Returns false if none is blocked, in which case the VM handles them.
 #[rustler::nif]
 fn await_signals(env: Env<'_>) -> Result<bool, String> {
     let mut held = SigSet::thread_get_mask().map_err(|error| error.to_string())?;
@@ -34,7 +36,7 @@ fn await_signals(env: Env<'_>) -> Result<bool, String> {
         return Ok(false);
     }
     if LISTENER.lock().replace(env.pid()).is_some() {
-        // The thread is there already.
+        // The thread is already running.
         return Ok(true);
     }
     let thread = thread::Builder::new().name("ferric-signals".into());
@@ -48,14 +50,15 @@ fn pass_on(held: SigSet) {
         let Some(pid) = *LISTENER.lock() else { continue };
         let message = (atoms::ferric_signal(), signal.as_str());
         if messages.send_and_clear(&pid, |_| message).is_err() {
-            // The listener ends last: everything is closed, and nobody is left who could end the process.
+            // The listener exits last, so everything is closed and no Erlang process is left to
+            // stop the VM.
             std::process::exit(0);
         }
     }
 }
 
-/// Runs this process's program anew in its place: with the same process id, arguments and environment. Returns why it
-/// cannot.
+/// Re-executes this program with the same process ID, arguments and environment. Returns only on
+/// failure, with the reason.
 #[rustler::nif(schedule = "DirtyIo")]
 fn run_anew() -> String {
     let Err(error) = try_to_run_anew();
@@ -72,7 +75,8 @@ fn try_to_run_anew() -> std::io::Result<std::convert::Infallible> {
         Some((OsStr::from_bytes(name), OsStr::from_bytes(&value[1..])))
     });
     close_files_when_it_runs()?;
-    // As the start script has done: signals wait until the new program asks for them. If it has not, `env` cannot do it.
+    // Block the signals as the start script did, so that they stay pending until the new program
+    // subscribes. If the script did not block them, `env` lacks this option.
     let mut command = if LISTENER.lock().is_some() {
         let mut command = Command::new("env");
         command.arg("--block-signal=TERM,INT,HUP").arg(program);
@@ -83,12 +87,14 @@ fn try_to_run_anew() -> std::io::Result<std::convert::Infallible> {
     Err(command.args(arguments).env_clear().envs(pairs).exec())
 }
 
-/// Else the port mapper, for one, would take the old program for alive.
+/// Sets close-on-exec. Otherwise the port mapper, for example, would consider the old program
+/// alive.
 fn close_files_when_it_runs() -> std::io::Result<()> {
     for entry in std::fs::read_dir(platform::DESCRIPTORS)? {
         let number = entry?.file_name().to_str().and_then(|name| name.parse().ok());
         if let Some(number) = number.filter(|number: &RawFd| *number > 2) {
-            // SAFETY: the borrow ends with this call, which only marks the file, or fails if it is closed meanwhile.
+            // SAFETY: the borrow ends with this call, which only sets a flag, or fails if the
+            // descriptor has been closed in the meantime.
             let file = unsafe { BorrowedFd::borrow_raw(number) };
             let _ = fcntl(file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC));
         }

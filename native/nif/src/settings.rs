@@ -1,4 +1,4 @@
-//! Hands the values of the settings table to Elixir.
+//! Passes the values of the settings table to Elixir.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use rustler::{Atom, Encoder, Env, NifMap, Term};
 
 #[derive(NifMap)]
 struct Loaded<'a> {
-    /// By the name of each setting, as an atom with underscores.
+    /// A map keyed by setting name, as an atom with underscores.
     values: Term<'a>,
     parameters: Vec<(String, String)>,
     cluster: Option<Cluster>,

@@ -27,26 +27,26 @@ use crate::{atoms, memory, waiting};
 /// Time between two syncs in async mode.
 const ASYNC_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long reopening waits for other threads to let go of the closed engine.
+/// How long reopening waits for other threads to release the closed engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// An open store.
 pub(crate) struct Store {
     /// Replaced when a cluster node reopens its store.
     server: ArcSwap<Server>,
-    /// The process that passes the engine's news on.
+    /// The process that forwards the engine's notifications.
     pub messenger: LocalPid,
     cluster: Option<Membership>,
     shares_memory: bool,
-    /// The corrupt files that the previous opening knew of: they may be why it was closed.
+    /// The corrupt files known before the store was last closed, which may be why it was closed.
     pub earlier_corruption: Mutex<Vec<String>>,
 }
 
-/// What the store of a cluster node has besides.
+/// The additional state of a cluster node's store.
 struct Membership {
     node: ResourceArc<ClusterNode>,
     links: Arc<Links>,
-    /// How its engine is opened, but for what the node adds.
+    /// The engine's options, without those that the node adds.
     options: Options,
 }
 
@@ -71,17 +71,17 @@ pub(crate) struct Client {
     pub session: Mutex<Option<Working>>,
 }
 
-/// A session and the buffer its replies are made in.
+/// A session and its reply buffer.
 pub(crate) struct Working {
     pub session: Session,
     pub replies: Vec<u8>,
-    /// What the last command given as words has to wait for before it can be run again.
+    /// The condition that the last embedded command must wait for before it is retried.
     pub awaited: Option<Awaited>,
-    /// The opening of the store in which that was found.
+    /// The store's generation when `awaited` was set. Reopening the store changes it.
     pub generation: u64,
 }
 
-/// An opening that is under way, for those who may want to end it.
+/// The cancellation flag of an open call that is in progress.
 pub(crate) struct Opening(Arc<AtomicBool>);
 
 #[rustler::resource_impl]
@@ -123,10 +123,11 @@ struct OpenOptions {
     cluster: Option<ResourceArc<ClusterNode>>,
 }
 
-/// Bytes of replies that a transaction over HTTP may produce: the limit of `REST.Runner` for a pipeline.
+/// Bytes of replies that a transaction over HTTP may produce: the limit of `REST.Runner` for a
+/// pipeline.
 const MAX_HTTP_EXEC_REPLY: usize = 256 << 20;
 
-/// Where a client comes from.
+/// A client's addresses and transport.
 #[derive(NifMap)]
 #[rustler(decode)]
 struct PeerTerm {
@@ -231,7 +232,7 @@ fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> 
     *store.earlier_corruption.lock() = corruption.iter().map(ToString::to_string).collect();
     let retired = server.retire().map(|next| store.replace(next));
     waiting::deliver_here(env);
-    // Whoever lets go of the old engine last frees its memory, which should be this thread.
+    // The last thread to release the old engine frees its memory, and that should be this one.
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     while Arc::strong_count(&server) > 1 && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(1));
@@ -242,7 +243,7 @@ fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> 
     })
 }
 
-/// Opens it again.
+/// Reopens the engine after `close_engine`.
 #[rustler::nif(schedule = "DirtyIo")]
 fn open_engine(
     env: Env<'_>,
@@ -263,7 +264,7 @@ fn open_engine(
     Ok(attached.map(|()| store.clone()).encode(env))
 }
 
-/// 0 asks for a share of the machine's memory.
+/// 0 selects a share of the machine's memory.
 fn max_memory(wanted: u64) -> Result<u64, Refusal> {
     match wanted {
         0 => Ok(memory::next_share()),
@@ -324,7 +325,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     Ok((engine, server))
 }
 
-/// What the store's files are kept by. Those of one in memory end with it.
+/// The I/O backend for the store's files. In-memory files are lost with the store.
 fn disk(wanted: Atom) -> Result<Arc<dyn Io>, Refusal> {
     let backend = match wanted {
         io if io == atoms::auto() => Backend::Auto,
@@ -336,7 +337,7 @@ fn disk(wanted: Atom) -> Result<Arc<dyn Io>, Refusal> {
     open_backend(backend).map_err(|error| (atoms::io(), error.to_string()))
 }
 
-/// 0 asks for one shard per processor.
+/// 0 selects one shard per processor.
 fn shards(wanted: u16) -> u16 {
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
     if wanted > 0 { wanted } else { u16::try_from(processors()).unwrap_or(u16::MAX) }
@@ -369,7 +370,7 @@ fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
         }
         Some(cluster) => {
             let server = store.server.load_full();
-            // So that the other nodes' clients have their replies, or go to the next leader.
+            // Lets the other nodes' clients receive their replies, or move to the next leader.
             let _drain = server.drain(DRAIN_TIMEOUT);
             cluster.links.stop();
             server.finish_archive();
@@ -403,7 +404,7 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
     }
 }
 
-/// Whether clients have to log in before they can do anything.
+/// Whether clients must authenticate before they can run commands.
 #[rustler::nif]
 fn needs_login(store: ResourceArc<Store>) -> bool {
     store.server().needs_login()
@@ -412,12 +413,13 @@ fn needs_login(store: ResourceArc<Store>) -> bool {
 #[rustler::nif]
 fn session_close(env: Env<'_>, client: ResourceArc<Client>) -> Atom {
     client.session.lock().take();
-    // Somebody may have waited for its turn behind this one.
+    // Another session may have been queued behind this one.
     waiting::deliver_here(env);
     atoms::ok()
 }
 
-/// The calling process listens for clients: it is asked from now on when CONFIG SET is to change what it knows.
+/// Registers the calling process as the listener, which is asked to apply CONFIG SET changes to its
+/// parameters.
 #[rustler::nif]
 fn listens(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
     store.server().listeners().set(waiting::for_changes(env));
@@ -425,7 +427,7 @@ fn listens(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
     atoms::ok()
 }
 
-/// Its answer: what is wrong, or nothing.
+/// The listener's answer to such a request: an error text, or nil on success.
 #[rustler::nif]
 fn configured(env: Env<'_>, store: ResourceArc<Store>, number: u64, wrong: Option<String>) -> Atom {
     store.server().listeners().answer(number, wrong.map_or(Ok(()), Err));
@@ -433,13 +435,13 @@ fn configured(env: Env<'_>, store: ResourceArc<Store>, number: u64, wrong: Optio
     atoms::ok()
 }
 
-/// Which rights files do not get that this process creates; what it was before.
+/// Sets the process's file mode creation mask, and returns the previous one.
 #[rustler::nif]
 fn umask(mask: nix::libc::mode_t) -> nix::libc::mode_t {
     stat::umask(Mode::from_bits_truncate(mask)).bits()
 }
 
-/// Disconnects the clients that have to go.
+/// Disconnects the clients that are due to be closed.
 #[rustler::nif]
 fn dismiss(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
     store.server().dismiss(steady_ms());

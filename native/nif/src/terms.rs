@@ -26,7 +26,7 @@ pub(crate) fn all_of<'a>(env: Env<'a>, mut bytes: &[u8]) -> NifResult<Vec<Term<'
     Ok(terms)
 }
 
-/// As deep as the reply was nested, which the parser bounds.
+/// Recurses as deep as the reply is nested, which the parser bounds.
 fn term<'a>(env: Env<'a>, value: &Value<&[u8]>) -> Term<'a> {
     match value {
         Value::Simple(text) if *text == b"OK" => atoms::ok().encode(env),
@@ -44,7 +44,7 @@ fn term<'a>(env: Env<'a>, value: &Value<&[u8]>) -> Term<'a> {
             let keys: Vec<_> = pairs.iter().map(|(key, _)| term(env, key)).collect();
             let values: Vec<_> = pairs.iter().map(|(_, value)| term(env, value)).collect();
             Term::map_from_term_arrays(env, &keys, &values).unwrap_or_else(|_| {
-                // Some keys are there twice.
+                // The reply has duplicate keys.
                 let pairs = keys.iter().zip(&values);
                 pairs.fold(Term::map_new(env), |map, (key, value)| {
                     map.map_put(key, value).unwrap_or(map)

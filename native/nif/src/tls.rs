@@ -1,4 +1,5 @@
-//! TLS ports. Signatures and certificate checks are asked of `FerricStore.Server.Tls.Certifier`.
+//! TLS ports. Signatures and certificate checks are delegated to
+//! `FerricStore.Server.Tls.Certifier`.
 
 use std::fmt;
 use std::os::fd::RawFd;
@@ -54,7 +55,7 @@ struct Port(AssertUnwindSafe<Arc<TlsPort>>);
 #[rustler::resource_impl]
 impl Resource for Port {}
 
-/// Where the answer to one request goes.
+/// The channel for the answer to one request.
 struct Request(SyncSender<Result<Vec<u8>, String>>);
 
 #[rustler::resource_impl]
@@ -127,7 +128,7 @@ impl Certifier for Process {
     }
 }
 
-/// Serves the TLS clients that arrive on a listening socket, which may be closed after this.
+/// Accepts TLS clients on a listening socket. The caller may close its descriptor afterwards.
 #[rustler::nif(schedule = "DirtyIo")]
 fn serve_tls(
     clients: ResourceArc<Clients>,
@@ -152,7 +153,7 @@ fn tls_close(port: ResourceArc<Port>) -> Atom {
 
 #[rustler::nif]
 fn tls_answer(request: ResourceArc<Request>, answer: Result<Binary<'_>, String>) -> Atom {
-    // The handshake may have given up.
+    // The handshake may have timed out.
     let _ = request.0.try_send(answer.map(|bytes| bytes.to_vec()));
     atoms::ok()
 }

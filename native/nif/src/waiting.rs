@@ -1,10 +1,11 @@
-//! Telling a process that what it waits for has happened.
+//! Notifies Erlang processes when the condition that they wait for is met.
 //!
-//! Messages are sent by the engine's own threads, the committer and those that fetch records, as long
-//! as the store is open: not from a scheduler, and never while a lock is held that one might want.
+//! While the store is open, the engine's own threads (the committer and the fetch threads) send the
+//! messages: not from a scheduler, and never while holding a lock that a scheduler might need.
 //!
-//! A process that serves a connection is told by its id. One that calls commands of its own has a mailbox that is not
-//! ours, perhaps a long one, and gives a reference by which it finds the message at once; see [`Caller`].
+//! A connection process is addressed by its PID. A process that uses the embedded API has a mailbox
+//! of its own, which may be long, so it supplies a reference that lets it receive the message
+//! without a scan; see [`Caller`].
 
 use std::cell::RefCell;
 
@@ -19,13 +20,13 @@ use rustler::{Encoder, Env, OwnedEnv, Term};
 use crate::atoms;
 
 thread_local! {
-    /// Whom this thread of an engine has to tell what when its group is done.
+    /// The notifications that this thread sends when its current batch is complete.
     static NEWS: RefCell<News> = RefCell::default();
-    /// One environment for all messages of a thread: making one costs more than sending.
+    /// One environment for all messages of a thread: creating one costs more than sending.
     static MESSAGES: RefCell<OwnedEnv> = RefCell::new(OwnedEnv::new());
 }
 
-/// What one group commit, or one group of fetched records, means to the processes that waited.
+/// The pending notifications of one group commit, or of one batch of fetched records.
 #[derive(Default)]
 struct News {
     durable: Lsn,
@@ -34,7 +35,7 @@ struct News {
     resident: Vec<LocalPid>,
     done: Vec<LocalPid>,
     callers: Vec<(Caller, Outcome)>,
-    /// What is for one process each, in order.
+    /// Messages to individual processes, in order.
     single: Vec<(LocalPid, Message)>,
 }
 
@@ -47,19 +48,20 @@ impl News {
     }
 }
 
-/// What a command given as words waits for before it can be run again.
+/// The condition that an embedded command waits for before it is retried.
 pub(crate) enum Awaited {
-    /// Room in the log.
+    /// Space in the log.
     Room,
     /// Records that are on disk only.
     Records(Missing),
-    /// A job that it has started.
+    /// A job that the command has started.
     Job,
-    /// A key for which its client waits.
+    /// A key on which the client is blocked.
     Key,
 }
 
-/// Who has called a command and waits: the store's messenger tells it, by the reference that the process has given.
+/// A process that waits in an embedded call. The store's messenger notifies it through the
+/// reference that it supplied.
 pub(crate) struct Caller {
     messenger: LocalPid,
     terms: OwnedEnv,
@@ -78,11 +80,11 @@ impl Caller {
     }
 }
 
-/// What a caller is told.
+/// The result of a caller's wait.
 enum Outcome {
-    /// What it has waited for has happened.
+    /// The awaited condition is met.
     Done,
-    /// What was written cannot be made durable, and why.
+    /// The write cannot be made durable, for the given reason.
     Failed(String),
 }
 
@@ -95,7 +97,7 @@ impl Encoder for Outcome {
     }
 }
 
-/// The message to a messenger that has it tell these callers.
+/// Builds the message that asks a messenger to notify these callers.
 fn tell<'a>(env: Env<'a>, callers: &[(Caller, Outcome)]) -> Term<'a> {
     let news: Vec<_> = callers.iter().map(|(it, what)| (it.reference(env), what)).collect();
     (atoms::ferric_tell(), news).encode(env)
@@ -103,19 +105,19 @@ fn tell<'a>(env: Env<'a>, callers: &[(Caller, Outcome)]) -> Term<'a> {
 
 /// A message to one process.
 enum Message {
-    /// What was written cannot be made durable, and why.
+    /// The write cannot be made durable, for the given reason.
     Failed(String),
-    /// Its client waits for a key no more.
+    /// The process's client is no longer blocked on a key.
     Unblocked,
-    /// Something has been published to its client.
+    /// A message has been published to the process's client.
     Mail,
-    /// To a messenger: the process whose client has to go.
+    /// To a messenger: the client of this process must be disconnected.
     Dismissed(LocalPid),
-    /// To who listens for clients: what is to be changed.
+    /// To the listener: the parameters to change.
     Configure(Request),
-    /// To who listens for clients: one of them wants the server stopped.
+    /// To the listener: a client has requested a shutdown.
     ShutDown,
-    /// To who listens for clients: a thread that served them has failed.
+    /// To the listener: a network thread has failed.
     NetworkFailed,
 }
 
@@ -135,11 +137,11 @@ impl Encoder for Message {
     }
 }
 
-/// Sends what has been noted, as one message to the store's messenger process, which passes it on.
-/// From a scheduler a message costs a fraction of what it costs from a thread of ours.
+/// Sends the pending notifications in batches to the store's messenger process, which forwards
+/// them. A message from a scheduler costs a fraction of one from a native thread.
 ///
-/// A scheduler calls waiters when the store is being closed, or has been; then the news stay for
-/// [`deliver_here`].
+/// Waiters run on a scheduler when the store is closing or closed. The notifications are then left
+/// for [`deliver_here`].
 pub(crate) fn deliver(messenger: LocalPid) {
     if NEWS.with(|news| news.borrow().is_empty()) || is_scheduler_thread() {
         return;
@@ -169,13 +171,13 @@ pub(crate) fn deliver(messenger: LocalPid) {
     });
 }
 
-/// Sends what has been noted on this scheduler, to each process by itself.
+/// Sends this scheduler's pending notifications, to each process individually.
 pub(crate) fn deliver_here(env: Env<'_>) {
     if NEWS.with(|news| news.borrow().is_empty()) {
         return;
     }
     let news = NEWS.take();
-    // An error means that the process has ended.
+    // An error means that the process has exited.
     for pid in news.waited {
         let _ = env.send(&pid, (atoms::ferric_durable(), news.durable));
     }
@@ -206,18 +208,18 @@ fn note_single(pid: LocalPid, message: Message) {
     note(|news| news.single.push((pid, message)));
 }
 
-/// A client wants the server stopped: to be told to who listens for clients.
+/// Queues a client's shutdown request for the listener.
 pub(crate) fn note_shutdown(listener: LocalPid) {
     note_single(listener, Message::ShutDown);
 }
 
-/// A thread that served clients has failed: to be told to who listens for them.
+/// Queues the failure of a network thread for the listener.
 pub(crate) fn note_failure(listener: LocalPid) {
     note_single(listener, Message::NetworkFailed);
 }
 
-/// Has the calling process told when `lsn` is durable. Returns what it has to wait for: `lsn`, or 0
-/// when there is nothing to wait for any more.
+/// Notifies the calling process when `lsn` is durable. Returns `lsn` if the process must wait for a
+/// message, and 0 otherwise.
 pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
     if lsn == 0 {
         return 0;
@@ -241,7 +243,7 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
     lsn
 }
 
-/// Has the calling process told when a write that was refused may be tried again.
+/// Notifies the calling process when a refused write may be retried.
 pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
     let pid = env.pid();
     let tell = move |_| note(|news| news.room.push(pid));
@@ -250,20 +252,20 @@ pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
     }
 }
 
-/// Has records brought into memory, and the calling process told when that has been tried.
+/// Fetches records into memory, and notifies the calling process after the attempt.
 pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
     let pid = env.pid();
     engine.fetch(missing, Box::new(move || note(|news| news.resident.push(pid))));
-    // A store that is closed has called the waiter by now.
+    // A closed store has already called the waiter.
     deliver_here(env);
 }
 
-/// Has the calling process told when the job that its command has started is done.
+/// Notifies the calling process when the job that its command started has finished.
 pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
     let pid = env.pid();
     let tell = move || {
         note(|news| news.done.push(pid));
-        // Jobs end one by one, so this is a group.
+        // Jobs finish one at a time, so this batch is complete.
         deliver(messenger);
     };
     if session.wait_for_job(Box::new(tell)).is_some() {
@@ -271,8 +273,9 @@ pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
     }
 }
 
-/// Has the calling process told of messages that are published to its client, and disconnected if it does not take
-/// them. Whoever publishes is on a scheduler most often, and tells it at the end of its call.
+/// Notifies the calling process of messages published to its client, and has it disconnected if it
+/// does not consume them. The publisher usually runs on a scheduler, and delivers the notification
+/// at the end of its call.
 pub(crate) fn for_mail(env: Env<'_>, messenger: LocalPid) -> MailNotice {
     let pid = env.pid();
     Box::new(move |event| match event {
@@ -283,14 +286,15 @@ pub(crate) fn for_mail(env: Env<'_>, messenger: LocalPid) -> MailNotice {
     })
 }
 
-/// Has the calling process asked when parameters of the listeners are to be changed. Who wants that is on a scheduler.
+/// Sends requests to change listener parameters to the calling process. The requester runs on a
+/// scheduler.
 pub(crate) fn for_changes(env: Env<'_>) -> Ask {
     let pid = env.pid();
     Box::new(move |request| note_single(pid, Message::Configure(request)))
 }
 
-/// Has the calling process told when its client waits for a key no more. Whoever ends the wait is on a
-/// scheduler most often, and tells it at the end of its call.
+/// Notifies the calling process when its client is unblocked. The call that unblocks it usually
+/// runs on a scheduler, and delivers the notification before it returns.
 pub(crate) fn for_key(env: Env<'_>, session: &Session) {
     let pid = env.pid();
     let tell = move || note_single(pid, Message::Unblocked);
@@ -306,7 +310,7 @@ fn waiter_for(caller: Caller) -> Box<dyn FnOnce(Result<Lsn, Failure>) + Send> {
     })
 }
 
-/// Has a caller told when a read barrier is passed. A refusal may be returned at once.
+/// Notifies `caller` when a read barrier has passed. A refusal may be returned immediately.
 pub(crate) fn call_after_barrier<'a>(env: Env<'a>, engine: &Engine, caller: Caller) -> Term<'a> {
     if engine.read_barrier(Some(waiter_for(caller))) {
         return atoms::waiting().encode(env);
@@ -314,7 +318,7 @@ pub(crate) fn call_after_barrier<'a>(env: Env<'a>, engine: &Engine, caller: Call
     Outcome::Failed("this node is behind".into()).encode(env)
 }
 
-/// Has a caller told when `lsn` is durable. What it can be told at once is returned.
+/// Notifies `caller` when `lsn` is durable, or returns the outcome if it is already known.
 pub(crate) fn call_when_durable<'a>(
     env: Env<'a>,
     engine: &Engine,
@@ -330,7 +334,7 @@ pub(crate) fn call_when_durable<'a>(
     Outcome::Failed(engine.wait_failure().unwrap_or_default()).encode(env)
 }
 
-/// Has a caller told when its command may be run again. What it can be told at once is returned.
+/// Notifies `caller` when its command may be retried, or returns `done` if it already may.
 pub(crate) fn call_again<'a>(
     env: Env<'a>,
     (engine, session): (&Engine, &Session),
@@ -348,14 +352,14 @@ pub(crate) fn call_again<'a>(
         Awaited::Job => {
             let tell = move || {
                 tell();
-                // Jobs end one by one, so this is a group.
+                // Jobs finish one at a time, so this batch is complete.
                 deliver(messenger);
             };
             session.wait_for_job(Box::new(tell)).is_some()
         }
         Awaited::Key => session.on_unblocked(Box::new(tell)).is_some(),
     };
-    // A store that is closed has called the waiter by now.
+    // A closed store has already called the waiter.
     deliver_here(env);
     if at_once { atoms::done() } else { atoms::waiting() }.encode(env)
 }

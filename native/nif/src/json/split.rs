@@ -74,8 +74,8 @@ pub(super) fn is_verbatim(element: &[u8]) -> bool {
     }
 }
 
-/// The argument that an element stands for: the content of a string, or the compact JSON of anything
-/// else. `None` for a string with an unpaired surrogate, which has no UTF-8 encoding.
+/// The argument that an element stands for: the content of a string, or the compact JSON of
+/// anything else. `None` for a string with an unpaired surrogate, which has no UTF-8 encoding.
 pub(super) fn argument(element: &[u8]) -> Option<Cow<'_, [u8]>> {
     match (element, is_verbatim(element)) {
         ([b'"', content @ .., b'"'], true) => Some(content.into()),
