@@ -1,26 +1,26 @@
-//! Why the archive could not be written or read.
+//! Errors of reading and writing an archive.
 
 /// The result of an operation on an archive.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What went wrong. No message contains credentials.
+/// An archive error. No message contains credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A request to the bucket failed.
     #[error(transparent)]
     Bucket(#[from] ferric_bucket::Error),
-    /// An object is not what was written.
+    /// An object is corrupt.
     #[error("object {name} is damaged: {what}")]
     Damaged {
-        /// The object.
+        /// The object's name.
         name: String,
-        /// What is wrong with it.
+        /// A description of the corruption.
         what: String,
     },
     /// An object was written by a later version.
     #[error("object {0} was written by a newer version of FerricStore")]
     TooNew(String),
-    /// The archive is another store's, so nothing may be added to it.
+    /// The archive belongs to another store, so nothing may be added to it.
     #[error("{0}")]
     Foreign(String),
     /// The timeline has frames that this store has not written.
@@ -29,7 +29,7 @@ pub enum Error {
     /// Another writer has taken over.
     #[error("another server has taken over the archive")]
     Superseded,
-    /// The archive does not have the requested state. The text says what it has.
+    /// The archive does not have the requested state. The text describes the available states.
     #[error("{0}")]
     NotRestorable(String),
     /// The store or its disk failed.
@@ -42,14 +42,14 @@ impl Error {
         Error::Damaged { name: name.to_owned(), what: what.to_string() }
     }
 
-    /// Whether an object is missing or damaged, so that asking again would not help.
+    /// Whether an object is missing or corrupt, so that a retry would not help.
     pub fn is_loss(&self) -> bool {
         use ferric_bucket::Error::{NotFound, Truncated};
         matches!(self, Error::Damaged { .. } | Error::Bucket(NotFound(_) | Truncated(_)))
     }
 }
 
-/// `None` in place of the error that the object does not exist.
+/// Maps a `NotFound` error to `None`.
 pub(crate) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::Bucket(ferric_bucket::Error::NotFound(_))) => Ok(None),

@@ -1,5 +1,5 @@
-//! What a data directory records about its place in the archive, in a
-//! [marker](ferric_engine::origin) that its copies can tell from their own.
+//! The data directory's record of its position in the archive. It is stored in a
+//! [marker](ferric_engine::origin), which lets a copy of the directory detect that it is a copy.
 
 use ferric_engine::history::{LogPosition, Timeline};
 use ferric_engine::origin::Marker;
@@ -14,7 +14,7 @@ pub(crate) struct Saved {
     pub timelines: Option<(Timeline, Timeline)>,
     /// The holder of the owner record that this directory succeeds, or 0.
     pub succeeds: u64,
-    /// For a link that may not have been published yet.
+    /// The parent for a link that may not have been published yet.
     pub parent: Option<Parent>,
 }
 
@@ -27,7 +27,7 @@ pub fn marked_timeline(marker: &Marker) -> Result<Option<Timeline>> {
 }
 
 impl Saved {
-    /// Also returns whether it was written in another directory. `None` without a marker.
+    /// Also returns whether the marker was written in another directory. `None` without a marker.
     pub(crate) fn read(marker: &Marker) -> Result<Option<(Saved, bool)>> {
         Ok(marker.read()?.map(|marked| {
             let value = |at: usize| marked.values.get(at).copied().unwrap_or(0);

@@ -13,7 +13,7 @@ pub fn days_of_date(year: i64, month: i64, day: i64) -> i64 {
     year.div_euclid(400) * ERA_DAYS + of_era * 365 + of_era / 4 - of_era / 100 + of_year - EPOCH_DAY
 }
 
-/// The year, month and day that are so many days after 1970-01-01.
+/// The year, month and day of a count of days since 1970-01-01.
 pub fn date_of_days(days: i64) -> (i64, i64, i64) {
     let (era, of_era) = ((days + EPOCH_DAY).div_euclid(ERA_DAYS), (days + EPOCH_DAY) % ERA_DAYS);
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;

@@ -10,7 +10,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Exercises an empty bucket.
 ///
 /// # Errors
-/// Whatever a request gave that should have succeeded.
+/// The error of any request that should have succeeded.
 ///
 /// # Panics
 /// If a result is wrong.

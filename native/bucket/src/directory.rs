@@ -15,7 +15,7 @@ use crate::{
 
 /// Holds files while they are written. The dot keeps it out of listings.
 const INCOMING: &str = ".incoming";
-/// Age from which a file there is taken for the remains of a crash.
+/// Age at which a file in `INCOMING` counts as left over from a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 /// Depth of folders that a listing follows, which ends a loop of symbolic links.
 const MAX_DEPTH: usize = 16;
@@ -91,7 +91,7 @@ impl DirectoryBucket {
             Ok(()) => link(&temporary, &path, name),
             Err(error) => Err(failure(&path, &error)),
         };
-        // What cannot be removed now goes at a later start.
+        // If this fails, a later start removes the file.
         let _ = fs::remove_file(&temporary);
         result
     }

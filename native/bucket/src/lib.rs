@@ -30,7 +30,7 @@ pub use stats::{Counters, Request, Stats};
 
 /// The contents of a new object, shared so that a retry or a mapped file needs no copy.
 ///
-/// `Arc::new(vec)` makes one. An object is sent in one request, so large files go in pieces.
+/// `Arc::new(vec)` makes one. An object is sent in one request, so callers split large files.
 pub type Payload = Arc<dyn AsRef<[u8]> + Send + Sync>;
 
 /// Why a request failed. No message contains credentials.
@@ -99,8 +99,8 @@ pub trait Bucket: Debug + Send + Sync {
     /// Deletes an object. A missing one is not an error.
     fn delete(&self, name: &str) -> Result<()>;
 
-    /// Says that the location has been written to before. A directory that is missing then counts
-    /// as an outage, and is not created.
+    /// Declares that the location has been written to before. A directory that is missing then
+    /// counts as an outage, and is not created.
     fn expect_existing(&self) {}
 
     /// Whether requests are faster when several are in flight. If not, callers send them in order.
@@ -112,8 +112,8 @@ pub trait Bucket: Debug + Send + Sync {
     fn stats(&self) -> Stats;
 }
 
-/// Refuses a name that the back ends would not treat alike. Names also come from manifests, where
-/// a damaged one must not lead out of a directory.
+/// Refuses a name that the back ends would not treat alike. Names also come from manifests, and a
+/// corrupt name must not lead out of a directory.
 pub fn check_name(name: &str) -> Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_valid =

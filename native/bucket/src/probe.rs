@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::{Bucket, Error, Result};
 
-/// What [`probe`] has found out.
+/// The result of [`probe`].
 #[derive(Clone, Copy, Debug)]
 pub struct Probe {
-    /// Whether the credentials may delete: those of an archive need not.
+    /// Whether the credentials may delete. An archive does not require that.
     pub may_delete: bool,
     /// The bucket's time, in Unix milliseconds.
     pub time_ms: u64,
@@ -16,7 +16,7 @@ pub struct Probe {
 /// Creates an object twice under `probe/`, reads its date, and deletes it.
 ///
 /// # Errors
-/// [`Error::Refused`] if the second attempt replaced the object, or whatever a request gave.
+/// [`Error::Refused`] if the second attempt replaced the object, or the error of a request.
 pub fn probe(bucket: &dyn Bucket) -> Result<Probe> {
     let name = format!("probe/{:032x}", fastrand::u128(..));
     match bucket.create(&name, Arc::new(*b"first")) {

@@ -140,7 +140,7 @@ impl SimulatedBucket {
     }
 
     /// Calls a function after this many further requests, before the next one is served. It
-    /// replaces the one that is waiting.
+    /// replaces any pending interruption.
     pub fn interrupt_after(&self, requests: u64, call: impl FnOnce() + Send + 'static) {
         self.client.lock().interruption = Some((requests, Box::new(call)));
     }
@@ -278,7 +278,7 @@ impl Bucket for SimulatedBucket {
         self.counters.count(Request::Delete, self.write(name, Write::Delete(name.into())))
     }
 
-    /// So that a seed decides which request fails.
+    /// Sequential requests let the seed decide which one fails.
     fn has_latency(&self) -> bool {
         false
     }

@@ -36,7 +36,7 @@ pub struct Stats {
     pub bytes_downloaded: u64,
 }
 
-/// What a back end keeps to answer [`crate::Bucket::stats`].
+/// The counters behind a back end's [`crate::Bucket::stats`].
 #[derive(Debug, Default)]
 pub struct Counters {
     requests: [AtomicU64; 4],

@@ -124,7 +124,7 @@ impl Connector {
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("FerricStore/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(tls(options.ca_file.as_deref())?)
-            // A redirect would send the data to a host that nobody has configured.
+            // A redirect would send the data to a host that was not configured.
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)

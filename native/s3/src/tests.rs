@@ -98,7 +98,7 @@ fn serve(status: &'static str, body: &'static str) -> (String, mpsc::Receiver<St
     serve_unless(|_| false, status, body)
 }
 
-/// Resets the connection instead where `resets` says so for the request's first three bytes.
+/// Like `serve`, but resets the connection if `resets` is true for the request's first three bytes.
 fn serve_unless(
     mut resets: impl FnMut(&[u8]) -> bool + Send + 'static,
     status: &'static str,

@@ -9,7 +9,7 @@ const MAGIC: &[u8; 8] = b"FRCACHNK";
 /// The length of a chunk's header.
 pub(super) const HEADER: usize = ENVELOPE + 15 * 8;
 
-/// The number of databases and the writer share a number.
+/// The number of databases takes the low bits of a header field, and the writer's ID the rest.
 const SPACES_BITS: u32 = 16;
 /// The bits of a writer's ID.
 pub(super) const WRITER_MASK: u64 = u64::MAX >> SPACES_BITS;
@@ -18,12 +18,12 @@ pub(super) const WRITER_MASK: u64 = u64::MAX >> SPACES_BITS;
 /// those of the last 193 days correctly, and those of a leader whose clock is up to a day ahead.
 const MIDDLE_AGE_MS: u64 = 96 * 86_400_000;
 
-/// What a chunk says about itself.
+/// A chunk's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ChunkHeader {
-    /// The first frame since the last gap. Only snapshots from there on can be continued by it.
+    /// The first frame since the last gap. The chunk continues only snapshots from that frame on.
     pub run: u64,
-    /// Before its first frame, and after its last.
+    /// The positions before the first frame and after the last.
     pub from: LogPosition,
     pub to: LogPosition,
     /// The address and fingerprint of its last frame.
@@ -35,7 +35,7 @@ pub(crate) struct ChunkHeader {
     pub clock_ms: u64,
     /// The time of its last frame.
     pub last_ms: u64,
-    /// What was committed before this time is in it, or in earlier chunks.
+    /// Every frame committed before this time is in this chunk or an earlier one.
     pub complete_ms: u64,
     /// The time of the timeline's last frame so far that has changed data, or 0.
     pub changed_ms: u64,
@@ -53,7 +53,7 @@ pub(crate) fn digest(bytes: &[u8]) -> u64 {
     frames(bytes).fold(0, |sum, frame| sum.rotate_left(5).wrapping_add(frame.fingerprint()))
 }
 
-/// When a frame was written that is uploaded at `clock_ms`.
+/// The time at which a frame was written, given that it is uploaded at `clock_ms`.
 pub(crate) fn frame_time_ms(frame: &LogFrame<'_>, clock_ms: u64) -> u64 {
     let near_ms = clock_ms.saturating_sub(MIDDLE_AGE_MS);
     frame.time_ms(near_ms).unwrap_or(clock_ms)
@@ -121,7 +121,7 @@ pub(crate) struct Chunk {
     pub name: String,
     pub header: ChunkHeader,
     pub bytes: Vec<u8>,
-    /// By the bucket's clock. Only a restore fills it in.
+    /// The upload time by the bucket's clock. Only a restore fills it in.
     pub uploaded_ms: u64,
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn compress(bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(zstd::bulk::compress(bytes, ZSTD_LEVEL)?)
 }
 
-/// The `len` bytes that `packed` stands for, if its checksum is `crc`.
+/// Verifies the checksum of `packed`, and decompresses it to exactly `len` bytes.
 pub(super) fn decompress(name: &str, packed: &[u8], crc: u64, len: u64) -> Result<Vec<u8>> {
     if u64::from(crc32c::crc32c(packed)) != crc {
         return Err(Error::damaged(name, "checksum mismatch"));

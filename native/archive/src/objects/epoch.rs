@@ -14,7 +14,7 @@ pub(crate) struct Epoch {
     /// Consecutive, from 1.
     pub number: u64,
     pub claimed_ms: u64,
-    /// Tells a writer's own claim from another's after a lost reply.
+    /// Distinguishes a writer's own claim from another writer's after a lost reply.
     nonce: u64,
     /// The cluster node, or empty.
     pub writer: String,
@@ -46,7 +46,8 @@ impl Folder {
         Ok(self.list::<1>(FOLDER, None, usize::MAX)?.last().map_or(0, |([number], _)| *number))
     }
 
-    /// An epoch if it can be read. One that is lost only says who has written, and when.
+    /// `None` if the epoch is missing or corrupt. Only the writer's name and the time are lost
+    /// then.
     pub(crate) fn intact_epoch(&self, number: u64) -> Result<Option<Epoch>> {
         match self.epoch(number) {
             Err(error) if error.is_loss() => Ok(None),
@@ -57,7 +58,7 @@ impl Folder {
     /// Creates the epoch after `newest`.
     ///
     /// # Errors
-    /// [`Error::Superseded`] if another writer has been faster.
+    /// [`Error::Superseded`] if another writer has created it first.
     pub(crate) fn claim(&self, newest: u64, writer: &str, now_ms: u64) -> Result<Epoch> {
         let (number, nonce) = (newest + 1, fastrand::u64(..));
         let object = Encoder::new(MAGIC).numbers([now_ms, nonce]).bytes(writer.as_bytes()).finish();

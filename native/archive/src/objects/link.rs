@@ -11,7 +11,7 @@ use crate::{Error, Result};
 
 const MAGIC: &[u8; 8] = b"FRCALINK";
 
-/// A timeline's log from the end of the span before, or from the snapshot.
+/// A range of a timeline's log. It begins at the end of the previous span, or at the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub timeline: Timeline,
@@ -41,7 +41,7 @@ pub(crate) struct Parent {
 #[derive(Clone)]
 pub(crate) struct Source {
     pub id: SnapshotId,
-    /// Where the manifest and its parts are.
+    /// The folder with the manifest and its parts.
     pub folder: Folder,
     pub manifest: Manifest,
     /// The log between the manifest and `id`.
@@ -49,7 +49,7 @@ pub(crate) struct Source {
 }
 
 impl SnapshotId {
-    /// Epochs begin at 1.
+    /// A link has epoch 0. Real epochs begin at 1.
     pub(crate) fn is_link(&self) -> bool {
         self.epoch == 0
     }
@@ -75,7 +75,7 @@ impl Folder {
         Ok(Link { position, base, spans })
     }
 
-    /// Begins this timeline where its parent was at a position.
+    /// Begins this timeline as a continuation of `parent`.
     pub(crate) fn publish_link(&self, parent: &Parent, now_ms: u64) -> Result<()> {
         let (base, mut spans) = match parent.snapshot {
             id if id.is_link() => {

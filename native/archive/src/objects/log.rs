@@ -14,18 +14,18 @@ const FLUSHES: &str = "flushes";
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Names in one request of a listing.
 const PAGE: usize = 1000;
-/// A superseded writer may add chunks that overlap others, under names that have expired or after
-/// a damaged chunk. A frame is looked for in so many chunks that begin before it.
+/// The number of preceding chunks that are searched for a frame. A superseded writer may add chunks
+/// that overlap others, under names that have expired or after a corrupt chunk.
 pub(crate) const OVERLAP: usize = 16;
 
 /// A FLUSHALL or FLUSHDB that has deleted keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FlushMark {
-    /// When, in Unix milliseconds, rounded down to the second.
+    /// The time of the flush in Unix milliseconds, rounded down to the second.
     pub time_ms: u64,
-    /// The frame that begins with it.
+    /// The frame that begins with the flush.
     pub frame: u64,
-    /// Which databases.
+    /// Whether it has flushed all databases or only some.
     pub kind: Flush,
     /// The history that it belongs to.
     pub timeline: Timeline,
@@ -47,7 +47,7 @@ pub(crate) struct End {
     /// As in [`ChunkHeader`].
     pub run: u64,
     pub changed_ms: u64,
-    /// The last chunk. There is none at frame 1, or after a damaged one.
+    /// The last chunk. There is none at frame 1, or after a corrupt chunk.
     pub chunk: Option<ChunkHeader>,
 }
 
@@ -114,7 +114,7 @@ impl Folder {
     }
 
     /// Up to `count` chunks that begin no later than `frame`, the last one first. Listings only go
-    /// forward, so it looks back further and further.
+    /// forward, so the search starts further back in each round.
     pub(crate) fn chunks_before(&self, frame: u64, count: usize) -> Result<Vec<u64>> {
         let mut span: u64 = 1 << 14;
         loop {
@@ -151,7 +151,7 @@ impl Folder {
         }
     }
 
-    /// The last of these chunks that can be read. They come from the last to the first.
+    /// The last readable chunk among `firsts`, which is in descending order.
     pub(crate) fn last_intact_chunk(&self, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
         for first in firsts {
             match self.chunk_header(*first) {
@@ -183,7 +183,7 @@ impl Folder {
         }
     }
 
-    /// All that a flush's object says is in its name, so that one listing finds them all.
+    /// The name holds all fields of the mark, so that one listing returns all flushes.
     pub(crate) fn flush_name(&self, flush: &FlushMark) -> String {
         self.name(FLUSHES, [flush.frame, flush.time_ms, flush.kind as u64])
     }

@@ -16,14 +16,14 @@ pub(crate) struct SnapshotId {
     pub epoch: u64,
 }
 
-/// Names an object with a piece of a file. No name is ever used twice.
+/// Identifies the object that stores a part of a file. No ID is ever reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct PartId {
     pub epoch: u64,
     pub serial: u64,
 }
 
-/// A piece of a file, compressed.
+/// A compressed range of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub id: PartId,
@@ -43,7 +43,7 @@ impl Part {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileEntry {
     pub name: String,
-    /// Equal for a file that need not be uploaded again; 0 if there is none.
+    /// A file with the same fingerprint need not be uploaded again. 0 if there is no fingerprint.
     pub fingerprint: u128,
     pub parts: Vec<Part>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Manifest {
     pub position: LogPosition,
     pub previous_end: u64,
     pub store: Vec<u8>,
-    /// What the store was opened with.
+    /// The shard and database counts that the store was opened with.
     pub shards: u64,
     pub spaces: u64,
     pub files: Vec<FileEntry>,

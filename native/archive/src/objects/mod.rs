@@ -33,12 +33,12 @@ pub(crate) use snapshots::Lease;
 use crate::error::optional;
 use crate::{Error, Result};
 
-/// Says which store the archive belongs to.
+/// The object that identifies the archive's store.
 const IDENTITY: &str = "ARCHIVE";
 const IDENTITY_MAGIC: &[u8; 8] = b"FRCARCHV";
-/// A download is tried so often, on top of what the back end does.
+/// Attempts per download, on top of the back end's own retries.
 const ATTEMPTS: usize = 3;
-/// Requests that are in flight together.
+/// The maximum number of concurrent requests.
 pub(crate) const PARALLEL: usize = 8;
 
 /// An archive in a bucket. Its methods block.
@@ -49,13 +49,13 @@ pub struct Archive {
 
 /// Consecutive frames from an archive.
 pub struct Frames {
-    /// For [`ferric_engine::history::frames`].
+    /// The encoded frames, for [`ferric_engine::history::frames`].
     pub bytes: Vec<u8>,
     clock_ms: u64,
 }
 
 impl Frames {
-    /// When one of them was written, in Unix milliseconds, rounded down to the second.
+    /// The time at which `frame` was written, in Unix milliseconds, rounded down to the second.
     pub fn time_ms(&self, frame: &ferric_engine::history::LogFrame<'_>) -> u64 {
         frame_time_ms(frame, self.clock_ms)
     }
@@ -71,7 +71,7 @@ impl Archive {
         &*self.bucket
     }
 
-    /// Whether any store has begun to use it.
+    /// Whether any store has begun to use the archive.
     ///
     /// # Errors
     /// The bucket does not answer.
@@ -80,11 +80,11 @@ impl Archive {
         Ok(identity.is_some() || !self.timelines()?.is_empty())
     }
 
-    /// The chunk that holds a frame, which may begin with earlier ones. `None` if the archive no
-    /// longer has the frame, or not yet.
+    /// The chunk that holds `frame`, and possibly earlier frames. `None` if the archive no longer
+    /// has the frame, or not yet.
     ///
     /// # Errors
-    /// The bucket does not answer, or the chunk is damaged.
+    /// The bucket does not answer, or the chunk is corrupt.
     pub fn read_frames(&self, timeline: Timeline, frame: u64) -> Result<Option<Frames>> {
         let mut folder = self.folder(timeline);
         let mut header = folder.find_chunk(frame, u64::MAX)?;
@@ -94,7 +94,7 @@ impl Archive {
             && let Some(span) = folder.link(id)?.spans.into_iter().find(|span| frame < span.end)
         {
             folder = self.folder(span.timeline);
-            // The rest of a chunk may be of the other history.
+            // Frames after the end of the span may belong to the other history.
             header = folder.find_chunk(frame, u64::MAX)?.filter(|it| it.to.frame <= span.end);
         }
         let Some(header) = header else { return Ok(None) };
@@ -102,7 +102,7 @@ impl Archive {
         Ok(chunk.map(|chunk| Frames { bytes: chunk.bytes, clock_ms: chunk.header.clock_ms }))
     }
 
-    /// Whether the store with this identity has begun it.
+    /// Whether the store with this identity created the archive.
     ///
     /// # Errors
     /// The bucket does not answer.
@@ -110,7 +110,8 @@ impl Archive {
         Ok(self.identity()?.is_some_and(|found| found == identity))
     }
 
-    /// The identity of its store. A snapshot has it too, in case its own object is lost.
+    /// The identity of the archive's store. Falls back to a snapshot if the identity object is
+    /// lost.
     fn identity(&self) -> Result<Option<Vec<u8>>> {
         let object = self.bucket.get(IDENTITY).map_err(Error::from);
         match object
@@ -130,7 +131,7 @@ impl Archive {
         Ok(None)
     }
 
-    /// Makes it the archive of the store with this identity, unless it is another's.
+    /// Assigns the archive to the store with this identity. Fails if it belongs to another store.
     pub(crate) fn adopt(&self, identity: &[u8]) -> Result<()> {
         let mut found = self.identity()?;
         if found.is_none() {
@@ -183,7 +184,7 @@ impl Folder {
         Folder { bucket: Arc::clone(&self.bucket), timeline }
     }
 
-    /// Names consist of numbers of equal width, so that they sort as those do.
+    /// Names consist of numbers of equal width, so that they sort numerically.
     fn name<const N: usize>(&self, kind: &str, numbers: [u64; N]) -> String {
         let numbers = numbers.map(|number| format!("{number:020}")).join("-");
         format!("{}/{kind}/{numbers}", self.timeline)
@@ -213,7 +214,7 @@ impl Folder {
         create(&*self.bucket, name, object)
     }
 
-    /// The same for an object that may have to be sent again.
+    /// Like `create`, for an object that may have to be sent again.
     pub(crate) fn create_shared(&self, name: &str, object: &Arc<Vec<u8>>) -> Result<bool> {
         created(self.bucket.create(name, Arc::clone(object) as _))
     }
@@ -246,7 +247,7 @@ impl Folder {
         Ok(self.bucket.delete(name)?)
     }
 
-    /// Deletes objects in their order. A week has 600,000 chunks, so several go at a time.
+    /// Deletes objects in order, in concurrent batches, because a week has 600,000 chunks.
     pub(crate) fn delete_all(&self, names: &[String]) -> Result<()> {
         names.chunks(PARALLEL).try_for_each(|batch| {
             in_parallel(&*self.bucket, batch, |name| self.delete(name)).into_iter().collect()
@@ -254,7 +255,7 @@ impl Folder {
     }
 }
 
-/// Makes each request on a thread of its own, because their latency is what takes the time.
+/// Makes each request on its own thread, because latency dominates the total time.
 fn in_parallel<T: Send>(
     bucket: &dyn Bucket,
     names: &[String],

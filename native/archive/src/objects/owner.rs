@@ -15,21 +15,21 @@ const FOLDER: &str = "owners";
 const COPY_FOLDER: &str = "copy";
 /// Earlier tenures are forgotten. Their timelines can still be restored by name.
 const MAX_TENURES: usize = 1024;
-/// Damaged records that are skipped in search of an intact one.
+/// The maximum number of records that are read in search of an intact one.
 const MAX_DAMAGED: usize = 16;
 
-/// What is known about the owner's process.
+/// The last known state of the owner's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Liveness {
     /// It ran when it created this record.
     Running = 1,
-    /// Another server waits for it to create the next record.
+    /// Another server is waiting for the owner to create the next record.
     Challenged = 2,
     /// It has shut down.
     Stopped = 3,
 }
 
-/// A timeline that became the owner's at a time.
+/// The period in which a timeline was the owner's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tenure {
     pub timeline: Timeline,
@@ -52,14 +52,14 @@ pub(crate) struct Owner {
     pub earlier: Vec<Tenure>,
 }
 
-/// The end of an archive's owner records.
+/// The state of an archive's latest owner records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Owners {
-    /// The number of the last one, or 0. Archives of release 8adf7f8a have none.
+    /// The number of the last record, or 0. Archives of release 8adf7f8a have none.
     pub number: u64,
-    /// The last one that is intact.
+    /// The last intact record.
     pub owner: Option<Owner>,
-    /// Whether that is not the last one.
+    /// Whether the last record is missing or corrupt, so that `owner` is an earlier one.
     pub is_damaged: bool,
 }
 
@@ -133,12 +133,12 @@ impl Archive {
         Ok(owners)
     }
 
-    /// Whether a record follows these. It takes one cheap request.
+    /// Whether a newer record than `owners` exists. Takes one cheap request.
     pub(crate) fn has_later_owner(&self, owners: &Owners) -> Result<bool> {
         Ok(optional(self.bucket.head(&name(owners.number + 1)).map_err(Error::from))?.is_some())
     }
 
-    /// Creates the next record, or reads the one that has taken its name.
+    /// Creates the next record, or reads it if another server has created it first.
     pub(crate) fn add_owner(&self, owners: &mut Owners, owner: Owner) -> Result<()> {
         let number = owners.number + 1;
         *owners = match create(&*self.bucket, &name(number), owner.encode())? {
@@ -150,8 +150,8 @@ impl Archive {
 }
 
 impl Folder {
-    /// Records that a copy has begun this timeline, which an archive without owner records could
-    /// not tell otherwise.
+    /// Records that a copy began this timeline. An archive without owner records would not show
+    /// that otherwise.
     pub(crate) fn mark_as_copy(&self) -> Result<()> {
         self.create(&self.name(COPY_FOLDER, [0]), b"copy\n".to_vec()).map(drop)
     }

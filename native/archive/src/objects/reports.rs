@@ -1,4 +1,4 @@
-//! Reports of a writer's verifications. All that one says is in its name.
+//! Reports of a writer's verifications. All fields of a report are in its object's name.
 
 use super::Folder;
 use crate::Result;
@@ -12,12 +12,12 @@ pub struct Report {
     pub time_ms: u64,
     /// The last frame that it covers.
     pub frame: u64,
-    /// Objects that a restore of that frame needed, and that were missing or damaged.
+    /// The number of missing or corrupt objects that a restore of that frame needed.
     pub damaged: u64,
 }
 
 impl Folder {
-    /// The newest one.
+    /// The newest report.
     pub(crate) fn report(&self) -> Result<Option<Report>> {
         let newest = self.list(REPORTS, None, usize::MAX)?.pop();
         Ok(newest.map(|([_, time_ms, frame, damaged], _)| Report { time_ms, frame, damaged }))

@@ -1,13 +1,13 @@
 //! Records that a server's clock and the bucket's disagreed when the server started.
 //!
-//! The log alone cannot show that: with a clock that is behind, every upload looks like one that
-//! an outage has delayed. All that a record says is in its name.
+//! The log alone cannot show that: with a clock that is behind, every upload looks as if an outage
+//! had delayed it. All fields of a record are in its object's name.
 
 use super::Folder;
 use crate::Result;
 
 const SKEWS: &str = "skews";
-/// Clocks that differ by less are taken to be badly synchronized, and the server's counts.
+/// A smaller difference counts as poor synchronization, and the server's clock is used.
 pub(crate) const MAX_SKEW_MS: u64 = 300_000;
 /// Frames and objects are dated to the second.
 pub(crate) const TOLERANCE_MS: u64 = 2000;
@@ -26,13 +26,13 @@ impl Skew {
         (!agree).then_some(Skew { server_ms: before_ms, bucket_ms })
     }
 
-    /// The bucket's time for one of the server's, provided that the clock was still as wrong.
+    /// Converts a server time to the bucket's clock, assuming that the skew has not changed.
     pub(crate) fn convert(&self, time_ms: u64) -> u64 {
         (time_ms + self.bucket_ms).saturating_sub(self.server_ms)
     }
 
-    /// Whether something that the server dated `time_ms` may have happened at `end_ms` or later.
-    /// Nothing happens after its upload, which shows when the clock has been corrected.
+    /// Whether an event that the server dated `time_ms` may have happened at `end_ms` or later. No
+    /// event is later than its upload, so the upload time shows when the clock has been corrected.
     pub(crate) fn may_hide(&self, time_ms: u64, uploaded_ms: u64, end_ms: u64) -> bool {
         let converted = self.convert(time_ms);
         self.server_ms < self.bucket_ms

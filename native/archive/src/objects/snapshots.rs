@@ -24,7 +24,7 @@ impl Folder {
         Ok(self.dated_snapshots()?.into_iter().map(|(id, _)| id).collect())
     }
 
-    /// The same, each with the time of its upload by the bucket's clock.
+    /// Like `snapshots`, each with the time of its upload by the bucket's clock.
     pub(crate) fn dated_snapshots(&self) -> Result<Vec<(SnapshotId, u64)>> {
         let listed = self.list(SNAPSHOTS, None, usize::MAX)?.into_iter();
         let id = |[frame, taken_ms, epoch]: [u64; 3]| SnapshotId { frame, taken_ms, epoch };
@@ -63,7 +63,7 @@ impl Folder {
         Ok(object.len() as u64)
     }
 
-    /// The parts that exist, or those after one.
+    /// Lists all parts, or only those after `after`.
     pub(crate) fn parts(&self, after: Option<PartId>) -> Result<Vec<PartId>> {
         let listed = self.list(FILES, after.map(|id| [id.epoch, id.serial]), usize::MAX)?;
         Ok(listed.into_iter().map(|([epoch, serial], _)| PartId { epoch, serial }).collect())

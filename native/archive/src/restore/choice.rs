@@ -10,7 +10,7 @@ use crate::{Error, Result};
 /// Without owner records, a timeline has replaced an older one once it has been written to for
 /// this much longer.
 const RIVALRY_MS: u64 = 3_600_000;
-/// Timelines that a restore names as passed over.
+/// The maximum number of skipped timelines that a restore names in its notes.
 const MAX_NAMED: usize = 5;
 
 pub(super) fn name(history: &History) -> String {
@@ -34,7 +34,7 @@ impl Overview {
         self.histories.iter().find(|history| history.timeline == timeline)
     }
 
-    /// The timelines that a restore can take without being told to.
+    /// The timelines that a restore may choose without `--timeline`.
     pub(super) fn eligible(&self) -> Vec<&History> {
         self.histories.iter().filter(|history| !history.is_copy()).collect()
     }
@@ -51,7 +51,7 @@ impl Overview {
             return ambiguous("the record of the archive's owner is damaged", &all);
         }
         let tenures: Vec<_> = self.owners.owner.iter().flat_map(|it| it.tenures()).collect();
-        // Those that have expired are no candidates, but the current one always is.
+        // Expired tenures are not candidates, but the current tenure always is.
         let has_objects =
             |at: &usize| *at + 1 == tenures.len() || self.find(tenures[*at].timeline).is_some();
         let known = || (0..tenures.len()).filter(has_objects);
@@ -126,9 +126,9 @@ impl Overview {
     }
 }
 
-/// For the time before an archive had owner records: the timeline that was last begun or written
-/// to. That is in doubt if a newer one has writes too, if an older one was still written to shortly
-/// before, or if it is only an older state of another.
+/// The timeline that was last begun or written to, for the time before an archive had owner
+/// records. The choice is ambiguous if a newer timeline has writes too, if an older one was still
+/// written to shortly before, or if the chosen one is only an older state of another.
 fn by_activity<'h>(all: &[&'h History], time_ms: u64) -> Result<&'h History> {
     let changed = |it: &History| it.changed_ms.min(time_ms);
     let activity = |it: &History| changed(it).max(it.started_ms);

@@ -8,7 +8,7 @@ use crate::objects::{Chunk, Folder, MAX_SKEW_MS, Skew, TOLERANCE_MS};
 use crate::time::show;
 use crate::{Error, Result};
 
-/// Chunks in one listing, and the most that are sampled for an earlier time.
+/// Chunks per listing, and the maximum number of chunks that are sampled for an earlier time.
 const PAGE: usize = 1000;
 const MAX_SAMPLED: usize = 1 << 16;
 
@@ -17,7 +17,7 @@ pub(super) struct Cut<'f> {
     /// The requested time, or `u64::MAX`.
     end_ms: u64,
     skews: &'f [Skew],
-    /// Earlier frames were uploaded before that time, whatever they say themselves.
+    /// Earlier frames were uploaded before the requested time, whatever their timestamps say.
     certain_before: u64,
     /// The latest time of a frame that is in the restore, and when the last one was uploaded.
     latest_ms: u64,
@@ -45,7 +45,7 @@ impl<'f> Cut<'f> {
         }
     }
 
-    /// Whether the restore ends before this frame. To be called for each, in order.
+    /// Whether the restore ends before this frame. Must be called for each frame, in order.
     pub(super) fn is_reached(&mut self, chunk: &Chunk, frame: u64, time_ms: u64) -> Result<bool> {
         let previous_ms = std::mem::replace(&mut self.uploaded_ms, chunk.uploaded_ms);
         if self.end_ms == u64::MAX || frame < self.certain_before {
@@ -73,7 +73,7 @@ impl<'f> Cut<'f> {
         Ok(true)
     }
 
-    /// The frame is dated after the requested time, but was uploaded before it.
+    /// Handles a frame that is dated after the requested time, but was uploaded before it.
     fn resolve_early_upload(&mut self, chunk: &Chunk, frame: u64, time_ms: u64) -> Result<bool> {
         let (mut last, mut next) = (chunk.header.from.frame, None);
         while next.is_none() {
@@ -109,8 +109,8 @@ impl<'f> Cut<'f> {
         Ok(true)
     }
 
-    /// After an outage, or in a copy of the archive, the bucket's dates say nothing. Samples of the
-    /// later chunks then show a clock that was set back.
+    /// Samples the later chunks to detect a clock that was set back. After an outage, or in a copy
+    /// of the archive, the upload times cannot show that.
     fn check_later_times(&self, chunk: &Chunk, frame: u64) -> Result<()> {
         let own = chunk.header.from.frame;
         let later = self.folder.chunks_after(own, MAX_SAMPLED)?;
@@ -124,7 +124,7 @@ impl<'f> Cut<'f> {
         Ok(())
     }
 
-    /// The restore could end before either frame.
+    /// The error for a restore that could end before either `frame` or `other`.
     fn doubt(&self, what: &str, frame: u64, other: Option<u64>) -> Error {
         let (time, timeline) = (show(self.end_ms), self.folder.timeline);
         let other =

@@ -25,45 +25,45 @@ use crate::{Archive, Error, Result};
 const MANIFEST: &str = "STORE";
 /// A lease lasts an hour, and is renewed when half of that is left.
 const LEASE_MS: u64 = 3_600_000;
-/// Snapshots that are tried if some are damaged.
+/// The maximum number of snapshots that are tried if some are corrupt.
 const MAX_SNAPSHOTS: usize = 3;
-/// Pieces of this size that are all zeros are left as holes, as they are in merged segments.
+/// Blocks of this size that are all zeros are left as holes, as they are in merged segments.
 const HOLE: usize = 64 << 10;
 
-/// What to restore, and where.
+/// The parameters of a restore.
 pub struct Request<'a> {
-    /// The state.
+    /// The state to restore.
     pub target: Target,
     /// `None` for the timeline that was in use then.
     pub timeline: Option<Timeline>,
-    /// Where the files go.
+    /// The file system to write to.
     pub io: Arc<dyn Io>,
     /// An existing directory without a store.
     pub dir: &'a Path,
     /// Takes the data beyond its local limit. The restored store then needs it.
     pub tier: Option<Arc<CloudTier>>,
-    /// For leases.
+    /// The clock for the expiry of leases.
     pub clock: Arc<dyn Clock>,
     /// [`crate::Archiver::holder`] if the store is to replace the archive's owner, and else 0.
     pub succeeds: u64,
-    /// Is told how far it is.
+    /// Receives progress reports.
     pub progress: &'a mut OnProgress<'a>,
 }
 
 /// A store that has been written, and has yet to be opened.
 #[derive(Clone, Debug)]
 pub struct Restored {
-    /// Where it comes from.
+    /// The timeline that it was restored from.
     pub timeline: Timeline,
     /// Its last frame.
     pub frame: u64,
-    /// When that was written, or the snapshot taken, in Unix milliseconds.
+    /// When the last frame was written, or the snapshot taken, in Unix milliseconds.
     pub time_ms: u64,
     /// The shard count of its checkpoint.
     pub shards: u16,
     /// The number of databases that it needs.
     pub spaces: u16,
-    /// What the user should know.
+    /// Messages for the user.
     pub notes: Vec<String>,
 }
 
@@ -71,10 +71,10 @@ fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// Whether a directory has a store, or a part of one.
+/// Whether a directory has a store, or a part of one. A missing directory has none.
 ///
 /// # Errors
-/// It cannot be listed. One that does not exist has none.
+/// The directory cannot be listed.
 pub fn is_store(io: &dyn Io, dir: &Path) -> std::io::Result<bool> {
     let is_part = |name: &str| name == MANIFEST || name == "MEMBER" || is_store_file(name);
     match io.list(dir) {
@@ -83,10 +83,10 @@ pub fn is_store(io: &dyn Io, dir: &Path) -> std::io::Result<bool> {
     }
 }
 
-/// Removes what an unfinished restore has written.
+/// Removes the files of an unfinished restore.
 ///
 /// # Errors
-/// What the disk says.
+/// Any I/O error.
 pub fn remove_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
     let is_other = |name: &str| {
         [MANIFEST, TIMELINE_FILE, ARCHIVE_MARKER].contains(&name) || is_auxiliary_file(name)
@@ -98,14 +98,14 @@ pub fn remove_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
     io.sync_dir(dir)
 }
 
-/// How to open the store as far as it has been restored.
+/// Returns the options for opening the partly restored store.
 pub type StoreOptions<'a> = dyn Fn(&Restored) -> Options + 'a;
 
 /// Writes the requested state to the directory. Without a cloud tier the store's manifest comes
 /// last, and the store is not opened. An error may leave files: see [`remove_store`].
 ///
 /// # Errors
-/// The directory has a store, the archive lacks the state, or an object is damaged.
+/// The directory has a store, the archive lacks the state, or an object is corrupt.
 pub fn download(
     archive: &Archive,
     request: &mut Request<'_>,
@@ -123,7 +123,7 @@ pub fn download(
             let (leases, is_leasing, source) = (Vec::new(), true, &source);
             let mut job = Job { source, request, options, tiering: None, leases, is_leasing };
             let outcome = job.run(&folder, &plan);
-            // They expire anyway.
+            // Errors are ignored, because leases expire anyway.
             job.leases.iter().for_each(|lease| drop(folder.delete(&lease.name)));
             outcome
         });
@@ -140,7 +140,7 @@ pub fn download(
     Err(first_error.unwrap_or(Error::NotRestorable("no snapshot leads to that state".into())))
 }
 
-/// Says how much space a restore needs, if the disk is what it has failed for.
+/// Adds the space that the restore needs to a disk-full error.
 fn with_size(error: Error, bytes: u64, is_tiered: bool) -> Error {
     match error {
         Error::Local(cause) if cause.kind() == ErrorKind::StorageFull => {

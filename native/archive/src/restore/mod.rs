@@ -1,4 +1,4 @@
-//! Makes a store from an archive, and says what an archive can restore.
+//! Restores a store from an archive, and lists the states that an archive can restore.
 
 mod choice;
 mod cut;
@@ -17,16 +17,16 @@ pub use verify::{Verification, verify};
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The last one that is archived.
+    /// The last archived state.
     Latest,
-    /// The one at this time, in Unix milliseconds. Frames are dated to the second, so the writes
+    /// The state at this time, in Unix milliseconds. Frames are dated to the second, so the writes
     /// of this second are left out.
     Time(u64),
-    /// The one after this frame.
+    /// The state after this frame.
     Frame(u64),
-    /// The one just before the last FLUSHALL or FLUSHDB that has deleted keys.
+    /// The state just before the last FLUSHALL or FLUSHDB that has deleted keys.
     BeforeFlush,
 }
 
-/// Is told how far the work is. An error ends it.
+/// A progress callback. Returning an error aborts the operation.
 pub type OnProgress<'a> = dyn FnMut(ferric_engine::tools::Progress) -> std::io::Result<()> + 'a;

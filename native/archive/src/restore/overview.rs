@@ -1,4 +1,4 @@
-//! Which states an archive has, going by its names and a few headers.
+//! Determines the restorable states of an archive from object names and a few headers.
 
 use ferric_engine::history::Timeline;
 
@@ -18,14 +18,14 @@ pub struct Window {
     pub to_ms: u64,
 }
 
-/// Whose a timeline is.
+/// A timeline's relation to the archive's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ownership {
-    /// The owner's, so a plain restore returns it.
+    /// The current owner's timeline, which a plain restore returns.
     Owner,
-    /// An earlier owner's.
+    /// An earlier owner's timeline.
     Former,
-    /// A copy's, which is restored only by name.
+    /// A copy's timeline, which is restored only by name.
     Copy,
     /// From release 8adf7f8a, which did not record owners.
     Unrecorded,
@@ -38,7 +38,7 @@ pub(super) struct Overview {
     pub owners: Owners,
 }
 
-/// What an archive has of one timeline.
+/// The archived contents of one timeline.
 #[derive(Clone, Debug)]
 pub struct History {
     /// Its ID.
@@ -53,21 +53,21 @@ pub struct History {
     pub awaits_snapshot: bool,
     /// From the oldest to the newest.
     pub flushes: Vec<FlushMark>,
-    /// Whose it is.
+    /// Its relation to the archive's owner.
     pub ownership: Ownership,
     /// Its writer's last verification.
     pub report: Option<Report>,
     pub(crate) snapshots: Vec<SnapshotId>,
-    /// When each of them was uploaded, by the bucket's clock.
+    /// When each snapshot was uploaded, by the bucket's clock.
     pub(super) uploaded_ms: Vec<u64>,
-    /// Those of its link, if it has one.
+    /// The spans of its link, if it has one.
     pub(super) spans: Vec<Span>,
     pub(super) skews: Vec<Skew>,
     /// A frame that it is known to have had, or 0.
     pub(super) known_frame: u64,
 }
 
-/// The timelines that have anything, from the oldest to the newest.
+/// The timelines that are not empty, from the oldest to the newest.
 ///
 /// # Errors
 /// The bucket does not answer.
@@ -77,7 +77,7 @@ pub fn histories(archive: &Archive) -> Result<Vec<History>> {
 
 impl Overview {
     pub(super) fn read(archive: &Archive) -> Result<Overview> {
-        // First, because a timeline has its link before it becomes the owner's.
+        // Read the owners first, because a timeline has its link before it becomes the owner's.
         let (owners, mut histories) = (archive.owners()?, Vec::new());
         for folder in archive.timelines()? {
             let mut history = History::read(&folder)?;
@@ -103,10 +103,10 @@ impl Overview {
     }
 }
 
-/// The spans of a link. `None` if what it refers to has expired.
+/// The spans of a link. `None` if the objects that it refers to have expired.
 fn spans_of(folder: &Folder, id: SnapshotId) -> Result<Option<Vec<Span>>> {
     let link = match folder.link(id) {
-        // A restore meets it and names it.
+        // Keep the link, so that a restore fails on it and names it.
         Err(error) if error.is_loss() => return Ok(Some(Vec::new())),
         link => link?,
     };
@@ -122,8 +122,8 @@ fn spans_of(folder: &Folder, id: SnapshotId) -> Result<Option<Vec<Span>>> {
     Ok(Some(link.spans))
 }
 
-/// The last of these chunks, which come from the last to the first. One whose header is damaged
-/// counts with its first frame, so that a restore meets it and names it.
+/// The last chunk among `firsts`, which is in descending order. A chunk with a corrupt header
+/// counts with its first frame, so that a restore fails on it and names it.
 fn last_chunk(folder: &Folder, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
     let Some(reached) = firsts.first().map(|first| first + 1) else { return Ok(None) };
     let mut chunk = folder.last_intact_chunk(firsts)?.unwrap_or_default();
@@ -184,8 +184,9 @@ impl History {
         })
     }
 
-    /// The bucket's time for one that its server has recorded. A time that a clock which was
-    /// behind took long to reach is taken to be from after its correction.
+    /// Converts a time that the server has recorded to the bucket's clock. If the server's clock
+    /// was behind, a time that it would have reached only much later is assumed to be from after
+    /// its correction.
     pub(super) fn by_bucket_clock(&self, time_ms: u64) -> u64 {
         let skew = self.skews.iter().rfind(|it| it.server_ms <= time_ms);
         let skew = skew.filter(|it| it.bucket_ms < it.server_ms || time_ms < it.bucket_ms);
@@ -214,7 +215,7 @@ impl History {
 }
 
 impl Window {
-    /// That of the `snapshots` of a run whose next frame is `end`.
+    /// The window for the `snapshots` of a run whose next frame is `end`.
     fn of(snapshots: &[SnapshotId], end: u64, complete_ms: u64) -> Option<Window> {
         let (first, last) = (snapshots.first()?, snapshots.last()?);
         Some(Window {

@@ -17,7 +17,7 @@ pub(super) struct Plan {
     pub end_frame: u64,
     pub end_ms: u64,
     pub skews: Vec<Skew>,
-    /// What the user should know about the choice.
+    /// Messages for the user about the choice.
     pub notes: Vec<String>,
 }
 
@@ -147,7 +147,7 @@ fn at_frame(history: &History, frame: u64) -> Result<Plan> {
 
 fn at_time(history: &History, time_ms: u64) -> Result<Plan> {
     let (windows, time) = (&history.windows, show(time_ms));
-    // Rounded up, as the first time that can be asked for.
+    // Rounded up to the first time that can be requested.
     let start = |window: &Window| show(window.from_ms + 999);
     let Some(at) = windows.iter().rposition(|window| window.from_ms <= time_ms) else {
         let Some(first) = windows.first() else { return without_snapshot(history) };
@@ -204,7 +204,7 @@ fn before_flush(overview: &Overview) -> Result<Plan> {
     };
     let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
-    // The flush may be that of a copy which ran beside the store.
+    // The flush may belong to a copy that ran at the same time as the store.
     if history.ownership == Ownership::Unrecorded || overview.owners.is_damaged {
         let in_use = overview.current((flush.time_ms + 999).max(history.started_ms))?;
         if in_use.timeline != history.timeline {

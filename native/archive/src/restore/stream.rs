@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::Result;
 use crate::objects::{Chunk, Folder, ListedChunk, PARALLEL};
 
-/// Chunks that are listed at once, and bytes of those that are downloaded together.
+/// Chunks per listing, and bytes of chunks per batch of concurrent downloads.
 const LISTED: usize = 1000;
 const BATCH_BYTES: u64 = 64 << 20;
 
@@ -25,10 +25,10 @@ impl<'f> ChunkStream<'f> {
         ChunkStream { folder, run, cursor: None, listed: VecDeque::new(), fetched: VecDeque::new() }
     }
 
-    /// A chunk that holds `frame`, which must not be lower than in the call before.
+    /// A chunk that holds `frame`, which must not be lower than in the previous call.
     ///
     /// # Errors
-    /// That chunk is missing or damaged, or the bucket does not answer.
+    /// That chunk is missing or corrupt, or the bucket does not answer.
     pub(super) fn holding(&mut self, frame: u64) -> Result<Chunk> {
         while self.cursor.is_some() && self.peek()?.is_some_and(|first| first <= frame) {
             let Some((ListedChunk { first, uploaded_ms, .. }, object)) = self.fetched.pop_front()

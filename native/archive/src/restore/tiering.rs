@@ -13,11 +13,12 @@ use ferric_engine::{CloudTier, Lsn, Options, history};
 
 use crate::Result;
 
-/// A portion of the log is at least this part of the limit, unless the disk is smaller.
+/// A portion of the log is at least the limit divided by this, unless the disk is smaller.
 const USUAL_PORTION_PART: u64 = 8;
-/// On a disk that nothing can free, ever smaller portions would only delay the error.
+/// Divisor for the smallest portion. If no space can be freed, ever smaller portions would only
+/// delay the error.
 const MIN_PORTION_PART: u64 = 64;
-/// The pause after a failed upload doubles between these, which makes about a minute.
+/// The pause after a failed upload doubles between these bounds, for about a minute in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LAST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -30,7 +31,7 @@ pub(super) struct Tiering {
     offloads_snapshot: bool,
     /// Bytes on the local disk before the current portion.
     local: u64,
-    /// Where that portion ends.
+    /// The log address at which the current portion ends.
     portion_end: Lsn,
 }
 
@@ -41,7 +42,7 @@ impl Tiering {
         Some(Tiering { tier: Arc::clone(tier), limit, offloads_snapshot, local: 0, portion_end: 0 })
     }
 
-    /// Takes a complete file of the snapshot.
+    /// Offloads a complete file of the snapshot, or counts it as local.
     pub(super) fn take(&mut self, path: &Path, bytes: u64, check: &mut Check<'_>) -> Result<()> {
         if !self.offloads_snapshot || !self.offload(path, check)? {
             self.local += bytes;

@@ -11,17 +11,17 @@ use super::stream::ChunkStream;
 use crate::objects::{Folder, PARALLEL, Part};
 use crate::{Archive, Error, Result};
 
-/// What [`verify`] has found.
+/// The result of [`verify`].
 #[derive(Debug, Default)]
 pub struct Verification {
-    /// Objects that are intact.
+    /// The number of intact objects.
     pub objects: u64,
-    /// One sentence for each that is missing or damaged.
+    /// One sentence for each missing or corrupt object.
     pub problems: Vec<String>,
 }
 
 impl Verification {
-    /// Counts an object. Only an error that says nothing about it is passed on.
+    /// Records an object as intact or lost. Any other error is returned.
     fn note<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
         match outcome {
             Ok(object) => {
@@ -40,7 +40,7 @@ impl Verification {
 /// Verifies one timeline, or all.
 ///
 /// # Errors
-/// The bucket does not answer, or has nothing to verify. Damage is no error.
+/// The bucket does not answer, or has nothing to verify. Corruption is not an error.
 pub fn verify(
     archive: &Archive,
     timeline: Option<Timeline>,
@@ -59,7 +59,7 @@ pub fn verify(
     if found.problems.is_empty() {
         return Ok(found);
     }
-    // What has expired meanwhile is not damage. Retention deletes the oldest snapshot first.
+    // Objects that expired meanwhile are not lost. Retention deletes the oldest snapshot first.
     let after = list()?;
     let oldest = |it: &History| (it.timeline, it.snapshots.first().copied());
     match before.iter().all(|old| after.iter().any(|new| oldest(new) == oldest(old))) {
@@ -83,7 +83,7 @@ fn verify_all(
             files(&source.folder, &parts, &mut found, progress)?;
             let mut first = source.manifest.id.frame;
             for span in &source.spans {
-                // The parent's own verification reads them otherwise.
+                // Otherwise the parent's own verification reads these chunks.
                 if all.iter().all(|other| other.timeline != span.timeline) {
                     log(&folder.sibling(span.timeline), first, span.end, &mut found, progress)?;
                 }

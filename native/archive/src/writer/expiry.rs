@@ -1,8 +1,8 @@
-//! Decides what is older than the retention, and deletes the timelines that are.
+//! Determines what is older than the retention period, and deletes expired timelines.
 //!
-//! Nothing expires by one clock. An object is as young as the later of its own date and the
-//! bucket's. The present is the earlier of this server's clock, and the bucket's at the writer's
-//! claim plus the monotonic time since.
+//! Expiry never relies on a single clock. An object's time is the later of its own timestamp and
+//! the bucket's. The current time is the earlier of this server's clock, and the bucket's clock at
+//! the writer's claim plus the monotonic time since.
 
 use std::collections::HashSet;
 
@@ -16,14 +16,14 @@ use crate::{Error, Result};
 /// The writer's name in an epoch that was claimed to delete a timeline.
 const COLLECTOR: &str = "(retention)";
 
-/// The present, in Unix milliseconds, as far as both clocks have reached it.
+/// The current time in Unix milliseconds, by the earlier of both clocks.
 pub(super) fn now_ms(shared: &Shared, claim: &Claim) -> Result<u64> {
     let claimed_ms = claim.folder.uploaded_ms(&claim.folder.epoch_name(claim.epoch.number))?;
     let claimed_ms = claimed_ms.ok_or(Error::Superseded)?;
     Ok(shared.now_ms().min(claimed_ms + (shared.steady_ms() - claim.steady_ms)))
 }
 
-/// A timeline's link, unless it has none or that is lost.
+/// A timeline's link. `None` if it has none, or the link is missing or corrupt.
 fn link_of(folder: &Folder, snapshots: &[SnapshotId]) -> Result<Option<Link>> {
     match snapshots.iter().find(|id| id.is_link()).map(|id| folder.link(*id)).transpose() {
         Err(error) if error.is_loss() => Ok(None),
@@ -87,7 +87,7 @@ pub(super) fn collect_timelines(
         let (number, until_ms) = (folder.newest_epoch()?, owned_until(folder.timeline));
         let writer = folder.intact_epoch(number)?.filter(|epoch| epoch.writer != COLLECTOR);
         let is_copy = until_ms.is_none() && folder.is_marked_as_copy()?;
-        // One of release 8adf7f8a may have been in use until the first recorded owner began.
+        // A timeline of release 8adf7f8a may have been in use until the first recorded owner began.
         let until_ms = until_ms.unwrap_or(if is_copy { 0 } else { tenures[0].since_ms });
         let used_ms = match folder.timeline == own.timeline {
             true => u64::MAX,
@@ -105,10 +105,11 @@ pub(super) fn collect_timelines(
             count += snapshots.iter().filter(|id| !is_copy && !id.is_link()).count();
         }
     }
-    // The newest first, so that no link outlasts what it refers to.
+    // Delete the newest first, so that no link outlives its parent.
     for (.., number, _, folder) in all.into_iter().filter(|it| !kept.contains(&it.4.timeline)) {
         match collect_timeline(shared, folder, number, now_ms, horizon_ms) {
-            // Of that timeline, not of this server's. The rest may be what it is linked to.
+            // The error concerns that timeline, not this server's. It may link to the remaining
+            // ones.
             Ok(false) | Err(Error::Superseded) => break,
             outcome => drop(outcome?),
         }
@@ -116,7 +117,7 @@ pub(super) fn collect_timelines(
     Ok(())
 }
 
-/// False if it has been written to meanwhile.
+/// Returns false if the timeline has been written to meanwhile.
 fn collect_timeline(
     shared: &Shared,
     folder: Folder,

@@ -19,7 +19,7 @@ use crate::{Error, Result};
 
 const RETRY_INTERVAL_MS: u64 = 1000;
 
-/// What the log says about the last archived frame.
+/// The result of comparing the last archived frame with the log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Comparison {
     Equal,
@@ -51,7 +51,7 @@ fn is_recorded(lineage: &Lineage, chunk: &ChunkHeader) -> bool {
     lineage.uploads.iter().any(|it| it.writer == chunk.writer && chunk.to.frame <= it.end)
 }
 
-/// A failure stops nothing: when a disk fails, the archive may soon be all that is left.
+/// Only logs a failure, because after a disk failure the archive may soon be the only copy.
 fn save(shared: &Shared, engine: &Engine, lineage: Lineage) {
     let saved = engine.save_lineage(lineage);
     let failed_at_ms = saved.is_err().then(|| shared.steady_ms());
@@ -61,7 +61,7 @@ fn save(shared: &Shared, engine: &Engine, lineage: Lineage) {
     }
 }
 
-/// Saves the lineage again if that has failed, or the next start would not know its own chunks.
+/// Retries a failed save of the lineage, or the next start would not recognize its own chunks.
 pub(super) fn retry_saving(shared: &Shared) {
     let failed_at_ms = shared.state.lock().lineage_failed_ms;
     if failed_at_ms.is_some_and(|at| shared.steady_ms() >= at + RETRY_INTERVAL_MS)
@@ -100,8 +100,9 @@ fn has_frames(engine: &Engine, chunk: &ChunkHeader) -> Result<bool> {
     }
 }
 
-/// Whether a single server has recorded a chunk, or has all frames since one that it has recorded.
-/// A copy that nobody has written to may have uploaded those, or a failing disk lost their record.
+/// Whether a single server has recorded a chunk, or has all frames since a chunk that it has
+/// recorded. A copy without writes may have uploaded those frames, or a failing disk may have lost
+/// their record.
 fn recognize(shared: &Shared, folder: &Folder, last: ChunkHeader) -> Result<bool> {
     let lineage = shared.engine_of(folder)?.lineage();
     if is_recorded(&lineage, &last) {
@@ -124,11 +125,11 @@ fn recognize(shared: &Shared, folder: &Folder, last: ChunkHeader) -> Result<bool
     Ok(true)
 }
 
-/// Checks the end of an archive. False if that cannot be done yet, because this node lags; a leader
-/// may do so until it `is_overdue`.
+/// Checks the end of an archive. Returns false if this node lags too much for that yet. A leader
+/// may lag only until `is_overdue`.
 ///
 /// # Errors
-/// [`Error::Diverged`] if it is another store's, or the disk or the bucket fails.
+/// [`Error::Diverged`] if the end belongs to another store, or the disk or the bucket fails.
 pub(super) fn check(shared: &Shared, folder: &Folder, end: &End, is_overdue: bool) -> Result<bool> {
     let is_cluster = shared.settings.node.is_some();
     if let Some(chunk) = end.chunk.filter(|_| !is_cluster)
@@ -167,7 +168,7 @@ pub(super) fn parent_in(shared: &Shared, folder: &Folder) -> Result<Option<Paren
         if is_recorded(&lineage, &chunk)
             && compare(&*shared.engine()?, &End::after(chunk))? == Comparison::Equal
         {
-            // One at the very end may have been taken after the directory was copied.
+            // A snapshot at the very end may have been taken after the directory was copied.
             let frames = chunk.run..chunk.to.frame;
             let snapshot = folder.snapshots()?.into_iter().rfind(|it| frames.contains(&it.frame));
             let (timeline, position) = (folder.timeline, chunk.to);

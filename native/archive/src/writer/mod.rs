@@ -41,7 +41,7 @@ use crate::marker::Saved;
 
 /// The name of the archive's pin on the log.
 const PIN: &str = "archive";
-/// Time between two looks at the log.
+/// Time between two polls of the log.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How a store is archived.
@@ -51,25 +51,26 @@ pub struct Settings {
     pub node: Option<String>,
     /// The number of databases.
     pub spaces: u16,
-    /// Least time between two chunks, unless one is full.
+    /// Minimum time between two chunks, unless one is full.
     pub interval_ms: u64,
-    /// A chunk is full with so many bytes of frames.
+    /// Bytes of frames at which a chunk is full.
     pub chunk_bytes: usize,
     /// Time between two snapshots of a store that changes.
     pub snapshot_interval_ms: u64,
-    /// A snapshot is due earlier when the log since the last one is longer than it, and than this.
+    /// A snapshot is due early when the log since the last one exceeds both that snapshot's size
+    /// and this.
     pub snapshot_log_bytes: u64,
     /// For how long a state can be restored.
     pub retention_ms: u64,
     /// Bytes of log that are kept on disk while they cannot be uploaded.
     pub max_backlog: u64,
-    /// Whether writes are refused beyond that. Otherwise the archive gets a gap.
+    /// Whether writes are refused beyond `max_backlog`. Otherwise the archive gets a gap.
     pub refuses_writes: bool,
     /// Bytes per second that are read back to verify them. 0 turns that off.
     pub verify_rate: u64,
     /// Equal for two processes only if they run on one machine, and it has not rebooted.
     pub boot_id: u64,
-    /// What time it is.
+    /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -92,7 +93,7 @@ impl Default for Settings {
     }
 }
 
-/// The parts of the work, for a caller that drives them itself.
+/// The archiver's workers, for a caller that drives them itself.
 #[expect(missing_docs, reason = "their types describe them")]
 pub struct Workers {
     pub coordinator: Coordinator,
@@ -101,7 +102,7 @@ pub struct Workers {
     pub verifier: Verifier,
 }
 
-/// The archiving of one store, over all its openings. It stops when this is dropped.
+/// Archives one store, also across reopenings. Dropping it stops the archiving.
 pub struct Archiver {
     shared: Arc<Shared>,
     /// Where the archived log ends, if the store has not been opened since it was restored.
@@ -116,7 +117,7 @@ impl Archiver {
         Archiver { shared, restored: Default::default(), is_started: AtomicBool::new(false) }
     }
 
-    /// Sets what a store must be opened with to be archived.
+    /// Sets the options that a store needs in order to be archived.
     pub fn prepare(&self, options: &mut Options) {
         let max_bytes = self.shared.settings.max_backlog;
         options.replayable = true;
@@ -137,7 +138,8 @@ impl Archiver {
     /// Archives this engine from now on. Call it after each opening, before any write.
     pub fn attach(&self, engine: &Arc<Engine>) {
         if engine.saved_pin(PIN).is_some() {
-            // Else a restart without the archive's mount would begin a second archive under it.
+            // Otherwise a restart without the archive's mount would begin a second archive under
+            // the mount point.
             self.shared.archive.bucket().expect_existing();
         }
         // Earlier frames were written without `Options::replayable`, so they must not be uploaded.
@@ -173,10 +175,10 @@ impl Archiver {
         }
     }
 
-    /// Has threads drive them, unless they do already.
+    /// Starts a thread for each worker, unless they are running already.
     ///
     /// # Errors
-    /// The system refuses a thread.
+    /// A thread cannot be spawned.
     pub fn start(&self) -> std::io::Result<()> {
         if self.is_started.swap(true, Ordering::Relaxed) {
             return Ok(());
@@ -202,10 +204,10 @@ impl Archiver {
         });
     }
 
-    /// Has a snapshot taken of all that was written so far.
+    /// Requests a snapshot of everything that was written so far.
     pub fn snapshot(&self, done: Option<Done>) {
         let engine = self.shared.engine().ok().filter(|_| self.shared.settings.node.is_none());
-        // What a cluster has not committed may never be.
+        // In a cluster, uncommitted writes may never be committed.
         let written = engine.inspect(|it| it.sync_soon()).map_or(0, |engine| engine.written());
         self.request_of_writer(done, |state, done| {
             state.snapshots.add(done);
@@ -213,7 +215,7 @@ impl Archiver {
         });
     }
 
-    /// Has the newest snapshot and the log after it read back now.
+    /// Requests an immediate verification of the newest snapshot and the log after it.
     pub fn verify(&self, done: Done) {
         if self.shared.settings.verify_rate == 0 {
             return done(Err("verification is off: FERRICSTORE_ARCHIVE_VERIFY_RATE is 0".into()));
@@ -269,17 +271,17 @@ impl Archiver {
         &self.shared.archive
     }
 
-    /// How far it is. Does no I/O.
+    /// The current status. Does no I/O.
     pub fn status(&self) -> Status {
         self.shared.status()
     }
 
-    /// Has everything that was written so far uploaded at once, and waits until it can be
-    /// restored. False if that is not so within `timeout`.
+    /// Uploads all writes so far without delay, and waits until they can be restored. Returns false
+    /// if that is not the case within `timeout`.
     pub fn flush(&self, timeout: Duration) -> bool {
         let (shared, deadline) = (&self.shared, Instant::now() + timeout);
         let Ok(engine) = shared.engine() else { return false };
-        // What a cluster has not committed may never be.
+        // In a cluster, uncommitted writes may never be committed.
         let written = if shared.settings.node.is_some() { 0 } else { engine.written() };
         engine.sync_soon();
         while engine.durable() < written && engine.failure().is_none() && Instant::now() < deadline
@@ -303,8 +305,8 @@ impl Archiver {
         is_done
     }
 
-    /// Has a single server record that it is stopping, so that a replacement need not wait for its
-    /// timeout. Waits at most `timeout` for that.
+    /// Records that a single server is stopping, so that a replacement need not wait for its
+    /// timeout. Blocks for at most `timeout`.
     pub fn release(&self, timeout: Duration) {
         let (shared, deadline) = (&self.shared, Instant::now() + timeout);
         let mut state = shared.state.lock();

@@ -22,7 +22,7 @@ use crate::{Error, Result};
 /// Time between two checks for a new owner record, and between two readings of all of them.
 const POLL_INTERVAL_MS: u64 = 2000;
 const LIST_INTERVAL_MS: u64 = 600_000;
-/// An owner that has not answered a challenge after this long is taken to be gone.
+/// An owner that has not answered a challenge after this long is assumed to be gone.
 const CHALLENGE_TIMEOUT_MS: u64 = 10_000;
 /// After a check that found no challenge, no other server becomes the owner for this long, unless
 /// an operator makes it. The rest of the timeout allows for clocks that run at different rates.
@@ -33,7 +33,7 @@ const CHALLENGE_INTERVAL_MS: u64 = 15_000;
 const STOPPED_INTERVAL_MS: u64 = 60_000;
 const MAX_RETRY_DELAY_MS: u64 = 1000;
 
-/// How far an attempt to succeed the owner has come.
+/// The state of an attempt to succeed the owner.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Contest {
     Undecided,
@@ -57,7 +57,7 @@ pub struct Coordinator {
     saved: Saved,
     is_unsaved: bool,
     is_probed: bool,
-    /// How wrong the clock was at the start, if it was.
+    /// The skew of the server's clock at startup, if any.
     skew: Option<Skew>,
     /// A cluster node's search for the timeline that its cluster writes.
     search: Option<Search>,
@@ -81,7 +81,7 @@ impl Coordinator {
         }
     }
 
-    /// Does what is due, which may block. Returns whether more can be done at once.
+    /// Does the work that is due, which may block. Returns whether more can be done at once.
     pub fn step(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
         let state = shared.state.lock();
@@ -111,8 +111,9 @@ impl Coordinator {
         self.retries.note(&shared, outcome)
     }
 
-    /// One step of a server with an empty directory towards replacing the owner. True once that
-    /// has stopped or is fenced, so that the archive has all that it has reported as archived.
+    /// Takes one step towards replacing the owner, for a server with an empty directory. Returns
+    /// true once the owner has stopped or is fenced, so that the archive has everything that the
+    /// owner has reported as archived.
     ///
     /// # Errors
     /// The bucket has failed, or the archive has nothing to restore.
@@ -278,7 +279,7 @@ impl Coordinator {
         self.enter(history, timeline, Saved { timelines: None, succeeds, parent })
     }
 
-    /// Has the other workers continue `timeline`, once it is known in which role.
+    /// Assigns `timeline` to the other workers, which continue it once the role is known.
     fn enter(&mut self, history: Timeline, timeline: Timeline, saved: Saved) -> Result<()> {
         let shared = Arc::clone(&self.shared);
         let saved = Saved { timelines: Some((history, timeline)), ..saved };
@@ -319,7 +320,7 @@ impl Coordinator {
         self.enter(history, Timeline(fastrand::u64(..)), Saved { parent, ..Saved::default() })
     }
 
-    /// Has a node join the owner's timeline if that is its cluster's, or else begin its own.
+    /// Joins the owner's timeline if it belongs to this node's cluster, or else begins a new one.
     fn search(&mut self, history: Timeline, wants_takeover: bool) -> Result<bool> {
         let shared = Arc::clone(&self.shared);
         let owner = self.owner().filter(|it| it.cluster == Some(history));
@@ -342,7 +343,8 @@ impl Coordinator {
     fn settle(&mut self, history: Timeline, timeline: Timeline) -> Result<bool> {
         let is_own = self.owner().is_some_and(|owner| owner.current.timeline == timeline);
         let outcome = match self.owner() {
-            // Whatever it has answered, even that it is stopping, it ran beside this server.
+            // Any answer, even that the owner is stopping, shows that it ran at the same time as
+            // this server.
             _ if self.challenge.is_some_and(|it| it.0 != self.owners.number) => Contest::Lost,
             None if self.may_be_first_owner(timeline)? => Contest::Won,
             Some(_) if is_own && !self.is_node() => self.contest()?,
@@ -429,7 +431,7 @@ impl Coordinator {
         self.claim(tenure, self.is_node().then_some(history)).map(|()| true)
     }
 
-    /// Answers a challenge, and replaces a damaged record.
+    /// Answers a challenge, and replaces a corrupt record.
     fn answer(&mut self) -> Result<()> {
         let is_due = |it: &&Owner| it.liveness != Liveness::Running || self.owners.is_damaged;
         match self.owner().filter(is_due).map(|owner| (owner.current, owner.cluster)) {
@@ -472,7 +474,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Says that a single server has stopped, so that its successor need not wait.
+    /// Records that a single server has stopped, so that its successor need not wait.
     fn release(&mut self) -> Result<()> {
         let (timeline, end) = self.shared.update(|state| {
             state.confirmed_ms = None;
@@ -492,7 +494,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// A failure stops nothing: when a disk fails, the archive may soon be all that is left.
+    /// Only logs a failure, because after a disk failure the archive may soon be the only copy.
     fn save(&mut self, saved: Saved) {
         let is_current =
             Saved::read(&self.shared.marker).is_ok_and(|it| it == Some((saved, false)));
@@ -503,7 +505,7 @@ impl Coordinator {
         (self.saved, self.is_unsaved) = (saved, failure.is_some());
     }
 
-    /// Also writes a marker again that was deleted while the server runs.
+    /// Also rewrites a marker that was deleted while the server runs.
     fn retry_saving(&mut self) {
         let has_timeline = self.shared.state.lock().timeline.is_some();
         if has_timeline && (self.is_unsaved || self.shared.marker.identity().is_err()) {

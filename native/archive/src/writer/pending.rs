@@ -14,13 +14,13 @@ use super::{PIN, lineage};
 use crate::Result;
 use crate::objects::{ChunkHeader, End, FlushMark, frame_time_ms};
 
-/// Log that waits for its chunk cannot move to the cloud tier, so a chunk is due at this part of
-/// the local limit.
+/// Log that is not yet archived cannot move to the cloud tier, so a chunk is due at the local limit
+/// divided by this.
 const LOCAL_LIMIT_PART: u64 = 16;
 /// The end of an archive that is empty.
 const START: LogPosition = LogPosition { frame: 1, address: 0 };
 
-/// A chunk that has not been acknowledged. It is sent again as it is.
+/// A chunk that has not been acknowledged. A retry sends it unchanged.
 pub(super) struct Pending {
     pub header: ChunkHeader,
     pub object: Arc<Vec<u8>>,
@@ -96,7 +96,7 @@ impl Session {
         drop(engine);
         let to = match read {
             Ok(to) if to.frame > end.position.frame => to,
-            // The node has reopened its store, and does not know yet that they are committed.
+            // The node has reopened its store, and does not know yet that the frames are committed.
             Ok(_) => return Ok(None),
             Err(LogError::Io(error)) => return Err(error.into()),
             Err(_) if is_closed => return Ok(None),
@@ -148,7 +148,7 @@ impl Session {
         Ok(Some(Pending { gap_reason, ..self.finish(shared, claim, header, &[])? }))
     }
 
-    /// Encodes a chunk, and has a single server recognize it from now on.
+    /// Encodes a chunk. A single server also records it in its lineage, to recognize it later.
     fn finish(
         &self,
         shared: &Shared,
@@ -173,8 +173,8 @@ impl Session {
     /// When data was last changed before a run, as far as is known, or 0.
     ///
     /// Only a snapshot will have the writes between the start of archiving and the first run, but
-    /// they count when a restore chooses a timeline. If the log cannot tell quickly, there are taken
-    /// to be some from the timeline's beginning.
+    /// they count when a restore chooses a timeline. If one read of the log does not cover them,
+    /// this assumes a write at the timeline's beginning.
     pub(super) fn changed_before(&self, shared: &Shared, run: LogPosition) -> Result<u64> {
         if let Some(end) = self.end {
             return Ok(end.changed_ms);

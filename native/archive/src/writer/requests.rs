@@ -1,6 +1,6 @@
 //! Requests for work that takes long, such as a snapshot, and the callers that wait for it.
 
-/// Is called once with the outcome.
+/// A callback that is called once with the outcome.
 pub type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
 
 /// A request is answered only by work that began after it.
@@ -26,7 +26,7 @@ impl Requests {
         !self.waiting.is_empty()
     }
 
-    /// For work that begins now.
+    /// The ticket for work that begins now.
     pub(super) fn ticket(&self) -> u64 {
         self.made
     }
@@ -37,7 +37,7 @@ impl Requests {
         self.waiting.extract_if(.., |it| it.0 <= ticket).map(|it| it.1).collect()
     }
 
-    /// Returns all callers, and leaves the work to be done.
+    /// Removes and returns all callers. The requests stay pending.
     pub(super) fn dismiss(&mut self) -> Vec<Done> {
         self.waiting.drain(..).map(|it| it.1).collect()
     }

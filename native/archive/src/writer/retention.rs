@@ -1,4 +1,4 @@
-//! Deletes what no state within the retention needs.
+//! Deletes the objects that no state within the retention period needs.
 //!
 //! The order matters. Manifests go first, then leases are read, then the epoch is confirmed, and
 //! only then are parts and chunks deleted. So a restore either sees that its manifest is gone or
@@ -13,7 +13,8 @@ use crate::Result;
 use crate::objects::{Folder, OVERLAP, PartId, SnapshotId, Source};
 use crate::time::show;
 
-/// A superseded writer's requests are taken to have ended after this long, or after the retention.
+/// A superseded writer's requests are assumed to have ended after this long, or after the retention
+/// period if that is shorter.
 const GRACE_MS: u64 = 86_400_000;
 /// Complete snapshots that stay however old they are, in case all clocks are wrong.
 pub(super) const MIN_SNAPSHOTS: usize = 2;
@@ -48,7 +49,7 @@ pub(super) fn newest_complete(folder: &Folder) -> Result<Option<Source>> {
     Ok(read(folder, id, &parts)?.and_then(|(source, is_complete)| is_complete.then_some(source)))
 }
 
-/// A timeline's snapshots, judged by the retention.
+/// A timeline's snapshots and parts, divided into those to keep and those that have expired.
 pub(super) struct Survey {
     /// As [`newest_complete`].
     pub newest: Option<Source>,
@@ -174,7 +175,7 @@ fn chunks_below(folder: &Folder, floor: u64) -> Result<Vec<u64>> {
     for first in near {
         match folder.chunk_header(first) {
             Ok(chunk) => firsts.extend((chunk.to.frame < floor).then_some(first)),
-            // It may hold needed frames, and goes when more chunks have expired.
+            // The chunk may hold needed frames. It is deleted once more chunks have expired.
             Err(error) if error.is_loss() => firsts.extend((floor == u64::MAX).then_some(first)),
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! What the workers and the server share, and the status that follows from it.
+//! State shared by the workers and the server, and the status that is derived from it.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
@@ -15,24 +15,24 @@ use super::requests::{Done, Requests};
 use crate::objects::{End, Epoch, Folder, PartId, Report, SnapshotId};
 use crate::{Archive, Error, Result};
 
-/// What a server does for its archive.
+/// A server's phase of archiving.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It has not yet read the archive's state.
+    /// The server has not yet read the archive's state.
     #[default]
     Starting,
-    /// It uploads.
+    /// The server uploads.
     Archiving,
     /// Another node of its cluster uploads.
     Standby,
     /// Its cluster is not finalized.
     Waiting,
-    /// The archive is another store's, so an operator has to act.
+    /// The archive belongs to another store, so an operator has to act.
     Stopped,
 }
 
 impl Phase {
-    /// As INFO and metrics show it.
+    /// The name in INFO and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Phase::Starting => "starting",
@@ -44,20 +44,21 @@ impl Phase {
     }
 }
 
-/// Whose the archive is.
+/// Whether this server owns the archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// That is not known yet.
+    /// Not determined yet.
     #[default]
     Unknown,
-    /// This server's or its cluster's. A plain restore returns its timeline.
+    /// This server or its cluster owns the archive. A plain restore returns its timeline.
     Owner,
-    /// Another server's. This one writes a timeline of its own, and deletes no other.
+    /// Another server owns the archive. This one writes a timeline of its own, and deletes no
+    /// other.
     Copy,
 }
 
 impl Role {
-    /// As INFO shows it.
+    /// The name in INFO.
     pub fn name(self) -> &'static str {
         match self {
             Role::Unknown => "unknown",
@@ -70,13 +71,13 @@ impl Role {
 /// The state of a server's archive.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// What this server does.
+    /// This server's phase of archiving.
     pub phase: Phase,
-    /// Whose the archive is.
+    /// Whether this server owns the archive.
     pub role: Role,
-    /// Why its last attempt at something failed, if it did.
+    /// The error of a worker's last attempt, if that failed.
     pub error: Option<String>,
-    /// The timeline that it writes.
+    /// The timeline that this server writes.
     pub timeline: Timeline,
     /// The last archived frame.
     pub frame: u64,
@@ -84,19 +85,19 @@ pub struct Status {
     pub lag_ms: u64,
     /// Their length in the log, padding included.
     pub lag_bytes: u64,
-    /// Whether a snapshot leads up to the last archived frame, and nothing is known to be damaged.
+    /// Whether a snapshot leads up to the last archived frame, and no corruption is known.
     pub is_restorable: bool,
-    /// The last verification that has found nothing damaged.
+    /// The last verification that found no corruption.
     pub verified: Option<Report>,
-    /// Objects that this server has found damaged or missing since it started.
+    /// Objects that this server has found corrupt or missing since it started.
     pub damaged_objects: u64,
     /// When the newest snapshot was taken, in Unix milliseconds; 0 without one.
     pub snapshot_ms: u64,
     /// Gaps that this server has had to leave since it started.
     pub gaps: u64,
-    /// Whether it refuses writes because the backlog is full.
+    /// Whether writes are refused because the backlog is full.
     pub is_refusing_writes: bool,
-    /// Its requests to the bucket.
+    /// Counters of this server's requests to the bucket.
     pub requests: ferric_bucket::Stats,
 }
 
@@ -109,7 +110,7 @@ pub(super) struct Claim {
     pub steady_ms: u64,
 }
 
-/// A worker's place in [`State::errors`].
+/// A worker's index in [`State::errors`].
 #[derive(Clone, Copy)]
 pub(super) enum Worker {
     Coordinator,
@@ -125,16 +126,16 @@ pub(super) struct State {
     /// changes.
     pub openings: u64,
     pub history: Timeline,
-    /// The archive's timeline that the coordinator has assigned. The fields below are about it.
+    /// The archive's timeline that the coordinator has assigned. The fields below refer to it.
     pub timeline: Option<Timeline>,
     pub assignments: u64,
     pub role: Role,
     /// The uploader's finding: whether the log continues the timeline, or contradicts it.
     pub is_recognized: bool,
     pub is_diverged: bool,
-    /// When the last check began that found this server the owner.
+    /// The start time of the last check that confirmed this server as the owner.
     pub confirmed_ms: Option<u64>,
-    /// Has the coordinator act at once, and read all owner records.
+    /// Make the coordinator run at once, and reread all owner records, respectively.
     pub needs_coordinator: bool,
     pub doubts_owners: bool,
     pub takeovers: Vec<Done>,
@@ -149,7 +150,7 @@ pub(super) struct State {
     pub snapshot_lsn: u64,
     pub verifications: Requests,
     pub verified: Option<Report>,
-    /// Whether damage has been found since the last verification that found none.
+    /// Whether corruption has been found since the last clean verification.
     pub is_damaged: bool,
     pub damaged_parts: HashSet<PartId>,
     pub damaged_objects: u64,
@@ -186,7 +187,7 @@ impl State {
         }
     }
 
-    /// Gives up the requests that need this server to be the writer. Returns their callers.
+    /// Cancels the requests that need this server to be the writer. Returns their callers.
     pub(super) fn cancel_requests(&mut self) -> Vec<Done> {
         let mut callers = self.snapshots.complete(self.snapshots.ticket());
         callers.extend(self.verifications.complete(self.verifications.ticket()));
@@ -214,7 +215,7 @@ impl Shared {
         Shared { archive, settings, marker, holder, state, changed: Condvar::new() }
     }
 
-    /// Has the workers start over with another timeline, or wait for one.
+    /// Restarts the workers on another timeline, or with `None` makes them wait for one.
     pub(super) fn assign(&self, timeline: Option<Timeline>) {
         self.update(|state| {
             (state.timeline, state.role, state.confirmed_ms) = (timeline, Role::Unknown, None);
@@ -232,7 +233,8 @@ impl Shared {
         }
     }
 
-    /// Takes a refusal of work that deletes for a policy of the bucket, if it refuses a probe's too.
+    /// Treats a refused deletion as the bucket's policy, not as an error, if a probe is refused
+    /// too.
     pub(super) fn unless_deleting_refused(&self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(Error::Bucket(ferric_bucket::Error::Refused(_)))
@@ -245,7 +247,8 @@ impl Shared {
         }
     }
 
-    /// Not to be kept during a request: a node that reopens its store needs the old one's memory.
+    /// Do not hold the result during a request: a node that reopens its store needs the old
+    /// engine's memory.
     pub(super) fn engine(&self) -> Result<Arc<Engine>> {
         let engine = self.state.lock().engine.upgrade();
         engine.ok_or_else(|| std::io::Error::other("the store is closed").into())
@@ -262,7 +265,7 @@ impl Shared {
         if is_current { Ok(engine) } else { Err(Error::Superseded) }
     }
 
-    /// Lets writes go on until the log is a backlog ahead of `archived`, if they are limited.
+    /// Allows writes until the log is `max_backlog` ahead of `archived`, if writes are limited.
     pub(super) fn limit_backlog(&self, engine: &Engine, archived: LogPosition) {
         // A cluster that is not finalized archives nothing, so it would wait forever.
         if self.settings.refuses_writes && engine.format() >= Format::V5 {
@@ -301,7 +304,7 @@ impl Shared {
         result
     }
 
-    /// Notes what was learned about a folder, unless the store has left its timeline meanwhile.
+    /// Applies `change`, unless the store has left the folder's timeline meanwhile.
     pub(super) fn update_for(&self, folder: &Folder, change: impl FnOnce(&mut State)) {
         self.update(|state| (state.timeline == Some(folder.timeline)).then(|| change(state)));
     }
@@ -328,7 +331,7 @@ impl Shared {
         let mut state = self.state.lock();
         let archived = state.end.map(|end| end.position);
         let is_behind = archived.is_none_or(|archived| archived.frame < committed.frame);
-        // Noted here too, since the uploader may be stuck in a request.
+        // Also set here, since the uploader may be stuck in a request.
         let since_ms =
             if is_behind { *state.behind_since_ms.get_or_insert(now_ms) } else { now_ms };
         let lacking = archived.filter(|_| is_behind).map(|archived| archived.address);
@@ -351,9 +354,9 @@ impl Shared {
     }
 }
 
-/// Spaces out a worker's attempts after failures, and logs when they begin and end.
+/// Backs off a worker's attempts after failures, and logs when the failures begin and end.
 pub(super) struct Retries {
-    /// Its place in [`State::errors`], and what it does.
+    /// The worker's index in [`State::errors`], and its task for log messages.
     slot: usize,
     task: &'static str,
     max_delay_ms: u64,
@@ -363,7 +366,7 @@ pub(super) struct Retries {
 
 /// The delay after the first failure. Each further one doubles it.
 const FIRST_DELAY_MS: u64 = 100;
-/// The longest delay while somebody waits.
+/// The maximum delay while a caller is waiting.
 const FLUSH_DELAY_MS: u64 = 400;
 
 impl Retries {
@@ -377,7 +380,7 @@ impl Retries {
         self.failures == 0 || shared.steady_ms() >= self.failed_at_ms + delay_ms
     }
 
-    /// Takes the outcome of an attempt, and returns whether more can be done at once.
+    /// Records the outcome of an attempt, and returns whether more can be done at once.
     pub(super) fn note(&mut self, shared: &Shared, outcome: Result<bool>) -> bool {
         let task = self.task;
         let error = match outcome {
@@ -399,7 +402,7 @@ impl Retries {
         }
         let (text, mut state) = (error.to_string(), shared.state.lock());
         let earlier = state.errors[self.slot].replace(text.clone());
-        // Messages of an outage differ in their objects, and would fill the log.
+        // The errors of one outage differ in their object names, and would flood the log.
         let is_new = earlier.is_none_or(|it| it != text && matches!(error, Error::Foreign(_)));
         if is_new && !state.is_stopping {
             log::error!("archive: {task} has failed: {text}");

@@ -11,15 +11,16 @@ use super::shared::{Claim, Retries, Role, Shared, Worker};
 use crate::objects::{End, FileEntry, Manifest, Part, PartId, SnapshotId, Source, compress};
 use crate::{Error, Result};
 
-/// Files are uploaded in parts of so many bytes.
+/// The size of the parts in which files are uploaded.
 const PART_BYTES: u64 = 16 << 20;
 const MAX_RETRY_DELAY_MS: u64 = 60_000;
-/// The longest time between two looks at what has expired, or is missing.
+/// The maximum time between two checks for expired or missing objects.
 const COLLECT_INTERVAL_MS: u64 = 3_600_000;
-/// Replacements in a row after which one uploads the store, so that older timelines can expire.
+/// After more consecutive replacements than this, a server uploads a full snapshot, so that older
+/// timelines can expire.
 const MAX_SPANS: usize = 8;
 
-/// What a writer knows in one epoch.
+/// The snapshotter's state in one epoch.
 struct Work {
     claim: Claim,
     /// The newest snapshot that has all its parts.
@@ -28,9 +29,9 @@ struct Work {
     uploaded: HashMap<(String, u128), Vec<Part>>,
     /// A snapshot whose files are uploaded. It is published once the log has reached it.
     pending: Option<Manifest>,
-    /// The requests that it answers.
+    /// The ticket of the requests that `pending` answers.
     ticket: u64,
-    /// Whether an attempt to publish it may have taken effect, or may still.
+    /// Whether an attempt to publish `pending` may have taken effect, or may still.
     is_sent: bool,
     next_serial: u64,
     collect_at_ms: u64,
@@ -50,7 +51,7 @@ impl Snapshotter {
         Snapshotter { shared, work: None, retries }
     }
 
-    /// Does what is due, which may take long. Returns whether more can be done at once.
+    /// Does the work that is due, which may take long. Returns whether more can be done at once.
     pub fn step(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
         let Some(claim) = shared.state.lock().claim.clone() else {
@@ -88,7 +89,7 @@ impl Snapshotter {
         if work.pending.is_some() {
             return work.publish(shared, &end);
         }
-        // Before a snapshot too, or attempts that keep failing would fill the bucket.
+        // Collect before a snapshot too, or attempts that keep failing would fill the bucket.
         let now_ms = shared.steady_ms();
         if now_ms >= work.collect_at_ms
             && shared.engine()?.is_clock_steady()
@@ -181,7 +182,7 @@ impl Work {
         let (snapshot, shards) = (engine.snapshot()?, engine.shards() as u64);
         drop(engine);
         let (frame, epoch) = (snapshot.position.frame, self.claim.epoch.number);
-        // Of two at one frame the later must sort last, whatever the clock says.
+        // Of two snapshots at one frame the later must sort last, whatever the clock says.
         let same = self.claim.folder.snapshots()?.into_iter().rfind(|it| it.frame == frame);
         let taken_ms = shared.now_ms().max(same.map_or(0, |it| it.taken_ms + 1));
         let id = SnapshotId { frame, taken_ms, epoch };
@@ -212,7 +213,7 @@ impl Work {
             }
             len => (len?, true),
         };
-        // A damaged file is not reused, because it may be repaired.
+        // A corrupt file is not reused, because it may be repaired.
         let fingerprint = if is_intact { fingerprint } else { 0 };
         let read = if is_intact { SnapshotFile::read } else { SnapshotFile::read_damaged };
         let (mut parts, mut bytes) = (Vec::new(), Vec::new());

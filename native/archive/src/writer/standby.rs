@@ -1,8 +1,8 @@
-//! What a cluster node does while another one uploads.
+//! The standby role of a cluster node, while another node uploads.
 //!
 //! The nodes coordinate through the bucket alone. Each follows the chunks to move its own pin, and
-//! takes over when the archive stops advancing although there is work. That covers a writer that
-//! is down, cut off from the cluster or cut off from the bucket.
+//! takes over when the archive stops advancing although there is work. That covers a writer that is
+//! down, cut off from the cluster or cut off from the bucket.
 
 use ferric_engine::history::LogError;
 
@@ -12,22 +12,23 @@ use crate::error::optional;
 use crate::objects::{End, PartId};
 use crate::{Error, Result};
 
-/// A writer gets so many intervals, and at least so long, for a chunk.
+/// The writer's timeout for a chunk, in upload intervals, and its lower bound.
 const TIMEOUT_INTERVALS: u64 = 3;
 const MIN_TIMEOUT_MS: u64 = 5000;
-/// The same while this node shuts down.
+/// The timeout while this node shuts down.
 const FLUSH_TIMEOUT_MS: u64 = 2000;
 const FLUSH_POLL_MS: u64 = 200;
-/// A node waits so many times longer if it lacks the next frames, for the others' sake.
+/// Timeout multiplier for a node that lacks the next frames, so that other nodes go first.
 const WITHOUT_FRAMES: u64 = 3;
-/// And for a part of a snapshot, or after it has lost the role itself: a slow bucket must not make
-/// the nodes take turns, since each change restarts a snapshot.
+/// Timeout multiplier while waiting for a part of a snapshot, or after this node has lost the
+/// writer role: a slow bucket must not make the nodes take turns, since each change restarts a
+/// snapshot.
 const RELUCTANCE: u64 = 6;
 const DISPLACEMENT_MEMORY_MS: u64 = 600_000;
 /// Time between two listings of the snapshots and the reports.
 const SNAPSHOTS_INTERVAL_MS: u64 = 60_000;
 
-/// What a node has seen of the writer.
+/// The writer's progress, as a standby node has observed it.
 #[derive(Default)]
 pub(super) struct Watch {
     polled_ms: Option<u64>,
@@ -95,7 +96,7 @@ impl Session {
         if stalled_ms < timeout_ms {
             return Ok(false);
         }
-        // The writer may have resumed after a damaged chunk, or the next chunk may have expired.
+        // The writer may have resumed after a corrupt chunk, or the next chunk may have expired.
         let end = self.read_end(self.folder.snapshots()?.pop())?;
         let known = self.end.map_or(0, |end| end.position.frame);
         if let Some(end) = end.filter(|end| end.position.frame > known) {
@@ -129,7 +130,7 @@ impl Session {
         Ok(end != known)
     }
 
-    /// Notes the newest snapshot. With `by_parts`, returns whether one is being uploaded.
+    /// Records the newest snapshot. With `by_parts`, returns whether one is being uploaded.
     fn follow_snapshots(&mut self, shared: &Shared, by_parts: bool) -> Result<bool> {
         let snapshot = self.folder.snapshots()?.pop();
         shared.update_for(&self.folder, |state| state.snapshot = snapshot);

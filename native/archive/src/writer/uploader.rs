@@ -17,23 +17,23 @@ const CONFIRM_INTERVAL_MS: u64 = 10_000;
 /// A leader that still lacks archived frames after this long has been rolled back.
 const MAX_LEADER_LAG_MS: u64 = 60_000;
 
-/// What is known about the archive since its state was last read.
+/// The uploader's view of the archive since it last read the archive's state.
 pub(super) struct Session {
     pub folder: Folder,
     /// The coordinator's assignment that it belongs to.
     assignment: u64,
-    /// Whether it becomes the writer as soon as its role is known.
+    /// Whether this server becomes the writer as soon as its role is known.
     is_entitled: bool,
     /// The newest epoch that has been seen.
     pub newest_epoch: u64,
-    /// `None` on a node that stands by.
+    /// `None` on a standby node.
     pub claim: Option<Claim>,
     pub end: Option<End>,
     /// Whether the archive's last chunk could not be read.
     is_end_damaged: bool,
     /// Since when `end` has been ahead of this node's log, so that they could not be compared.
     unchecked_since_ms: Option<u64>,
-    /// Earlier frames must not be uploaded, as those that were written without this archive.
+    /// Earlier frames must not be uploaded, such as those that were written without this archive.
     pub first_replayable: u64,
     /// Whether to leave a gap if the next frames are gone. Another node may still have them.
     pub may_skip: bool,
@@ -70,7 +70,7 @@ impl Uploader {
         }
     }
 
-    /// Does what is due, which may block. Returns whether more can be done at once.
+    /// Does the work that is due, which may block. Returns whether more can be done at once.
     pub fn step(&mut self) -> bool {
         let shared = Arc::clone(&self.shared);
         lineage::retry_saving(&shared);
@@ -91,7 +91,7 @@ impl Uploader {
             // The files of a store that is being replaced prove nothing.
             Err(Error::Diverged | Error::Local(_)) if is_reopened => return false,
             Err(Error::Foreign(_)) => {
-                // The coordinator finds that too, and stops.
+                // The coordinator detects this too, and stops.
                 shared.assign(None);
                 return false;
             }
@@ -105,12 +105,12 @@ impl Uploader {
                     (state.phase, state.claim) = (Phase::Starting, None);
                     state.is_diverged = matches!(error, Error::Diverged);
                     (state.needs_coordinator, state.doubts_owners) = (true, true);
-                    // Or nodes that were all asked for a snapshot would take turns for ever.
+                    // Otherwise nodes that were all asked for a snapshot would take turns forever.
                     state.cancel_requests()
                 });
                 callers.into_iter().for_each(|done| done(Err(error.to_string())));
             }
-            // Nobody can tell whether the writer has stopped while the bucket does not answer.
+            // While the bucket does not answer, a lack of progress says nothing about the writer.
             Err(_) => self.session.iter_mut().for_each(|session| session.watch.reset()),
             Ok(_) => {}
         }
@@ -190,7 +190,7 @@ impl Uploader {
 }
 
 impl Session {
-    /// Takes the result of the last verification from the archive.
+    /// Reads the result of the last verification from the archive.
     pub(super) fn read_report(&self, shared: &Shared) -> Result<()> {
         if shared.settings.verify_rate > 0
             && let Some(report) = self.folder.report()?
@@ -208,8 +208,8 @@ impl Session {
         let epoch = self.folder.claim(self.newest_epoch, node, shared.now_ms())?;
         let steady_ms = shared.steady_ms();
         if shared.settings.node.is_none() {
-            // A copy may have gone on since. Its next chunk could expire before this server has one
-            // to send, and the name would be free again.
+            // A copy may have continued the log since. Its next chunk could expire before this
+            // server has one to send, and the name would be free again.
             self.find_end(shared)?;
         }
         log::info!("archive: writing timeline {}, epoch {}", self.folder.timeline, epoch.number);
@@ -242,12 +242,13 @@ impl Session {
                 }
             }
         }
-        // Once it has the claim, the snapshotter knows better.
+        // After the claim, the snapshotter keeps this field up to date.
         shared.update_for(&self.folder, |state| state.snapshot = snapshot);
         Ok(())
     }
 
-    /// Where the archived log ends, given the newest snapshot. `None` if that is empty or damaged.
+    /// Where the archived log ends, given the newest snapshot. `None` if the log is empty or its
+    /// end is corrupt.
     pub(super) fn read_end(&mut self, snapshot: Option<SnapshotId>) -> Result<Option<End>> {
         match self.folder.end(snapshot) {
             Err(error) if error.is_loss() => {
@@ -264,7 +265,7 @@ impl Session {
         }
     }
 
-    /// Keeps a copy of the store from taking over just because the last chunk is damaged.
+    /// Keeps a copy of the store from taking over just because the last chunk is corrupt.
     fn check_intact_part(&self, shared: &Shared, snapshot: Option<SnapshotId>) -> Result<()> {
         if let Some(SnapshotId { frame, .. }) = snapshot {
             let end = End::at(LogPosition { frame, address: 0 }, 0);
@@ -276,7 +277,7 @@ impl Session {
         lineage::check(shared, &self.folder, &End::after(chunk), false).map(drop)
     }
 
-    /// Takes `end`, which was read from the archive, for its end.
+    /// Adopts `end`, which was read from the archive, and checks it against the log.
     pub(super) fn adopt(&mut self, shared: &Shared, end: End) -> Result<()> {
         let run = self.end.map_or(end.run, |own| own.run.max(end.run));
         (self.end, self.pending) = (Some(End { run, ..end }), None);
@@ -297,15 +298,15 @@ impl Session {
         Ok(())
     }
 
-    /// The archive has this store's log up to `end`, so compaction may have that part.
+    /// Records that the archive has this store's log up to `end`, so that part may be compacted.
     pub(super) fn set_end(&mut self, shared: &Shared, end: End) {
         self.end = Some(end);
         let Ok(engine) = shared.engine_of(&self.folder) else {
-            // So that this is repeated when the store is open again.
+            // Repeat this when the store is open again.
             self.unchecked_since_ms = Some(shared.steady_ms());
             return;
         };
-        // First, so that whoever sees the new end can compact the log up to it.
+        // Move the pin first, so that a thread that sees the new end can compact the log up to it.
         engine.pin(PIN, Some(end.position.address));
         shared.limit_backlog(&engine, end.position);
         let is_behind = end.position.frame < engine.committed().frame;
@@ -326,7 +327,7 @@ impl Session {
     }
 
     /// Begins a run at the end of the log without a chunk for the gap, whose name is unknown or
-    /// taken by a damaged object.
+    /// taken by a corrupt object.
     fn resume_after_damage(&mut self, shared: &Shared, reason: &str) -> Result<()> {
         let committed = shared.engine_of(&self.folder)?.committed();
         let changed_ms = self.changed_before(shared, committed)?;
@@ -376,7 +377,7 @@ impl Session {
         }
         // A name that retention has deleted can be created again, so success proves nothing alone.
         let is_due = self.confirmed_ms.is_none_or(|at| now_ms >= at + CONFIRM_INTERVAL_MS);
-        // After a damaged chunk, a copy of this store would choose another name.
+        // After a corrupt chunk, a copy of this store would choose another name.
         if is_due || self.end.is_some_and(|end| end.chunk.is_none()) {
             self.folder.confirm(&claim.epoch)?;
             self.confirmed_ms = Some(now_ms);

@@ -1,8 +1,8 @@
-//! Reads the archive back, and has what is damaged uploaded again.
+//! Reads the archive back, and replaces corrupt objects.
 //!
 //! A *pass* reads all that a restore of the latest state needs, and the chunks since the last pass.
-//! So every object is read at least once. A damaged chunk is replaced from the log if that still
-//! has its frames. Any other damage is repaired by a snapshot without the damaged parts.
+//! So every object is read at least once. A corrupt chunk is replaced from the log if that still
+//! has its frames. Any other corruption is repaired by a snapshot without the corrupt parts.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ const MAX_RETRY_DELAY_MS: u64 = 10_000;
 /// Each request counts as at least this many bytes, so that the rate also limits their number.
 const MIN_REQUEST_BYTES: u64 = 128 << 10;
 /// The pause after a server's first pass. It doubles up to the snapshot interval or a day, so that
-/// a bucket that damages objects is noticed early, and an idle store costs little.
+/// a bucket that corrupts objects is noticed early, and an idle store costs little.
 const FIRST_PAUSE_MS: u64 = 10_000;
 const MAX_PAUSE_MS: u64 = 86_400_000;
 /// A worker sleeps between its steps, and may then catch up by this much.
 const BURST_MS: u64 = 200;
-/// A chunk that replaces lost ones is at most so many times as long as a full one.
+/// The maximum length of a chunk that replaces lost ones, in multiples of a full chunk.
 const MAX_REPLACEMENT_CHUNKS: usize = 4;
 
 /// Frames of one timeline that remain to be read.
@@ -43,11 +43,11 @@ struct Pass {
     log: VecDeque<Stretch>,
     report: Report,
     began_ms: u64,
-    /// The requests of operators that it answers.
+    /// The ticket of the operators' requests that this pass answers.
     ticket: u64,
 }
 
-/// What a writer knows in one epoch.
+/// The verifier's state in one epoch.
 struct Work {
     claim: Claim,
     pass: Option<Pass>,
@@ -102,7 +102,7 @@ impl Verifier {
 }
 
 impl Work {
-    /// The bytes that it has read, or `None` if nothing is due.
+    /// Returns the number of bytes read, or `None` if nothing is due.
     fn advance(&mut self, shared: &Shared) -> Result<Option<u64>> {
         let Some(pass) = &mut self.pass else { return self.begin(shared) };
         let read = match (pass.parts.last().copied(), pass.log.front_mut()) {
@@ -164,7 +164,7 @@ impl Work {
         let Some(pass) = &mut self.pass else { return Ok(()) };
         let newest = shared.state.lock().snapshot;
         if newest != Some(pass.snapshot) && oldest.is_some_and(|it| it > pass.snapshot) {
-            // It has expired during the pass.
+            // The snapshot has expired during the pass.
             self.pass = None;
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl Stretch {
         Stretch { folder, frame, end, previous: None, is_repaired: false }
     }
 
-    /// Returns the length of its frames.
+    /// Reads the next chunk, and returns the length of its frames.
     fn read_chunk(&mut self) -> Result<u64> {
         let Chunk { header, .. } = match self.folder.chunk(self.frame) {
             Ok(chunk) if !chunk.header.is_gap() => chunk,

@@ -1,4 +1,5 @@
-//! The log that waits to be uploaded: how it is kept from compaction, and what happens beyond that.
+//! The log that waits to be uploaded: how it is kept from compaction, and what happens when it
+//! exceeds its limit.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -127,7 +128,7 @@ fn refusing() -> World {
     world
 }
 
-/// Writes during an outage of all servers until that is refused.
+/// Cuts all servers off from the bucket, and writes until a write is refused.
 fn fill_backlog(world: &World, len: usize) {
     world.servers.iter().for_each(|server| server.bucket.set_outage(true));
     let refusal = (0..=u8::MAX).find_map(|round| {

@@ -23,7 +23,7 @@ fn without_further_snapshots() -> World {
     archived(world)
 }
 
-/// Has the clock ahead for one write. Returns a later time, and the state then.
+/// Sets the clock ahead for one write. Returns a later time, and the state then.
 fn after_a_step_forward() -> (World, u64, State) {
     let mut world = without_further_snapshots();
     world.clock.step(HOUR_MS);
@@ -88,7 +88,7 @@ fn two_snapshots_stay_however_old_they_are() {
     assert_eq!(histories(&world.archive()).expect("listed")[0].snapshot_count(), 2);
 }
 
-/// Replaces the server by one whose clock is set by so much, and writes twice. Returns a time
+/// Replaces the server by one whose clock is shifted by `step_ms`, and writes twice. Returns a time
 /// between the writes, and the state then.
 fn replaced_after_a_step(world: &mut World, step_ms: i64, key: u8) -> (u64, State) {
     world.stop(0);

@@ -211,7 +211,7 @@ fn a_clone_that_leaves_a_gap_does_not_mix_its_history_with_the_original() {
 fn a_clone_is_a_copy_although_its_last_frame_is_the_archived_one() {
     let mut world = archived(World::single(1));
     world.add_clone(0);
-    // Frames say how often their store has been opened.
+    // Frames record how often their store has been opened.
     world.restart(0);
     (0..2).for_each(|at| world.write(at, 1, Some((at as u8, 10))));
     world.servers[1].is_interrupted = true;

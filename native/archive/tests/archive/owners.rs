@@ -1,5 +1,5 @@
-//! Random histories of an owner among copies, trial restores and replacements, with clock steps,
-//! damaged objects and a bucket that fails. Seeds are as in [`crate::simulation`].
+//! Random histories of an owner among copies, test restores and replacements, with clock steps,
+//! corrupt objects and a bucket that fails. Seeds are as in [`crate::simulation`].
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,11 @@ use crate::world::{State, World, archived};
 const STEPS: u32 = 70;
 const MAX_SERVERS: usize = 3;
 
-/// The first server is the one that operators take for the owner.
+/// One simulated history. The first server is the one that operators consider the owner.
 struct Run {
     world: World,
     random: fastrand::Rng,
-    /// The last frame that it has reported as archived while it was the owner.
+    /// The last frame that the first server has reported as archived while it was the owner.
     archived: u64,
     has_damage: bool,
     /// How far the clock is ahead.
@@ -70,10 +70,10 @@ impl Run {
     fn damage(&mut self) {
         let names = self.world.bucket.names();
         let name = &names[self.random.usize(..names.len())];
-        // Nothing can show that the last object of a series has ever existed.
+        // The loss of the last object of a series cannot be detected.
         let folder = name.rsplit_once('/').map_or("", |it| it.0);
         let is_last = names.iter().rfind(|it| it.starts_with(folder)) == Some(name);
-        // Without these a server cannot tell whose the archive is, and an operator has to.
+        // Without the last owner record only an operator can tell which server owns the archive.
         if name.starts_with("owners/") && is_last {
             return;
         }
@@ -96,7 +96,7 @@ impl Run {
             assert!(!world.replace(self.random.u64(1..15)), "a running owner was replaced");
             return;
         }
-        // Else it would have nothing to start from.
+        // Otherwise the replacement would have nothing to start from.
         self.heal();
         let world = &mut self.world;
         world.write(0, self.random.u8(..), value(&mut self.random));
@@ -152,7 +152,7 @@ impl Run {
             64..67 => world.add_copy(at),
             67..69 => drop(world.add_restored(Target::Latest)),
             69..71 => {
-                // It cannot be told from an original that does not answer.
+                // A volume snapshot cannot be distinguished from an original that does not answer.
                 world.calm();
                 world.run(3);
                 world.add_volume_snapshot(0);

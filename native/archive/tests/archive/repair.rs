@@ -1,4 +1,4 @@
-//! Damaged objects, damaged files, and credentials that may not delete.
+//! Corrupt objects, corrupt files, and credentials that may not delete.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What operators do to an archive, and what happens to one.
+//! Operator actions on an archive, and failures of it.
 
 use ferric_archive::restore::{Target, histories, verify};
 use ferric_bucket::Bucket;

@@ -1,4 +1,5 @@
-//! Random histories with lost replies, late writes, outages, crashes, and writers that interrupt each other.
+//! Random histories with lost replies, late writes, outages, crashes, and writers that interrupt
+//! each other.
 //!
 //! `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number. The
 //! engine's background threads are real, so a failing seed may need several runs to fail again.
@@ -51,7 +52,7 @@ fn overflow(world: &mut World, at: usize, random: &mut fastrand::Rng) {
     world.compact(at);
 }
 
-/// Something that can happen between two requests of a server.
+/// A random action that can happen between two requests of a server.
 fn short_step(world: &mut World, random: &mut fastrand::Rng) {
     let at = random.usize(..world.servers.len());
     let writer = if world.is_cluster() { 0 } else { at };
@@ -89,7 +90,7 @@ fn step(world: &mut World, random: &mut fastrand::Rng, copies: usize) {
         }
         14..20 if world.servers.len() <= copies => {
             world.add_volume_snapshot(at);
-            // Then its log cannot tell it from the original.
+            // After this the copy's log cannot distinguish it from the original.
             if random.bool() {
                 world.write(at, random.u8(..), value(random));
                 overflow(world, world.servers.len() - 1, random);

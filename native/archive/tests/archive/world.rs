@@ -53,9 +53,9 @@ pub struct Server {
     pub bucket: Arc<SimulatedBucket>,
     pub archiver: Archiver,
     pub workers: Workers,
-    /// The state from each frame on. A cluster's is with its leader.
+    /// The state from each frame on. In a cluster only the leader records them.
     pub states: BTreeMap<u64, State>,
-    /// Whether its workers are elsewhere, waiting for a request.
+    /// Whether its workers are on another thread, blocked in a request.
     pub is_interrupted: bool,
 }
 
@@ -74,7 +74,7 @@ pub struct World {
     pub observer: Option<Arc<dyn Observer>>,
 }
 
-/// Has a first write and a snapshot archived.
+/// Archives a first write and a snapshot.
 pub fn archived(mut world: World) -> World {
     world.write(0, 0, Some((1, 10)));
     world.run(3);
@@ -235,7 +235,7 @@ impl World {
         self.add(copy(&self.servers[of].io), self.servers[of].states.clone());
     }
 
-    /// Starts another server on a copy of one's files.
+    /// Starts another server on a copy of the files of server `of`.
     pub fn add_copy(&mut self, of: usize) {
         self.add_like(of, SimIo::copy_of_files);
     }
@@ -244,7 +244,8 @@ impl World {
         self.add_like(of, SimIo::volume_snapshot);
     }
 
-    /// The same with a clone of the whole running machine, which nothing tells from the original.
+    /// Like `add_copy`, with a clone of the whole running machine, which is indistinguishable from
+    /// the original.
     pub fn add_clone(&mut self, of: usize) {
         self.add_like(of, SimIo::snapshot);
     }
@@ -256,7 +257,7 @@ impl World {
         Ok(())
     }
 
-    /// Starts a server that restores itself. False if it is still waiting after so many seconds.
+    /// Starts a server that restores itself. False if it is still waiting after `seconds`.
     pub fn replace(&mut self, seconds: u64) -> bool {
         let io = SimIo::new();
         let (bucket, archiver) = self.archiver(0, &io);
@@ -275,7 +276,7 @@ impl World {
         true
     }
 
-    /// Kills a server for good.
+    /// Kills a server permanently.
     pub fn discard(&mut self, at: usize) {
         self.retired.push(self.servers.remove(at).states);
     }
@@ -365,7 +366,8 @@ impl World {
         archiver.prepare(&mut options);
         let engine = Engine::open(options).expect("the store opens");
         if !self.is_cluster() && engine.committed().frame > 1 {
-            // It may take one by itself after a crash, at a time that no seed decides.
+            // The engine may take a checkpoint by itself after a crash, at a time that no seed
+            // decides.
             let (sender, done) = channel();
             engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
             done.receive("the checkpoint").expect("a checkpoint");
@@ -528,7 +530,8 @@ impl World {
         }
     }
 
-    /// The same, but calls `meanwhile` after so many requests. False if it has made no more.
+    /// Like `work`, but calls `meanwhile` after `requests` requests. False if the server made no
+    /// further request.
     pub fn work_interrupted(
         &mut self,
         at: usize,
@@ -573,7 +576,7 @@ impl World {
         }
     }
 
-    /// Lets them work until all that a server has committed can be restored.
+    /// Lets all servers work until everything that server `at` has committed can be restored.
     pub fn run_until_archived(&mut self, at: usize) {
         for _ in 0..1000 {
             self.run(1);
@@ -594,7 +597,7 @@ impl World {
         Archive::new(Arc::clone(&self.bucket) as _)
     }
 
-    /// Restores to a new disk. `meanwhile` is called again and again.
+    /// Restores to a new disk. `meanwhile` is called at each progress report.
     pub fn restore_while(
         &mut self,
         target: Target,
