@@ -40,14 +40,14 @@ impl Platform for Linux {
     }
 
     fn settle_removals(dir: &File) -> Result<()> {
-        // SAFETY: the call names no memory, and the descriptor is open while `dir` is borrowed.
+        // SAFETY: the call takes no pointers, and the descriptor is open while `dir` is borrowed.
         succeeded(unsafe { libc::syncfs(dir.as_raw_fd()) })
     }
 
     fn allocate(file: &File, len: u64) -> Result<()> {
         let len = libc::off_t::try_from(len)
             .map_err(|_| Error::new(ErrorKind::InvalidInput, "file length out of range"))?;
-        // SAFETY: the call names no memory, and the descriptor is open while `file` is borrowed.
+        // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
         succeeded(unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, len) })
     }
 
@@ -92,12 +92,13 @@ impl Platform for Linux {
     }
 
     fn grow_mapping(map: &mut MmapMut, len: usize) -> bool {
-        // SAFETY: the mapping is anonymous, so all of it is backed, and nobody else has its address.
+        // SAFETY: the mapping is anonymous, so all of it is backed, and no other code has its
+        // address.
         unsafe { map.remap(len, RemapOptions::new().may_move(true)) }.is_ok()
     }
 
     unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()> {
-        // SAFETY: the caller promises that nobody relies on the contents.
+        // SAFETY: the caller guarantees that the contents are no longer used.
         unsafe { map.unchecked_advise_range(UncheckedAdvice::DontNeed, range.start, range.len()) }
     }
 
@@ -114,8 +115,8 @@ fn succeeded(status: libc::c_int) -> Result<()> {
     if status == 0 { Ok(()) } else { Err(Error::last_os_error()) }
 }
 
-/// SMB and some FUSE file systems cannot sync a directory. Their names are as durable as they will
-/// ever be once they exist.
+/// SMB and some FUSE file systems cannot sync a directory. Their entries are as durable as they
+/// will ever be once they exist.
 fn ignore_missing_dir_sync(outcome: Result<()>) -> Result<()> {
     match outcome {
         Err(e) if is_unsupported(&e) || e.raw_os_error() == Some(libc::EINVAL) => Ok(()),

@@ -1,4 +1,4 @@
-//! What differs between operating systems.
+//! Operations that differ between operating systems.
 //!
 //! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
 //! `Portable`. Test builds compile both.
@@ -32,7 +32,7 @@ pub(crate) trait Platform {
     /// Puts the file's data on stable storage, past the drive's cache.
     fn sync_data(file: &File) -> Result<()>;
 
-    /// Puts the directory's names on stable storage.
+    /// Puts the directory's entries on stable storage.
     fn sync_dir(dir: &File) -> Result<()>;
 
     /// Makes the file system release the blocks of removed files now.
@@ -65,7 +65,7 @@ pub(crate) trait Platform {
     /// Returns whole pages of a private, anonymous mapping to the system.
     ///
     /// # Safety
-    /// Nobody reads or writes the range any more.
+    /// The range must no longer be read or written.
     unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()>;
 
     /// Returns the allocator's free memory to the system, if the C library can.

@@ -48,7 +48,7 @@ impl Platform for Portable {
     }
 
     /// APFS may put any write in new blocks, so reserved ones would guarantee nothing. The file
-    /// becomes sparse, and the engine goes by free space, as it does on ZFS.
+    /// becomes sparse, and the engine relies on free space, as it does on ZFS.
     fn allocate(file: &File, len: u64) -> Result<()> {
         let Some(growth) = len.checked_sub(file.metadata()?.len()) else { return Ok(()) };
         if free_space(file).is_some_and(|free| free < growth) {
@@ -94,7 +94,7 @@ impl Platform for Portable {
     }
 
     unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()> {
-        // SAFETY: the caller promises that nobody relies on the contents.
+        // SAFETY: the caller guarantees that the contents are no longer used.
         unsafe { map.unchecked_advise_range(DISCARD, range.start, range.len()) }
     }
 
@@ -104,7 +104,7 @@ impl Platform for Portable {
 /// On macOS, fsync(2) leaves the data in the drive's cache, where a power cut loses it.
 fn full_sync(file: &File) -> Result<()> {
     #[cfg(target_os = "macos")]
-    // SAFETY: the call names no memory, and the descriptor is open while `file` is borrowed.
+    // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
     let status = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_FULLFSYNC) };
     #[cfg(not(target_os = "macos"))]
     // SAFETY: as above.

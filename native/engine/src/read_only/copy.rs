@@ -1,4 +1,4 @@
-//! A temporary copy of an open store, to be read while the store goes on.
+//! A temporary copy of an open store, to be read while the store keeps running.
 
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -12,16 +12,16 @@ pub struct TemporaryCopy {
     io: Arc<dyn Io>,
     dir: PathBuf,
     options: Options,
-    /// Keeps the objects of its stubs.
+    /// Keeps the cloud objects that the copy's stubs refer to.
     _remote: RemoteSegments,
 }
 
 impl Engine {
-    /// Makes a backup in `dir`, which may be inside the store, and waits for it. It has everything
-    /// that was written before, or on a follower everything that is known to be committed.
+    /// Makes a backup in `dir`, which may be inside the store, and waits for it. It contains all
+    /// earlier writes, or on a follower all that are known to be committed.
     ///
     /// # Errors
-    /// Why the backup has failed. Nothing is left behind.
+    /// The backup failed. No files are left behind.
     pub fn temporary_copy(&self, dir: &Path) -> std::result::Result<TemporaryCopy, String> {
         let io = Arc::clone(&self.files().io);
         TemporaryCopy::remove(&*io, dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -30,7 +30,7 @@ impl Engine {
         (backup.is_temporary, backup.links_remote) = (true, true);
         let summary = backup.run(awaited)?;
         let mut options = Options::new(dir, Arc::clone(&io));
-        // Only then can the checkpoint be used.
+        // The checkpoint is only usable with the same number of shards.
         options.shards = self.shards() as u16;
         options.cloud = self.cloud();
         Ok(TemporaryCopy { io, dir: dir.to_owned(), options, _remote: summary.remote })
@@ -38,7 +38,7 @@ impl Engine {
 }
 
 impl TemporaryCopy {
-    /// Where and how to open it.
+    /// The options for opening the copy.
     pub fn options(&self) -> Options {
         self.options.clone()
     }

@@ -1,7 +1,7 @@
-//! A view of a file system through which nothing is changed.
+//! A file system wrapper that discards all changes.
 //!
-//! Recovery tidies a store as it reads it: it removes leftovers, raises the format and rewrites
-//! the last frame. None of that is read back, so it can be dropped. Afterwards the log is closed.
+//! Recovery modifies a store as it reads it: it removes leftovers, upgrades the format and rewrites
+//! the last frame. None of that is read back, so it can be discarded. Afterwards the log is closed.
 
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ impl Io for ReadOnlyIo {
         Ok(())
     }
 
-    /// A backup has no lock file, and gets none.
+    /// A backup has no lock file, and none is created.
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>> {
         match self.0.open(path, OpenMode::Read).and_then(|_| self.0.lock(path)) {
             Err(error)

@@ -22,7 +22,7 @@ use crate::{PageError, PageId, PageReader, PageSource};
 
 /// Keys whose records are fetched together.
 const BATCH: usize = 256;
-/// The index is read once for so many keys, but at most [`MAX_PASSES`] times.
+/// Minimum number of keys per pass over the index. There are at most [`MAX_PASSES`] passes.
 const MIN_PASS: u64 = 1 << 19;
 const MAX_PASSES: u64 = 16;
 
@@ -34,16 +34,16 @@ pub struct ReadOnlyStore {
 /// A value that cannot be read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ScanError {
-    /// Its key, if that is known.
+    /// The key, if known.
     pub key: Option<Vec<u8>>,
-    /// Why.
+    /// The read error.
     pub cause: ReadError,
 }
 
 /// Takes a key, its value and a reader for the value's pages.
 pub type Visitor<'v> = dyn FnMut(&[u8], Entry<'_>, &mut dyn PageSource) -> ControlFlow<()> + 'v;
 
-/// A value that borrows nothing of the engine.
+/// A value that borrows nothing from the engine.
 struct Owned {
     meta: Meta,
     bytes: Vec<u8>,
@@ -51,10 +51,10 @@ struct Owned {
 }
 
 impl ReadOnlyStore {
-    /// Opens the store in `options.dir`. It takes `options.max_memory` besides its index.
+    /// Opens the store in `options.dir`. It uses `options.max_memory` in addition to its index.
     ///
     /// # Errors
-    /// See [`OpenError`]. The directory must have a store, which no server has open.
+    /// See [`OpenError`]. The directory must contain a store that no server has open.
     pub fn open(mut options: Options) -> Result<ReadOnlyStore, OpenError> {
         crate::history::refuse_unfinished_restore(&*options.io, &options.dir)?;
         let manifest = options.dir.join(MANIFEST_FILE);
@@ -67,7 +67,7 @@ impl ReadOnlyStore {
         Ok(store)
     }
 
-    /// For reading single keys. It refuses writes.
+    /// The engine, for reading single keys. It refuses writes.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
@@ -153,7 +153,7 @@ impl ReadOnlyStore {
     }
 }
 
-/// Runs `read` until what it needs is in memory.
+/// Retries `read` until the data that it needs is in memory.
 fn retry<'e, T>(
     access: &mut Access<'e>,
     mut read: impl FnMut(&mut Access<'e>) -> Result<T, ReadError>,
@@ -183,7 +183,7 @@ impl Owned {
     }
 }
 
-/// Reads pages without staying in the epoch. Nothing deletes a page of a read-only store.
+/// Reads pages without keeping the epoch pinned. Pages of a read-only store are never deleted.
 struct CopiedPages<'e> {
     core: &'e Core,
     page: Option<(PageId, Vec<u8>)>,

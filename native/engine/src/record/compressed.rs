@@ -13,23 +13,23 @@ use std::io::Read;
 
 use super::u32_at;
 
-/// Bytes before the compressed ones.
+/// Length of the header before the compressed bytes.
 const PREFIX: usize = 8;
-/// Shorter values are not worth it.
+/// Shorter values are not worth compressing.
 const MIN_VALUE: usize = 64;
 const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 /// Zstandard's own default.
 const ZSTD_LEVEL: i32 = 3;
-/// A byte of an LZ4 block stands for at most so many.
+/// Maximum number of bytes that one byte of an LZ4 block expands to.
 const LZ4_MOST: usize = 255;
 
-/// How merging stores values that are worth compressing; what is read is decided by each record.
+/// The codec with which compaction stores compressible values. Reads use the codec in each record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Compression {
-    /// As they are.
+    /// No compression.
     None,
-    /// LZ4 blocks: costs little time.
+    /// LZ4 blocks: fast.
     #[default]
     Lz4,
     /// Zstandard: smaller, and slower to write.
@@ -48,7 +48,7 @@ enum Codec {
 }
 
 impl Compressor {
-    /// `None` when nothing is to be compressed, or there is no memory for it.
+    /// `None` if compression is off, or there is no memory for the compressor.
     pub(crate) fn new(compression: Compression) -> Option<Compressor> {
         let codec = match compression {
             Compression::None => return None,
@@ -58,7 +58,7 @@ impl Compressor {
         Some(Compressor { codec, out: Vec::new() })
     }
 
-    /// What is stored instead of `value`, if that is at least 10 % shorter.
+    /// The compressed form of `value`, if it is at least 10 % shorter.
     pub(crate) fn compress(&mut self, value: &[u8]) -> Option<&[u8]> {
         let raw_len = u32::try_from(value.len()).ok()?;
         if value.len() < MIN_VALUE {
@@ -67,7 +67,7 @@ impl Compressor {
         let most = value.len() - value.len() / 10;
         let bound = match self.codec {
             Codec::Lz4 => lz4_flex::block::get_maximum_output_size(value.len()),
-            // One that does not fit here is not worth it.
+            // Output that does not fit in this bound would save too little.
             Codec::Zstd(_) => most,
         };
         self.out.resize(PREFIX + bound, 0);
@@ -85,8 +85,8 @@ impl Compressor {
     }
 }
 
-/// The value that is `stored` compressed, of at most `cap` bytes. Takes no more memory than what the
-/// stored bytes really unpack to, whatever they claim.
+/// Decompresses `stored` to at most `cap` bytes. Memory use is bounded by what the bytes really
+/// expand to, regardless of the length that they claim.
 ///
 /// # Errors
 /// Says what is wrong with the bytes.
@@ -114,7 +114,7 @@ fn unpack_zstd(packed: &[u8], len: usize) -> Result<Vec<u8>, &'static str> {
     let decoder = zstd::stream::read::Decoder::with_buffer(packed);
     let decoder = decoder.map_err(|_| "no memory to decompress a value")?;
     let mut value = Vec::new();
-    // One byte more, so that a longer one is noticed.
+    // Read one extra byte to detect a value that is too long.
     let outcome = decoder.single_frame().take(len as u64 + 1).read_to_end(&mut value);
     outcome.map(|_| value).map_err(|_| "compressed value is damaged")
 }
@@ -146,7 +146,7 @@ mod tests {
             .take(10_000)
             .collect();
             assert!(compressor.compress(&noise).is_none());
-            // A fifth of it is empty.
+            // A fifth of the value is zeros.
             let some = [&noise[..8_000], &[0; 2_000]].concat();
             let stored = compressor.compress(&some).expect("it pays").len();
             assert!(stored <= 9_000, "{stored}");

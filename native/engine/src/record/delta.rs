@@ -1,21 +1,21 @@
-//! The values of the records that values of several records consist of.
+//! Encodings of the records that make up a multi-record value.
 //!
 //! A *chain* is a base and the changes since. The base is a `Put`, or a `Base` that lists where the
-//! parts of a large image are; the changes are in `Delta`s, each of which names the record before it.
-//! So the newest record of the key leads to all others.
+//! parts of a large image are. The changes are in `Delta`s, each of which points to the previous
+//! record, so the key's newest record leads to all others.
 
 use super::{MAX_VALUE, u32_at, u64_at};
 use crate::address::{ALIGN, Region, region};
 
-/// Most deltas, and most parts, that a `Base` lists: what fits into a value.
+/// Maximum number of deltas and parts that a `Base` lists: as many as fit in a value.
 const MAX_LISTED: usize = MAX_VALUE / MEMBER;
-/// Length of a member as it is stored.
+/// Encoded length of a member.
 const MEMBER: usize = 8;
-/// Bits of a member that are its size class.
+/// Bits of a member that hold its size class.
 const CLASS_BITS: u32 = 5;
 
-/// A record of a chain: where it is, and about how long: `address / 8 << 5 | size class`, the class
-/// being the bit length of the record's length, padding included.
+/// The address and approximate size of a chain's record: `address / 8 << 5 | size class`. The class
+/// is the bit length of the record's length, padding included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Member(u64);
 
@@ -27,7 +27,8 @@ impl Member {
         Member((address / ALIGN) << CLASS_BITS | class)
     }
 
-    /// The record at `address` that is shorter than `size_bound`, a power of two, and not shorter than half of it.
+    /// The record at `address` that is shorter than `size_bound`, a power of two, and not shorter
+    /// than half of it.
     pub(crate) fn bounded(address: u64, size_bound: u64) -> Member {
         Member::new(address, size_bound / 2)
     }
@@ -35,7 +36,7 @@ impl Member {
     fn decode(bytes: &[u8]) -> Option<Member> {
         let member = Member(u64_at(bytes, 0));
         let class = member.0 & ((1 << CLASS_BITS) - 1);
-        // The smallest record is as long as its header; and no position is 0.
+        // A record is at least as long as its header, and no record has address 0.
         let valid = class >= 6 && member.0 >> (CLASS_BITS + 47) == 0 && member.address() != 0;
         (valid && region(member.address()) <= Region::Merged).then_some(member)
     }
@@ -44,7 +45,6 @@ impl Member {
         self.0.to_le_bytes()
     }
 
-    /// Where the record is.
     pub(crate) fn address(self) -> u64 {
         (self.0 >> CLASS_BITS) * ALIGN
     }
@@ -54,7 +54,7 @@ impl Member {
         1 << (self.0 & ((1 << CLASS_BITS) - 1))
     }
 
-    /// What the record counts for in figures about space: three quarters of the bound on its size, as in the index.
+    /// The record's size in space statistics: three quarters of its size bound, as in the index.
     pub(crate) fn weight(self) -> u64 {
         self.size_bound() / 4 * 3
     }
@@ -63,25 +63,25 @@ impl Member {
 /// The changes since a base.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deltas {
-    /// How many records they are in.
+    /// Number of records.
     pub count: u32,
-    /// Their lengths together, without the records around them.
+    /// Total length of the changes, without record overhead.
     pub bytes: u64,
 }
 
 impl Deltas {
-    /// With one more record of so many bytes of changes.
+    /// Adds a record with `len` bytes of changes.
     pub(crate) fn and(self, len: usize) -> Deltas {
         Deltas { count: self.count.saturating_add(1), ..self.and_more(len) }
     }
 
-    /// With so many bytes more in the last record.
+    /// Adds `len` bytes to the last record.
     pub(crate) fn and_more(self, len: usize) -> Deltas {
         Deltas { bytes: self.bytes.saturating_add(len as u64), ..self }
     }
 }
 
-/// What stands before the changes in the value of a `Delta`: `previous 8 | count 4 | bytes 8`.
+/// The header before the changes in the value of a `Delta`: `previous 8 | count 4 | bytes 8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeltaHead {
     /// The record before this one in the chain: a `Delta`, a `Put` or a `Base`.
@@ -90,23 +90,23 @@ pub(crate) struct DeltaHead {
     pub deltas: Deltas,
 }
 
-/// Length of what stands before the first change in the value of a `Delta`.
+/// Offset of the first change's bytes in the value of a `Delta`.
 pub(crate) const LEAD: usize = DeltaHead::LEN + CHANGE_HEAD;
-/// Length of what stands before each change: how long it is, in 4 bytes.
+/// Size of the length prefix of each change.
 const CHANGE_HEAD: usize = 4;
 
-/// What stands before a change of `len` bytes.
+/// The length prefix of a change of `len` bytes.
 pub(crate) fn change_head(len: u32) -> [u8; CHANGE_HEAD] {
     len.to_le_bytes()
 }
 
-/// What a change of `len` bytes takes in the value of a `Delta`.
+/// Encoded size of a change of `len` bytes in the value of a `Delta`.
 pub(crate) fn change_len(len: usize) -> usize {
     CHANGE_HEAD + len
 }
 
-/// The changes in the value of a `Delta`, in order, from what follows its head; ends with `None` if
-/// that cannot be changes.
+/// Iterates over the changes that follow the head of a `Delta`. Yields `None` and ends if they are
+/// malformed.
 pub(crate) fn changes(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         if rest.is_empty() {
@@ -125,7 +125,7 @@ pub(crate) fn changes(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 impl DeltaHead {
-    /// Its length in bytes.
+    /// Encoded length in bytes.
     pub(crate) const LEN: usize = MEMBER + 12;
 
     pub(crate) fn encode(&self) -> [u8; DeltaHead::LEN] {
@@ -136,12 +136,12 @@ impl DeltaHead {
         out
     }
 
-    /// Where in it the bytes of the changes are said, and how many they are.
+    /// The offset of the `bytes` field in the head, and its encoding for `deltas`.
     pub(crate) fn bytes_of(deltas: Deltas) -> (usize, [u8; 8]) {
         (MEMBER + 4, deltas.bytes.to_le_bytes())
     }
 
-    /// [`DeltaHead::encode`], and what stands before a first change of `len` bytes.
+    /// [`DeltaHead::encode`], followed by the length prefix of a first change of `len` bytes.
     pub(crate) fn lead(&self, len: u32) -> [u8; LEAD] {
         let mut out = [0; LEAD];
         out[..DeltaHead::LEN].copy_from_slice(&self.encode());
@@ -149,7 +149,7 @@ impl DeltaHead {
         out
     }
 
-    /// Reads the value of a `Delta`; `None` if it cannot be one. The [`changes`] follow.
+    /// Decodes the value of a `Delta`; `None` if it is malformed. The [`changes`] follow.
     pub(crate) fn decode(value: &[u8]) -> Option<(DeltaHead, &[u8])> {
         let (head, delta) = value.split_at_checked(DeltaHead::LEN)?;
         let previous = Member::decode(head)?;
@@ -163,12 +163,12 @@ impl DeltaHead {
 pub(crate) struct Base {
     /// Length of the image in bytes.
     pub image_len: u64,
-    /// The `BasePart`s that have it, in order.
+    /// The `BasePart`s that hold the image, in order.
     pub parts: Vec<Member>,
     /// The `Delta`s that were logged while the parts were written, in order: to be applied to the
     /// image.
     pub carried: Vec<Member>,
-    /// Lengths of these deltas together.
+    /// Total length of these deltas.
     pub carried_bytes: u64,
 }
 
@@ -178,7 +178,7 @@ impl Base {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let listed = self.parts.len() + self.carried.len();
         let mut out = Vec::with_capacity(Base::HEAD + listed * MEMBER);
-        // `fits` has been asked.
+        // The caller has checked `fits`.
         out.extend_from_slice(&(self.parts.len() as u32).to_le_bytes());
         out.extend_from_slice(&(self.carried.len() as u32).to_le_bytes());
         out.extend_from_slice(&self.image_len.to_le_bytes());
@@ -188,7 +188,7 @@ impl Base {
         out
     }
 
-    /// Reads the value of a `Base`; `None` if it cannot be one.
+    /// Decodes the value of a `Base`; `None` if it is malformed.
     pub(crate) fn decode(value: &[u8]) -> Option<Base> {
         let (head, listed) = value.split_at_checked(Base::HEAD)?;
         let (parts, carried) = (u32_at(head, 0) as usize, u32_at(head, 4) as usize);
@@ -203,7 +203,7 @@ impl Base {
         Some(Base { image_len, parts: parts_then_carried, carried, carried_bytes })
     }
 
-    /// Whether so many members can be listed.
+    /// Whether a `Base` can list this many members.
     pub(crate) fn fits(members: usize) -> bool {
         members < MAX_LISTED
     }

@@ -1,4 +1,4 @@
-//! Frames: what one group commit writes, all or nothing.
+//! Frames: the atomic unit that one group commit writes.
 
 use super::{HEADER as RECORD_HEADER, View, align_up, u32_at, u64_at};
 
@@ -10,22 +10,25 @@ const MAGIC: u32 = 0x314d_5246; // "FRM1"
 
 /// Set in the last frame of a clean shutdown.
 pub(crate) const FLAG_CLOSE: u32 = 1;
-/// Set in a frame that begins an incarnation. It has no records, and `body` is the incarnation of the frame before.
+/// Set in a frame that begins a term. It has no records, and `body` is the term of the previous
+/// frame.
 pub(crate) const FLAG_BEGIN: u32 = 2;
 /// Set in a frame that was written while expiry was held: a follower keeps expired keys.
 pub(crate) const FLAG_HOLDS_EXPIRY: u32 = 4;
-/// Set since format 4: incarnations begin with a frame that says so, and the upper bits of the flags are the time.
+/// Set since format 4: each term begins with a marked frame, and the upper bits of the flags hold
+/// the time.
 const FLAG_TIMED: u32 = 8;
-/// Set in a frame that may hold something of format 5: a follower raises `STORE` before storing it.
+/// Set in a frame that may hold format 5 data: a follower upgrades `STORE` before storing it.
 pub(crate) const FLAG_FORMAT_5: u32 = 16;
-/// Where the time begins: seconds, modulo 2^24.
+/// First bit of the time in the flags: seconds, modulo 2^24.
 const TIME_SHIFT: u32 = 8;
 
-/// The incarnation of a frame, as far as it says which frames may follow.
+/// The term of a frame, which determines which frames may follow it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Incarnation {
     pub number: u32,
-    /// Frames before format 4 do not say when another one begins: after them a higher one may.
+    /// False before format 4, where the start of a term is not marked and any higher term may
+    /// follow.
     pub is_exact: bool,
 }
 
@@ -35,7 +38,7 @@ impl Incarnation {
         u64::from(self.is_exact) << 32 | u64::from(self.number)
     }
 
-    /// Reads that word; `None` if it cannot be one.
+    /// Decodes that word; `None` if it is invalid.
     pub(crate) fn decode(word: u64) -> Option<Incarnation> {
         (word >> 33 == 0).then_some(Incarnation { number: word as u32, is_exact: word >> 32 == 1 })
     }
@@ -46,7 +49,7 @@ impl Incarnation {
 pub(crate) struct Frame {
     /// Identity of the store.
     pub log_id: u64,
-    /// Where the frame stands in the log.
+    /// Position of the frame in the log.
     pub address: u64,
     /// Everything below this was durable before this frame was written.
     pub durable_before: u64,
@@ -56,9 +59,9 @@ pub(crate) struct Frame {
     pub number: u64,
     /// Number of records.
     pub records: u32,
-    /// CRC-32C over the records' checksums, in order. With [`FLAG_BEGIN`] the incarnation before.
+    /// CRC-32C over the records' checksums, in order. With [`FLAG_BEGIN`], the previous term.
     pub body: u32,
-    /// Rises when another store of a cluster goes on with the log.
+    /// The term, which increases when another store of a cluster takes over the log.
     pub incarnation: u32,
     /// `FLAG_*`.
     pub flags: u32,
@@ -70,17 +73,17 @@ impl Frame {
         align_up(self.address + self.len, BLOCK)
     }
 
-    /// The flags `which` of a frame that is written at a time, in Unix milliseconds.
+    /// The flags `which`, combined with the write time in Unix milliseconds.
     pub(crate) fn flags_at(which: u32, now_ms: u64) -> u32 {
         which | FLAG_TIMED | ((now_ms / 1000) as u32) << TIME_SHIFT
     }
 
-    /// When it was written, in Unix milliseconds, to the second: the time nearest to `near_ms` that fits. `None` before
-    /// format 4.
+    /// The write time in Unix milliseconds, to the second: the matching time nearest to `near_ms`.
+    /// `None` before format 4.
     pub(crate) fn time_ms(&self, near_ms: u64) -> Option<u64> {
         let near_s = near_ms / 1000;
         let ahead = (self.flags >> TIME_SHIFT).wrapping_sub(near_s as u32) << TIME_SHIFT;
-        // The sign of the 24 bits.
+        // Sign-extend the 24 bits.
         let ahead = i64::from(ahead as i32 >> TIME_SHIFT);
         (self.flags & FLAG_TIMED != 0).then_some(near_s.saturating_add_signed(ahead) * 1000)
     }
@@ -93,19 +96,19 @@ impl Frame {
         self.flags & FLAG_BEGIN != 0
     }
 
-    /// Whether its records' checksums are those that it was written with.
+    /// Whether the records' checksums match those that the frame was written with.
     pub(crate) fn has(&self, records: Body) -> bool {
         if self.begins_incarnation() { self.records == 0 } else { records.finish() == self.body }
     }
 
-    /// What may follow this frame.
+    /// The term, which determines which frames may follow.
     pub(crate) fn incarnation(&self) -> Incarnation {
         Incarnation { number: self.incarnation, is_exact: self.flags & FLAG_TIMED != 0 }
     }
 
-    /// Whether it may come after a frame of this incarnation. Where a store has given up the end of its log for that of
-    /// another one, frames that it has written before may still stand behind the new end, with the right number: they do
-    /// not name the incarnation that is before them now.
+    /// Whether this frame may follow a frame of term `before`. After a store has replaced the end
+    /// of its log with another store's, its old frames may remain after the new end and have the
+    /// right number. They are rejected because they do not name the term that now precedes them.
     pub(crate) fn may_follow(&self, before: Incarnation) -> bool {
         match (before.is_exact, self.begins_incarnation()) {
             (true, true) => self.body == before.number && self.incarnation > before.number,
@@ -132,7 +135,7 @@ impl Frame {
         out
     }
 
-    /// The address in the header that `bytes` begin with, whatever else that says.
+    /// The address field of the header at the start of `bytes`, without validation.
     pub(crate) fn address_in(bytes: &[u8]) -> Option<u64> {
         (bytes.len() >= HEADER as usize).then(|| u64_at(bytes, 16))
     }
@@ -201,7 +204,7 @@ pub(crate) fn read<'a>(
     Ok((frame, records))
 }
 
-/// The records of a frame that [`read`] has found to be intact, with its address and their number.
+/// The records of a frame that [`read`] has verified, given its address and record count.
 pub(crate) fn records(frame: &[u8], address: u64, count: u32) -> Records<'_> {
     Records { rest: &frame[HEADER as usize..], address: address + HEADER, left: count }
 }
@@ -270,7 +273,7 @@ mod tests {
         }
     }
 
-    /// A frame of an incarnation that follows another one.
+    /// A frame of a term, which begins that term if `begins_after` is given.
     fn of(incarnation: u32, begins_after: Option<u32>) -> Frame {
         let which = if begins_after.is_some() { FLAG_BEGIN } else { 0 };
         let body = begins_after.unwrap_or_default();
@@ -281,11 +284,11 @@ mod tests {
     fn an_incarnation_ends_only_where_the_next_one_says_so() {
         let second = of(2, None).incarnation();
         assert!(of(2, None).may_follow(second) && of(3, Some(2)).may_follow(second));
-        // Of a log that went its own way.
+        // Frames of a diverged log.
         for stale in [of(3, None), of(1, None), of(3, Some(1)), of(2, Some(2)), sample()] {
             assert!(!stale.may_follow(second), "{stale:?}");
         }
-        // Before format 4 nothing said when it changed.
+        // Before format 4, the start of a term was not marked.
         let earlier = sample().incarnation();
         assert!(of(3, None).may_follow(earlier) && sample().may_follow(earlier));
         assert!(!of(1, None).may_follow(earlier));

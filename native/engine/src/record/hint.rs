@@ -1,8 +1,8 @@
 //! The hint block of a sealed segment: its keys without their values, so that an index can be
-//! rebuilt without reading the data. FORMAT.md draws it.
+//! rebuilt without reading the data. FORMAT.md shows the layout.
 //!
-//! Nothing depends on a hint: one that is torn, stale or damaged is ignored, and the segment's
-//! records are read instead.
+//! Hints are optional: a torn, stale or corrupt one is ignored, and the segment's records are read
+//! instead.
 
 mod blocks;
 
@@ -20,19 +20,19 @@ pub(crate) const LEN: usize = 128;
 /// Longest LEB128 form of 64 bits.
 const MAX_VARINT: usize = 10;
 
-/// Which frames a segment has.
+/// The range of frames in a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Frames {
     /// Address at which they end.
     pub end: u64,
-    /// Numbers of the first and of the last; 0 and 0 if there is none.
+    /// Numbers of the first and the last frame; both 0 if there is none.
     pub first: u64,
     pub last: u64,
-    /// Incarnation of the last.
+    /// Term of the last frame.
     pub incarnation: u32,
 }
 
-/// What a hint says of its segment.
+/// A hint's description of its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HintHeader {
     /// Identity of the store.
@@ -82,7 +82,7 @@ impl HintHeader {
         HintHeader::decode(&head)
     }
 
-    /// Reads a header; `None` if these bytes are none that this version knows.
+    /// Decodes a header; `None` if it is invalid or of an unknown version.
     pub(crate) fn decode(bytes: &[u8]) -> Option<HintHeader> {
         let bytes = bytes.get(..LEN)?;
         let intact = u64_at(bytes, 0) == MAGIC && crc32c::crc32c(&bytes[12..]) == u32_at(bytes, 8);
@@ -115,20 +115,20 @@ impl HintHeader {
     }
 }
 
-/// Makes a hint, record by record.
+/// Builds a hint, record by record.
 #[derive(Default)]
 pub(crate) struct HintWriter {
     body: Vec<u8>,
     entries: u64,
     summary: Summary,
-    /// Offset and sequence of the record before.
+    /// Offset and sequence of the previous record.
     last: (u64, u64),
 }
 
 impl HintWriter {
-    /// Adds the record `offset` bytes behind the segment's first address. `value_for_spaces` is the
-    /// value of a `Spaces` record and is not looked at for others. Records come in any order,
-    /// but take least room in the order of their offsets.
+    /// Adds the record at `offset` from the segment's first address. `value_for_spaces` is the
+    /// value of a `Spaces` record and is ignored for other kinds. Records may come in any order,
+    /// but offset order gives the smallest hint.
     pub(crate) fn add(
         &mut self,
         offset: u64,
@@ -158,7 +158,7 @@ impl HintWriter {
         self.entries += 1;
     }
 
-    /// The whole block, and what is in the segment that begins at `start`.
+    /// Returns the encoded block and the summary of the segment that begins at `start`.
     pub(crate) fn finish(self, log_id: u64, start: u64, frames: Frames) -> (Vec<u8>, Summary) {
         let summary = Summary { end: frames.end, ..self.summary };
         let header = HintHeader {
@@ -186,7 +186,7 @@ pub(crate) struct Hint {
 /// A record as a hint describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HintEntry<'a> {
-    /// Behind the segment's first address.
+    /// Offset from the segment's first address.
     pub offset: u64,
     pub header: Header,
     pub key: &'a [u8],
@@ -196,7 +196,7 @@ pub(crate) struct HintEntry<'a> {
     pub value: &'a [u8],
 }
 
-/// How far the entries of a hint have been read.
+/// A read position in the entries of a hint.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cursor {
     /// Entries read, and their bytes.
@@ -207,8 +207,8 @@ pub(crate) struct Cursor {
 }
 
 impl Hint {
-    /// Reads the hint at `at` of a file: of store `log_id`, of the segment that begins at `start`;
-    /// `None` if there is no intact one. Takes no more memory than the file has bytes.
+    /// Reads the hint at `at` of a file, for the segment of store `log_id` that begins at `start`;
+    /// `None` if there is no intact one. Allocates no more than the file's length.
     pub(crate) fn load(file: &Arc<dyn File>, at: u64, log_id: u64, start: u64) -> Option<Hint> {
         let room = file.len().ok()?.checked_sub(at)?.checked_sub(LEN as u64)?;
         let header = HintHeader::read(file, at)?;
@@ -223,7 +223,7 @@ impl Hint {
     /// Visits all entries.
     ///
     /// # Errors
-    /// The entries are not what the header says; some have been visited.
+    /// The entries do not match the header. Some may have been visited.
     pub(crate) fn each(&self, mut visit: impl FnMut(HintEntry<'_>)) -> Result<(), &'static str> {
         let mut cursor = Cursor::default();
         while let Some(entry) = self.next(&mut cursor)? {
@@ -232,10 +232,10 @@ impl Hint {
         Ok(())
     }
 
-    /// The entry at the cursor, which moves on; `None` behind the last one.
+    /// Returns the entry at the cursor and advances it; `None` after the last entry.
     ///
     /// # Errors
-    /// The entries are not what the header says.
+    /// The entries do not match the header.
     pub(crate) fn next(&self, cursor: &mut Cursor) -> Result<Option<HintEntry<'_>>, &'static str> {
         let mut rest = self.body.get(cursor.at..).unwrap_or_default();
         if cursor.read == self.header.entries {
@@ -257,8 +257,8 @@ impl Hint {
 }
 
 impl<'a> HintEntry<'a> {
-    /// Takes an entry from the front of `rest`; `last` is offset and sequence of the one before.
-    /// Where its key is remains to be told.
+    /// Takes an entry from the front of `rest`. `last` is the offset and sequence of the previous
+    /// entry. The caller must set `key_at`.
     fn read(rest: &mut &'a [u8], last: (u64, u64)) -> Option<HintEntry<'a>> {
         let offset = (last.0 / 8).wrapping_add(get_signed(rest)?).checked_mul(8)?;
         let sequence = last.1.wrapping_add(get_signed(rest)?);
@@ -307,7 +307,7 @@ fn get(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// A difference of either sign: the sign goes to the lowest bit, so that small ones stay short.
+/// Zigzag encoding: the sign goes in the lowest bit, so that small differences stay short.
 fn put_signed(out: &mut Vec<u8>, n: u64) {
     put(out, (n << 1) ^ ((n as i64 >> 63) as u64));
 }

@@ -1,4 +1,4 @@
-//! Reading a record where it is in memory.
+//! Reading a record in place in memory.
 
 use super::{HEADER, Header, KIND_AT, Kind};
 use crate::prefetch::prefetch;
@@ -18,15 +18,15 @@ impl RecordRef {
         RecordRef(at)
     }
 
-    /// Asks the processor for the record's beginning.
+    /// Prefetches the start of the record into the CPU cache.
     pub(crate) fn prefetch(self) {
         prefetch(self.0);
     }
 
     pub(crate) fn header(self) -> Header {
         let mut bytes = [0u8; HEADER];
-        // SAFETY: by `new`'s promise a header is here; the checksum, which the committer may be
-        // writing, is left out.
+        // SAFETY: `new` guarantees that a header is here. The checksum, which the committer may be
+        // writing, is not read.
         unsafe {
             std::ptr::copy_nonoverlapping(self.0.add(4), bytes.as_mut_ptr().add(4), HEADER - 4)
         };
@@ -35,14 +35,14 @@ impl RecordRef {
 
     /// Whether the value is stored compressed.
     pub(crate) fn is_compressed(self) -> bool {
-        // SAFETY: by `new`'s promise a record is here: its kind is the byte at offset 16.
+        // SAFETY: `new` guarantees that a record is here. Its kind is the byte at offset 16.
         unsafe { self.0.add(KIND_AT).read() == Kind::PutCompressed as u8 }
     }
 
-    /// Whether the record is of this key; reads no more than it must.
+    /// Whether the record has this key. Reads as few bytes as possible.
     pub(crate) fn has_key(self, key: &[u8]) -> bool {
-        // SAFETY: by `new`'s promise a record is here: its key length at offset 4, its key behind
-        // the header.
+        // SAFETY: `new` guarantees that a record is here. Its key length is at offset 4, and its
+        // key follows the header.
         unsafe {
             let len = u32::from_le_bytes(self.0.add(4).cast::<[u8; 4]>().read());
             len as usize == key.len()
@@ -50,12 +50,12 @@ impl RecordRef {
         }
     }
 
-    /// Key and value. The lifetime is the caller's to choose, within `new`'s promise.
+    /// Key and value. The caller chooses the lifetime, within the contract of `new`.
     ///
     /// # Safety
-    /// The record stays as it is for `'a`.
+    /// The record stays unchanged for `'a`.
     pub(crate) unsafe fn content<'a>(self, header: &Header) -> (&'a [u8], &'a [u8]) {
-        // SAFETY: key and value follow the header; see `new` and this function's promise.
+        // SAFETY: key and value follow the header; see the contracts of `new` and this function.
         unsafe {
             let key = self.0.add(HEADER);
             let value = key.add(header.key_len as usize);

@@ -1,5 +1,5 @@
-//! The file `STORE`: what a data directory is, written when it is created, and when a store of an
-//! older version is opened.
+//! The file `STORE`, which identifies a data directory. It is written when the store is created,
+//! and when a store of an older version is opened.
 
 use super::{u32_at, u64_at};
 use crate::format::Format;
@@ -7,20 +7,20 @@ use crate::format::Format;
 const MAGIC: u64 = 0x3152_4f54_5343_5246; // "FRCSTOR1"
 /// The newest version of the directory's format.
 const VERSION: u32 = Format::V5 as u32;
-/// The first version that it reads. New since are values of several records (2), such that are in records of
-/// other keys (3), and frames that say when an incarnation begins and what time it is (4).
+/// The oldest readable version. Later versions added multi-record values (2), values in records of
+/// other keys (3), and frames that mark the start of a term and carry the time (4).
 const OLDEST: u32 = 1;
 /// Length of the file.
 pub(crate) const LEN: usize = 48;
 
-/// Where the flags are, and the one that a backup has until a server opens it.
+/// Offset of the flags, and the flag that a backup has until a server opens it.
 const FLAGS_AT: usize = 36;
 const FLAG_BACKUP: u8 = 1;
 
 /// Identity and fixed settings of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Random identity; part of every frame, so that bytes of another store never pass.
+    /// Random identity. Every frame carries it, so that another store's bytes are never accepted.
     pub log_id: u64,
     /// Seed of the key hash: keyed, so that clients cannot choose colliding keys.
     pub hash_seed: u64,
@@ -28,25 +28,26 @@ pub(crate) struct Manifest {
     pub shift: u32,
 }
 
-/// What the stores that share a log have in common from the beginning.
+/// The identity and fixed settings that all stores with a shared log have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity(pub(crate) Manifest);
 
 impl Identity {
-    /// That of a store whose segments have `2^shift` bytes. Nobody else's store may have the same `log_id`.
+    /// The identity of a store whose segments have `2^shift` bytes. No unrelated store may have the
+    /// same `log_id`.
     pub fn new(log_id: u64, hash_seed: u64, shift: u32) -> Identity {
         Identity(Manifest { log_id, hash_seed, shift })
     }
 
-    /// As bytes, for another store. They always say format 4, which every node can read.
+    /// Encodes the identity for another store, always as format 4, which every node can read.
     pub fn to_bytes(self) -> [u8; LEN] {
         self.0.encode(Format::V4)
     }
 
-    /// Reads these bytes.
+    /// Decodes an identity.
     ///
     /// # Errors
-    /// Says what is wrong with them.
+    /// Says what is wrong with the bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Identity, String> {
         Manifest::decode(bytes).map(|(manifest, _)| Identity(manifest))
     }

@@ -1,6 +1,6 @@
 //! The bytes of the log: records, and the frames that make a group of them durable at once.
 //!
-//! FORMAT.md draws them. All integers are little-endian.
+//! FORMAT.md shows the layouts. All integers are little-endian.
 
 pub(crate) mod compressed;
 pub(crate) mod delta;
@@ -16,24 +16,24 @@ use crate::address::{ALIGN, ChainPlace};
 
 /// Length of a record's header.
 pub(crate) const HEADER: usize = 32;
-/// Where in the header the kind is.
+/// Offset of the kind in the header.
 pub(crate) const KIND_AT: usize = 16;
 /// Longest key in bytes.
 pub(crate) const MAX_KEY: usize = 512 << 20;
-/// Longest value in bytes: what Redis allows, with some room for encodings.
+/// Longest value in bytes: Redis's limit, plus a margin for encodings.
 pub(crate) const MAX_VALUE: usize = (512 << 20) + (1 << 20);
 
-/// What a record means.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
     /// The key has this value.
     Put = 1,
-    /// The key is gone; the value is the address of the record it ends (8 bytes).
+    /// The key is deleted. The value is the address of the deleted record (8 bytes).
     Delete = 2,
     /// The key's value has changed: see [`delta`].
     Delta = 3,
-    /// The key's value is in the records of this kind's parts: see [`delta::Base`].
+    /// The key's value is in the `BasePart` records that this one lists: see [`delta::Base`].
     Base = 4,
     /// Which key spaces exist: see `SpaceTable`.
     Spaces = 5,
@@ -46,7 +46,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The kind that a byte stands for, if it does.
+    /// The kind that `byte` encodes, if any.
     pub(crate) fn from_byte(byte: u8) -> Option<Kind> {
         match byte {
             1 => Some(Kind::Put),
@@ -61,7 +61,7 @@ impl Kind {
         }
     }
 
-    /// What an entry has for the address of its key's newest record, which is at `address`.
+    /// The address that an index entry holds when its key's newest record is at `address`.
     pub(crate) fn entry_address(self, address: u64) -> u64 {
         match self {
             Kind::Delta | Kind::Base | Kind::Shared => ChainPlace::Newest(address).address(),
@@ -75,7 +75,7 @@ impl Kind {
 pub(crate) struct Header {
     pub key_len: u32,
     pub value_len: u32,
-    /// Incarnation of the key space.
+    /// Generation of the keyspace.
     pub space: u32,
     /// Order of all writes of the store, 48 bits.
     pub sequence: u64,
@@ -92,7 +92,7 @@ impl Header {
         total_len(self.key_len as usize, self.value_len as usize)
     }
 
-    /// The header's bytes 4..32; the checksum in front is the committer's to fill in.
+    /// Encodes bytes 4..32 of the header. The committer fills in the checksum before them.
     pub(crate) fn encode(&self) -> [u8; HEADER] {
         let mut out = [0u8; HEADER];
         out[4..8].copy_from_slice(&self.key_len.to_le_bytes());
@@ -104,7 +104,7 @@ impl Header {
         out
     }
 
-    /// Reads a header; `None` if it cannot be one.
+    /// Decodes a header; `None` if it is invalid.
     pub(crate) fn decode(bytes: &[u8; HEADER]) -> Option<Header> {
         let word = u64_at(bytes, KIND_AT);
         let header = Header {
@@ -132,8 +132,8 @@ pub(crate) const fn align_up(n: u64, to: u64) -> u64 {
 }
 
 /// The checksum of a record at `address`: CRC-32C (Castagnoli, RFC 3720 §12.1) over the address and
-/// all of `record` (header, key, value; no padding) but the checksum itself. The address is in it so
-/// that a record read from the wrong place, or left over in a reused file, never passes.
+/// all of `record` (header, key, value; no padding) but the checksum itself. Including the address
+/// rejects a record that is read from the wrong place or left over in a reused file.
 pub(crate) fn checksum(address: u64, record: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&address.to_le_bytes()), &record[4..])
 }
@@ -148,10 +148,10 @@ pub(crate) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Reads the record at the beginning of `bytes`, which stand at `address` in the log.
+    /// Reads the record at the start of `bytes`, which are at `address` in the log.
     ///
     /// # Errors
-    /// Says what is wrong when the bytes are no intact record.
+    /// Says what is wrong if the bytes are not an intact record.
     pub(crate) fn read(bytes: &'a [u8], address: u64) -> Result<View<'a>, &'static str> {
         let view = View::parse(bytes)?;
         let record = &bytes[..HEADER + view.key.len() + view.value.len()];

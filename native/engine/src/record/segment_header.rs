@@ -7,14 +7,14 @@ use crate::address::Region;
 const MAGIC: u64 = 0x3147_4553_4352_4546; // "FERCSEG1"
 /// Version of the segment format this code writes and reads.
 pub(crate) const VERSION: u32 = 1;
-/// Length of what is in the block.
+/// Length of the used part of the block.
 pub(crate) const LEN: u64 = 64;
-/// Most bytes of addresses that one file covers, its size rounded up to whole segments: what is
-/// read from a header must not make recovery allocate without bound.
+/// Maximum address range of one file in bytes, its size rounded up to whole segments. It bounds
+/// what a header can make recovery allocate.
 pub(crate) const MAX_COVERED: u64 = 1 << 36;
 
-/// What a segment file says of itself. The file covers the addresses of its region from
-/// `id * segment_size` on; a file for one huge record covers several ids.
+/// A segment file's header. The file covers the addresses of its region from `id * segment_size`
+/// on; a file for one huge record covers several ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     /// Identity of the store.
@@ -25,7 +25,7 @@ pub(crate) struct SegmentHeader {
     pub span: u32,
     /// log2 of the segment size.
     pub shift: u32,
-    /// Address at which the frames of the segment before end; 0 for the first, and in merged ones.
+    /// Address at which the previous segment's frames end; 0 for the first segment and merged ones.
     pub previous_end: u64,
     /// The log, or merged segments.
     pub region: Region,

@@ -1,5 +1,5 @@
-//! The file `SEGMENTS`: which segments make up the store, and which checkpoints it has. Replacing it
-//! is the moment at which a checkpoint begins to count and merged segments cease to.
+//! The file `SEGMENTS`, which lists the store's segments and checkpoints. Replacing it atomically
+//! publishes a checkpoint and retires the segments that were compacted.
 
 use super::{u32_at, u64_at};
 use crate::record::summary::Summary;
@@ -18,7 +18,7 @@ pub(crate) struct Listed {
     pub number: u64,
     /// Segment sizes it covers.
     pub span: u32,
-    /// `None` while it is written to, or has not been read through since.
+    /// `None` while the segment is being written, or has not been scanned since.
     pub summary: Option<Summary>,
 }
 
@@ -27,11 +27,11 @@ pub(crate) struct Listed {
 pub(crate) struct SegmentsFile {
     /// Identity of the store.
     pub log_id: u64,
-    /// Ids of the newest checkpoint and of the one before; 0 = none.
+    /// Ids of the newest checkpoint and of the previous one; 0 = none.
     pub newest: u64,
     pub older: u64,
-    /// Log segments from this id on belong to the store though they are not listed; those below
-    /// only if they are.
+    /// Log segments from this id on belong to the store even if unlisted; lower ones only if
+    /// listed.
     pub log_next: u64,
     pub segments: Vec<Listed>,
 }

@@ -1,19 +1,19 @@
-//! What a sealed segment contains, in figures.
+//! Statistics of a sealed segment.
 
 use super::delta::Member;
 use super::{Header, Kind};
 use crate::address::ALIGN;
 
-/// What is in a sealed segment.
+/// Record counts, size and sequence range of a sealed segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// Address at which its frames end.
     pub end: u64,
-    /// Records about keys: values and tombstones.
+    /// Records of keys: values and tombstones.
     pub records: u64,
-    /// Of these, tombstones.
+    /// How many of these are tombstones.
     pub tombstones: u64,
-    /// The lengths of all of them, as the live ones are counted: see [`Member::weight`].
+    /// Their total size, weighted as live bytes are: see [`Member::weight`].
     pub bytes: u64,
     /// Lowest and highest sequence number; 0 if there is no record.
     pub min_sequence: u64,

@@ -1,5 +1,5 @@
-//! The log as a chain: frames that follow one another, in segments that do. Where it ends tells a
-//! torn tail from damage.
+//! Follows the log through consecutive frames and segments. The place where that sequence ends
+//! distinguishes a torn tail from corruption.
 
 use super::inventory::SegmentFile;
 use crate::error::OpenError;
@@ -8,7 +8,7 @@ use crate::record::View;
 use crate::record::frame::{self, BLOCK, Frame, HEADER, Incarnation};
 use crate::record::hint::Frames;
 
-/// Bytes of the last frame that are written again at a time.
+/// Chunk size in bytes for rewriting the last frame.
 const SETTLE_CHUNK: usize = 1 << 20;
 
 /// How far the log has been followed.
@@ -17,7 +17,7 @@ pub(crate) struct Chain {
     pub log_id: u64,
     /// Where the frames read so far end.
     pub end: u64,
-    /// Number of the last frame; `None` when any may be next.
+    /// Number of the last frame; `None` if any number may come next.
     number: Option<u64>,
     incarnation: Incarnation,
     /// Address where the last frame begins, if one has been read.
@@ -29,7 +29,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// The log from its first present segment on.
+    /// Starts at the first segment that is present.
     pub(crate) fn new(log_id: u64) -> Chain {
         let incarnation = Incarnation::default();
         Chain {
@@ -43,14 +43,14 @@ impl Chain {
         }
     }
 
-    /// The log from a place on that was durable once.
+    /// Starts at a position that is known to have been durable.
     pub(crate) fn from(log_id: u64, mark: &Mark) -> Chain {
         let number = Some(mark.number - 1);
         let Mark { position: end, incarnation, .. } = *mark;
         Chain { log_id, end, number, incarnation, last_frame: None, last_header: None, agreed: end }
     }
 
-    /// Number of the last frame, 0 if there is none, and its incarnation.
+    /// Number of the last frame, or 0 if there is none, and its term.
     pub(crate) fn last(&self) -> (u64, Incarnation) {
         (self.number.unwrap_or(0), self.incarnation)
     }
@@ -60,8 +60,8 @@ impl Chain {
         self.last_header?.time_ms(near_ms)
     }
 
-    /// Goes on in `segment`, behind `previous`; its first frame, or where one would begin. A segment
-    /// is made when the frames of the one before are durable, so a difference is damage.
+    /// Moves on from `previous` to the position of the first frame of `segment`. A segment is
+    /// created only once the previous one's frames are durable, so a mismatch is corruption.
     pub(crate) fn enter(
         &mut self,
         previous: Option<&SegmentFile>,
@@ -74,14 +74,14 @@ impl Chain {
             return Err(adjacent.corrupt(self.end, "a frame is missing or damaged"));
         }
         if previous.is_some() && adjacent.is_none() {
-            // Merging has taken the segments between away, with the frames' numbers.
+            // Compaction has removed the segments in between, so the next frame number is unknown.
             (self.number, self.incarnation.is_exact) = (None, false);
         }
         self.end = segment.start + BLOCK;
         Ok(())
     }
 
-    /// Hands the records of the frames from `end` on to `visit`.
+    /// Passes the records of the frames from `end` on to `visit`.
     pub(crate) fn frames<'b>(
         &mut self,
         segment: &SegmentFile,
@@ -106,28 +106,29 @@ impl Chain {
             && frame.may_follow(self.incarnation)
     }
 
-    /// Takes the frames of a segment for read whose hint says so; false if they do not follow.
+    /// Skips a segment's frames by relying on its hint; false if they do not continue the log.
     pub(crate) fn skip(&mut self, frames: &Frames) -> bool {
         let follows = frames.last != 0
             && self.number.is_none_or(|number| frames.first == number + 1)
             && frames.incarnation >= self.incarnation.number;
         if follows {
             self.end = frames.end;
-            // Else the segment would not have been sealed.
+            // Otherwise the segment would not have been sealed.
             self.agreed = self.agreed.max(frames.end);
             self.number = Some(frames.last);
-            // A hint does not say of which format the last frame is.
+            // A hint does not record the format of the last frame.
             self.incarnation = Incarnation { number: frames.incarnation, is_exact: false };
             self.last_frame = None;
         }
         follows
     }
 
-    /// Ends the chain in `last`. A torn tail is what a crash leaves of frames that were not durable.
-    /// If a frame further on was written when this place was durable already, it is damage.
+    /// Ends the chain in `last`. A torn tail is what a crash leaves of frames that were not
+    /// durable. If a later frame was written when this position was already durable, the log is
+    /// corrupt.
     ///
     /// # Errors
-    /// Damage, or the end cannot be settled.
+    /// The log is corrupt, or its end cannot be made durable.
     pub(crate) fn finish(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
         let mut address = self.end;
         while let Some(block) = bytes.get((address - last.start) as usize..)
@@ -145,7 +146,8 @@ impl Chain {
         self.settle(last, bytes).map_err(OpenError::io("recover the end of", &last.path))
     }
 
-    /// Behind the end a block may be lost, unless it can be a part of the next frame: if that was durable, it is damage.
+    /// An unreadable block after the end is harmless, unless it may be part of the next frame: that
+    /// frame may have been durable, so this is corruption.
     fn check_unreadable(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
         let Some(lost) = last.unreadable() else { return Ok(()) };
         let next = bytes.get((self.end - last.start) as usize..).unwrap_or_default();
@@ -156,22 +158,24 @@ impl Chain {
         Err(last.corrupt(self.end, "a frame cannot be read"))
     }
 
-    /// Makes what was read durable and keeps it what it is. The last frames may be visible in the
-    /// system's memory alone: after a failed sync, whose pages count as clean, only writing them again
-    /// puts them on disk. It is one at most, but for frames of another store, several of which are written
-    /// together: each says what was durable before. And the beginning of a
-    /// torn frame is wiped: else the records behind it, or others like them that are written to
-    /// their place, could make it whole again after the next crash.
+    /// Makes the frames that were read durable, and the end of the log stable.
+    ///
+    /// The last frames may exist only in the page cache: a failed sync leaves its pages marked
+    /// clean, so only rewriting them puts them on disk. That affects at most one frame, except on a
+    /// follower, which writes several together. Each frame records what was durable before it.
+    ///
+    /// The start of a torn frame is wiped. Otherwise its remaining records, or identical ones
+    /// written to the same place later, could make it valid again after the next crash.
     fn settle(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
         let to = (self.end - last.start) as usize;
         let from = self.last_frame.filter(|at| *at >= last.start);
-        // A segment is made when the frames of the one before are durable.
+        // A segment is created only once the previous one's frames are durable.
         let from = from.map(|at| at.min(self.agreed).max(last.start + BLOCK));
         let from = from.map_or(to, |at| (at - last.start) as usize);
         let mut copy = Vec::new();
         let frames = bytes.get(from..bytes.len().min(to)).unwrap_or_default();
         for (number, part) in frames.chunks(SETTLE_CHUNK).enumerate() {
-            // Through a copy: the system may not be given pages of the file it writes to.
+            // Copy first: the source of a write must not be mapped pages of the same file.
             copy.clear();
             copy.extend_from_slice(part);
             last.file.write_all_at(&copy, (from + number * SETTLE_CHUNK) as u64)?;

@@ -1,4 +1,4 @@
-//! Refuses a store that has less than its [extent](crate::extent) says.
+//! Refuses a store that lacks data which its [extent](crate::extent) lists.
 
 use super::inventory::Inventory;
 use crate::Lsn;
@@ -22,7 +22,7 @@ pub(super) fn verify_files(files: &Files, options: &Options) -> Result<Lsn, Open
     let list = super::inventory::read_list_if_there(files)?;
     let shortfalls = extent.shortfalls(io, (dir, files.shift), list.as_ref());
     let mut shortfalls = shortfalls.map_err(OpenError::io("read", dir))?.into_iter();
-    // A cluster node keeps those files elsewhere, and has verified them.
+    // A cluster node keeps companion files elsewhere, and has verified them.
     match shortfalls.find(|it| !it.is_companion || options.agreement.is_none()) {
         Some(shortfall) => Err(shortfall.into()),
         None => Ok(extent.log_end),
@@ -39,7 +39,7 @@ pub(super) fn verify_end(inventory: &Inventory, end: Lsn, expected: Lsn) -> Resu
     }
 }
 
-/// Replaces the extent by that of an open store, whose files are going to change.
+/// Replaces the extent with that of an open store, whose files are about to change.
 pub(super) fn record(
     files: &Files,
     inventory: &Inventory,
@@ -48,7 +48,7 @@ pub(super) fn record(
 ) -> std::io::Result<()> {
     if is_backup {
         match write_manifest(&*files.io, &files.dir, manifest, format) {
-            // The flag only demands that the file exists.
+            // The backup flag only requires that the extent file exists.
             Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
             written => written?,
         }

@@ -1,7 +1,8 @@
-//! Giving up the end of a log of which the other stores that have it know nothing.
+//! Truncates the end of a shared log that the other stores do not have.
 //!
-//! The first frame that goes is wiped, and segments behind it are removed, the last one first. Frames behind the wiped one
-//! stay on disk: the rules for what may follow keep them out, whatever is written over them (see `Frame::may_follow`).
+//! The first discarded frame is wiped, and later segments are removed, last one first. Frames after
+//! the wiped one stay on disk: `Frame::may_follow` rejects them regardless of what is written over
+//! them.
 
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use crate::io::OpenMode;
 use crate::log::Files;
 use crate::record::frame::BLOCK;
 
-/// Lets the log end with the frame `number`, if it goes on behind it.
+/// Truncates the log after frame `number`, if it has later frames.
 ///
 /// # Errors
-/// A file cannot be read or changed. It may be tried again.
+/// A file cannot be read or changed. The call may be retried.
 pub(super) fn cut_behind(files: &Files, number: u64) -> Result<(), OpenError> {
     let listing = files.listing().map_err(OpenError::io("list", &files.dir))?;
     for &id in listing.log.iter().rev() {

@@ -1,4 +1,4 @@
-//! Removes the keys that had expired before the store was closed, whatever the clock says now.
+//! Removes the keys that had expired before the store was closed, regardless of the current time.
 //! See [`crate::expiry_mark`].
 
 use super::state::State;
@@ -41,7 +41,7 @@ fn has_expired(slot: Slot, marks: &Marks, segments: &Segments) -> bool {
             return true;
         }
     }
-    // A record that cannot be read stays, so that the damage is reported when its key is used.
+    // An unreadable record stays, so that the corruption is reported when its key is used.
     segments
         .header_at(address)
         .is_some_and(|header| header.end().is_over(marks.horizon(header.sequence)))

@@ -1,5 +1,5 @@
-//! The frames of a log by their headers, for stores that have to find them again: those that other stores may lack, and those
-//! that are to be given up.
+//! Locates the frames of a shared log by their headers: those that other stores may lack, and those
+//! that are to be truncated.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -14,8 +14,8 @@ use crate::io::File;
 use crate::log::{Mark, Unagreed};
 use crate::record::frame::{BLOCK, Frame, HEADER};
 
-/// Bytes of the log, from its end, whose frames are listed: other stores may lack so much without getting a copy. And most
-/// frames.
+/// Limits on the listed end of the log, in bytes and in frames. A store that lags by no more than
+/// this needs no snapshot.
 const LISTED: u64 = 1 << 30;
 const MOST_FRAMES: usize = 1 << 18;
 
@@ -42,18 +42,18 @@ impl Headers {
     }
 }
 
-/// What a store knows of the end of a log that others have, too.
+/// The end of a log that is shared with other stores.
 #[derive(Default)]
 pub(super) struct SharedEnd {
     pub log_end: LogEnd,
-    /// Frames that perhaps no other store has.
+    /// Frames that may not be on any other store.
     pub unagreed: Unagreed,
 }
 
-/// The last frames of a log that has been followed to its end.
+/// Lists the last frames of a log that has been followed to its end.
 pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd, OpenError> {
     let (last, incarnation) = chain.last();
-    // Before the first frame there is no incarnation, whatever a checkpoint of the empty store says.
+    // There is no term before the first frame, even if a checkpoint of the empty store has one.
     let before = (last, if last == 0 { 0 } else { incarnation.number });
     let mut known = LogEnd { before, ..LogEnd::default() };
     let (log_id, end) = (chain.log_id, chain.end);
@@ -94,20 +94,20 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
             frames.append(&mut known.frames);
             known.frames = frames;
             if marks.is_empty() {
-                // The place in front of a segment's first frame is in the segment before.
+                // The position before a segment's first frame is in the previous segment.
                 if let Some(front) = unagreed.marks.first_mut().filter(|it| Some(it.number) == next)
                 {
                     (front.position, front.previous_end) = (address, segment.header.previous_end);
                 }
             } else {
-                // The first one is that place again.
+                // The first mark is that same position.
                 marks.extend(unagreed.marks.drain(..).skip(1));
                 unagreed.marks = marks;
             }
         } else if first.is_some() {
             break;
         }
-        // Where merging has taken segments away, there is a gap.
+        // Segments that compaction has removed leave a gap.
         let is_enough = end - segment.start > LISTED || known.frames.len() > MOST_FRAMES;
         if is_enough || segment.header.previous_end == 0 {
             break;

@@ -1,4 +1,4 @@
-//! Which files make up the store.
+//! Finds the files that make up the store.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -27,17 +27,17 @@ pub(crate) struct SegmentFile {
     pub limit: u64,
     /// Bytes of the file that belong to that range.
     pub len: u64,
-    /// As the list of segments has it.
+    /// From the segment list.
     pub summary: Option<Summary>,
-    /// As its hint has them, if that is the one that the list means; else zeros.
+    /// From the hint, if that matches the segment list; otherwise zeros.
     frames: Frames,
-    /// Where the first block is that cannot be read, and the system's answer; found by [`SegmentFile::map`].
+    /// Offset and error message of the first unreadable block. Set by [`SegmentFile::map`].
     unreadable: OnceLock<(u64, String)>,
 }
 
 impl SegmentFile {
-    /// Its bytes but for the hint; only those in front of the first block that cannot be read, if there is one. Whether
-    /// something is missing then is found as it is when bytes are wrong.
+    /// Maps the segment without its hint, up to the first unreadable block if there is one. Any
+    /// data that is then missing is detected in the same way as corrupt bytes.
     pub(crate) fn map(&self) -> Result<Mapping, OpenError> {
         let outcome = Mapping::read(&*self.file, self.len).or_else(|error| {
             let Some(Unreadable { offset, source }) = Unreadable::of(&error) else {
@@ -54,7 +54,7 @@ impl SegmentFile {
         self.unreadable.get().map(|(offset, _)| self.start + offset)
     }
 
-    /// Damage at `address`, or what it comes from: a block that cannot be read.
+    /// The error for corruption at `address`, or for its cause if a block is unreadable.
     pub(crate) fn corrupt(&self, address: u64, what: &str) -> OpenError {
         let (offset, what) = match self.unreadable.get() {
             Some((offset, answer)) => (*offset, format!("this block cannot be read: {answer}")),
@@ -66,22 +66,22 @@ impl SegmentFile {
 
 /// The segments of the store.
 pub(crate) struct Inventory {
-    /// Those of the log, in its order.
+    /// The log's segments, in order.
     pub log: Vec<SegmentFile>,
     pub merged: Vec<SegmentFile>,
     /// The list of segments; `None` in a store that never had a checkpoint.
     pub list: Option<SegmentsFile>,
     /// Checkpoint files by id.
     pub checkpoints: Vec<u64>,
-    /// Files that a merge or a checkpoint has left, finished or not.
+    /// Finished or unfinished files that a compaction or a checkpoint has left behind.
     leftovers: Vec<PathBuf>,
 }
 
 impl Inventory {
-    /// Looks at the directory and at the first block of each segment.
+    /// Lists the directory and reads the first block of each segment.
     ///
     /// # Errors
-    /// A segment that belongs to the store is missing, or its header or length is not right.
+    /// A segment that belongs to the store is missing, or has a wrong header or length.
     pub(crate) fn take(files: &Files) -> Result<Inventory, OpenError> {
         let listing = files.listing().map_err(OpenError::io("list", &files.dir))?;
         let list = if listing.list { Some(read_list(files)?) } else { None };
@@ -128,7 +128,7 @@ impl Inventory {
         self.leftovers.extend(old.map(|&id| files.checkpoint_path(id)));
     }
 
-    /// Removes what does not belong to the store.
+    /// Removes the files that do not belong to the store.
     pub(crate) fn remove_leftovers(&self, files: &Files) -> Result<(), OpenError> {
         self.leftovers
             .iter()
@@ -161,8 +161,8 @@ fn read_list(files: &Files) -> Result<SegmentsFile, OpenError> {
     Ok(list)
 }
 
-/// Opens a segment and checks its header. Its name stands only when that is durable, so a bad one is
-/// damage.
+/// Opens a segment and checks its header. A segment gets its name only once the header is durable,
+/// so a bad header is corruption.
 fn open_segment(
     files: &Files,
     number: u64,
@@ -213,8 +213,7 @@ fn open_segment(
     {
         return Err(corrupt(len, "the segment is truncated"));
     }
-    // A hint that is intact says which segment this is: perhaps one from a copy of the store that
-    // went its own way.
+    // An intact hint identifies the segment, which may come from a diverged copy of the store.
     let hint = HintHeader::read(&file, limit - start)
         .filter(|hint| (hint.log_id, hint.start) == (files.log_id, start));
     if summary.is_some_and(|listed| hint.is_some_and(|hint| hint.summary != listed)) {
@@ -226,7 +225,7 @@ fn open_segment(
     Ok(SegmentFile { number, header, path, file, start, limit, len, summary, frames, unreadable })
 }
 
-/// Checks that a segment of the log belongs behind `last`. Only merging makes gaps, and only below
+/// Checks that a log segment may follow `last`. Only compaction leaves gaps, and only below
 /// `log_next`.
 fn follows(
     last: Option<&SegmentFile>,
@@ -241,7 +240,7 @@ fn follows(
     if let Some(last) = last.filter(|last| !may_be_gap && last.frames.last > 0)
         && ![0, last.frames.last + 1].contains(&segment.frames.first)
     {
-        // The two may have the right lengths and be from copies of the store that went their own ways.
+        // The two may have the right lengths but come from diverged copies of the store.
         return Err(
             segment.corrupt(segment.start, "its frames do not continue the previous segment")
         );

@@ -67,10 +67,10 @@ pub(crate) fn load(
     Ok(Loaded { footer, state })
 }
 
-/// Whether no segment of the log is missing between `begin` and its end.
+/// Whether all log segments from `begin` on are present.
 fn is_whole_behind(inventory: &Inventory, begin: u64) -> bool {
     let behind = inventory.log.iter().filter(|segment| segment.limit >= begin);
-    // One that is gone from before it may have ended there.
+    // A removed earlier segment may have ended exactly at `begin`.
     let follows = |first: &SegmentFile| first.start < begin || first.header.previous_end == begin;
     if !behind.clone().next().is_none_or(follows) {
         return false;
@@ -110,7 +110,7 @@ fn load_section(
     Ok(parts)
 }
 
-/// Makes entries of a checkpoint those of an open store: for how long keys were not used does not include the time since
+/// Adapts a checkpoint's entries to the open store: the idle time of keys excludes the time since
 /// the checkpoint was taken.
 fn adopt(slots: &mut [Slot], footer: &Footer, options: &Options) -> Result<(), String> {
     let expires = |slot: &Slot| slot.expired_in_first_version();

@@ -1,5 +1,5 @@
-//! Opening a store: the index from a checkpoint and the end of the log, or else from all segments; a
-//! torn tail is cut, damage is refused.
+//! Opens a store. The index comes from a checkpoint and the end of the log, or else from all
+//! segments. A torn tail is truncated, and a corrupt store is refused.
 
 mod chain;
 mod completeness;
@@ -47,9 +47,9 @@ use load::{Loaded, load};
 use replay::Context;
 use state::{Finished, State};
 
-/// The part of the memory budget that a segment takes at most, as one in so many.
+/// A segment takes at most the memory budget divided by this.
 const SEGMENT_PART: u64 = 16;
-/// The same for the cloud tier's local limit.
+/// The same divisor for the cloud tier's local limit.
 const LOCAL_LIMIT_PART: u64 = 64;
 
 pub(crate) const LOCK_FILE: &str = "LOCK";
@@ -57,7 +57,7 @@ pub(crate) const MANIFEST_FILE: &str = "STORE";
 pub(crate) const NEW_MANIFEST_FILE: &str = "STORE.new";
 const SEGMENT_SHIFTS: std::ops::RangeInclusive<u32> = 16..=30;
 
-/// An opened store whose threads do not run yet.
+/// An opened store whose threads have not started yet.
 pub(crate) struct Recovered {
     pub core: Arc<Core>,
     pub files: Arc<Files>,
@@ -68,11 +68,11 @@ pub(crate) struct Recovered {
     pub trash: TrashBin,
     pub lock: Box<dyn LockGuard>,
     pub identity: Identity,
-    /// Where the log ends, if other stores have it, too.
+    /// The end of the log, if it is shared with other stores.
     pub log_end: LogEnd,
 }
 
-/// How the index was made.
+/// How the index was recovered.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     /// See [`crate::Stats::recovery`].
@@ -97,7 +97,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         let owner = options.dir.join(crate::replica::OWNER_FILE);
         files.remove_if_there(&owner).map_err(OpenError::io("remove", &owner))?;
     }
-    // Now, because the segments may take all descriptors.
+    // Checked now, because the segments may take all descriptors.
     let is_backup = crate::extent::is_unopened_backup(&*files.io, &files.dir);
     let is_backup = is_backup.map_err(OpenError::io("read", &files.dir))?;
     let expected_end = completeness::verify_files(&files, options)?;
@@ -113,7 +113,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let Found { inventory, segments, mut index, trash, bin } = found;
     completeness::verify_end(&inventory, index.chain.end, expected_end)?;
     let expired = expired::remove_expired(&mut index.state, &segments);
-    // A segment's name may be visible and not durable, after a process that was killed.
+    // After a process was killed, a segment's name may be visible but not durable.
     files.sync_dir(&files.dir).map_err(OpenError::io("sync directory", &files.dir))?;
     let resume = resume(&files, &inventory, &segments, &index, options, &trash)?;
     if !options.is_read_only {
@@ -126,7 +126,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
 
     let tail_segment = resume.tail.segment;
     let (number, incarnation) = index.chain.last();
-    // Only a log that several stores share has others, see FORMAT.md.
+    // Only a shared log has terms other than 1; see FORMAT.md.
     let incarnation = Incarnation { number: incarnation.number.max(1), ..incarnation };
     let log = Log::new(segments, resume.tail, (number + 1, incarnation), options, trash);
     if format == Format::V5 {
@@ -155,7 +155,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let files = Arc::new(files);
     core.cloud.as_ref().inspect(|cloud| cloud.attach(&core, &files));
     let mut start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);
-    // They are sealed when their frames are durable.
+    // These segments are sealed once their frames are durable.
     start.unsealed.retain(|number| !unfinished.contains(number));
     let committer = Committer {
         log,
@@ -173,7 +173,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     Ok(Recovered { core, files, committer, start, report, trash, lock, identity, log_end })
 }
 
-/// The segments and what is in them.
+/// The segments, and the index that was read from them.
 struct Found {
     inventory: Inventory,
     segments: Segments,
@@ -191,7 +191,7 @@ impl Found {
         Ok(Found { inventory, segments, index, trash, bin })
     }
 
-    /// The log's last segment, if nothing has come to be in it and other stores may go on in the one before.
+    /// The log's last segment, if it is empty and another store may continue in the previous one.
     fn useless_end(&self, options: &Options) -> Option<u64> {
         let [.., _, last] = &self.inventory.log[..] else { return None };
         let is_empty = self.index.chain.end == last.start + BLOCK;
@@ -199,7 +199,7 @@ impl Found {
     }
 }
 
-/// The store's files, without those that were left unfinished.
+/// The store's files, after removing unfinished ones.
 fn open_files(options: &Options, manifest: &Manifest) -> Result<Files, OpenError> {
     let (io, dir) = (Arc::clone(&options.io), options.dir.clone());
     let mut files = Files::new(io, dir, manifest.log_id, manifest.shift);
@@ -208,7 +208,7 @@ fn open_files(options: &Options, manifest: &Manifest) -> Result<Files, OpenError
     Ok(files)
 }
 
-/// The segments that there are, none of them in memory yet.
+/// The existing segments, none of which is in memory yet.
 fn list_segments(inventory: &Inventory, manifest: &Manifest) -> Segments {
     let segments = Segments::new(manifest.shift);
     for segment in inventory.segments() {
@@ -221,7 +221,7 @@ fn list_segments(inventory: &Inventory, manifest: &Manifest) -> Segments {
     segments
 }
 
-/// What the threads will share, with the index as it was read.
+/// Builds the state that the threads share from the recovered index.
 fn make_core(
     options: &Options,
     manifest: &Manifest,
@@ -237,19 +237,19 @@ fn make_core(
     Ok(Core::new(options, manifest, log, shards, spaces, chunks, heap))
 }
 
-/// The index as it was read, and where the log ends.
+/// The recovered index, and where the log ends.
 struct Read {
     state: State,
     chain: Chain,
     /// The bytes of the last segment of the log, if the log ends in it.
     last: Option<Arc<Memory>>,
-    /// Where the frames of the segment before end, if the log ends where a segment would begin.
+    /// End of the previous segment's frames, if the log ends where a segment would begin.
     previous_end: u64,
     used: Used,
     report: Report,
 }
 
-/// The checkpoint that was used: its id, where it begins, its sequence number; zeros without one.
+/// Id, start position and sequence number of the checkpoint that was used; zeros without one.
 #[derive(Clone, Copy, Default)]
 struct Used {
     id: u64,
@@ -259,7 +259,7 @@ struct Used {
     time_ms: u64,
 }
 
-/// Makes the index: from the newest checkpoint that can be used, else from all segments.
+/// Recovers the index from the newest usable checkpoint, or else from all segments.
 fn read_index(
     files: &Files,
     inventory: &Inventory,
@@ -316,7 +316,7 @@ fn read_end(
     if let Some(first) = behind.first() {
         let inside = first.start < begin;
         let expected = if inside { of.mark.previous_end } else { begin };
-        // Before the first frame of a segment there may have been segments that merging took away.
+        // Compaction may have removed segments before the first frame of a segment.
         if first.header.previous_end != expected && !(inside && of.mark.previous_end == 0) {
             return Err(first.corrupt(first.start, "this segment has an unexpected predecessor"));
         }
@@ -362,7 +362,7 @@ fn keep(
     segments.memory(segment.number).expect("just given")
 }
 
-/// What the maintenance thread begins with.
+/// The initial state of the maintenance thread.
 fn start(
     core: &Arc<Core>,
     files: &Arc<Files>,
@@ -374,7 +374,7 @@ fn start(
     let listed = inventory.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
     let ids = inventory.checkpoints.iter().copied().chain(listed);
     let next_id = ids.max().unwrap_or(0) + 1;
-    // One that could not be used is not kept as the one to fall back on.
+    // An unusable checkpoint is not kept as the fallback.
     let kept = if used.id == listed[0] { (listed[0], listed[1]) } else { (used.id, 0) };
     let unsealed = inventory
         .segments()
@@ -387,7 +387,7 @@ fn start(
         unsealed: unsealed.collect(),
         begin: used.begin,
         sequence: used.sequence,
-        // A list without a checkpoint is left when they were given up for space.
+        // A list has no checkpoint after the checkpoints were deleted to free space.
         rebuilt: report.note.is_some() || inventory.list.is_some() && used.id == 0,
     }
 }
@@ -407,7 +407,7 @@ fn check(options: &Options) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Segments of a new store are smaller than asked for if they are much for its memory or its disk.
+/// A new store's segments are smaller than requested if they are too large for its memory or disk.
 fn segment_shift(options: &Options) -> u32 {
     let most = (options.max_memory / SEGMENT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2();
     let volume = options.io.volume(&options.dir);
@@ -417,7 +417,7 @@ fn segment_shift(options: &Options) -> u32 {
     options.segment_size.trailing_zeros().min(most)
 }
 
-/// Locks the directory, creating it if need be.
+/// Locks the directory, creating it if necessary.
 fn lock(options: &Options) -> Result<Box<dyn LockGuard>, OpenError> {
     options.io.create_dir(&options.dir).map_err(OpenError::io("create directory", &options.dir))?;
     let path = options.dir.join(LOCK_FILE);
@@ -427,8 +427,8 @@ fn lock(options: &Options) -> Result<Box<dyn LockGuard>, OpenError> {
     })
 }
 
-/// Reads or creates the manifest, and raises its version to `format` if it is lower. Also returns
-/// the version that it has then.
+/// Reads or creates the manifest, and upgrades it to `format` if it is older. Also returns the
+/// resulting version.
 fn open_manifest(options: &Options, format: Format) -> Result<(Manifest, Format), OpenError> {
     let (io, dir) = (&*options.io, &options.dir);
     let path = dir.join(MANIFEST_FILE);
@@ -442,7 +442,7 @@ fn open_manifest(options: &Options, format: Format) -> Result<(Manifest, Format)
     if version < format as u32 {
         // The new manifest no longer says that this is a backup.
         crate::extent::verify_backup_files(io, dir)?;
-        // Older programs would take records of kinds that they do not know for a torn tail.
+        // Older releases would mistake records of unknown kinds for a torn tail.
         write_manifest(io, dir, &manifest, format).map_err(OpenError::io("upgrade", &path))?;
     }
     Ok((manifest, if version >= Format::V5 as u32 { Format::V5 } else { format }))
@@ -455,8 +455,8 @@ fn read_manifest(file: &dyn File, path: PathBuf) -> Result<(Manifest, u32), Open
     Manifest::decode(&bytes).map_err(|what| OpenError::Corrupt { file: path, offset: 0, what })
 }
 
-/// Writes the manifest of a new store. A directory with segments but no manifest has lost it, and
-/// is not taken for a new one.
+/// Writes the manifest of a new store. A directory that has segments but no manifest has lost it,
+/// and is refused.
 fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenError> {
     let (io, dir) = (&*options.io, &options.dir);
     let new = || Manifest {
@@ -476,7 +476,7 @@ fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenEr
     Ok(manifest)
 }
 
-/// A number nobody can guess: the standard library seeds its hash maps from the system's random
+/// An unpredictable number: the standard library seeds its hash maps from the system's random
 /// source.
 pub(crate) fn random_u64() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish()
@@ -487,8 +487,8 @@ struct Resume {
     current: Option<(u64, Arc<dyn File>)>,
 }
 
-/// Where writing goes on: behind the last frame, in its segment, which is copied into a buffer for
-/// that; or in a new segment.
+/// Determines where writing resumes: after the last frame, whose segment is copied into a buffer
+/// for that, or in a new segment.
 fn resume(
     files: &Files,
     inventory: &Inventory,
@@ -512,7 +512,7 @@ fn resume(
         Ok(Resume { tail, current: None })
     };
     let Some((last, memory)) = inventory.log.last().zip(index.last.as_ref()) else {
-        // No segment has a frame behind what the checkpoint, if there is one, has seen.
+        // No segment has a frame that is newer than the checkpoint, if there is one.
         let next = inventory.list.as_ref().map_or(0, |list| list.log_next);
         let number = if index.used.id == 0 { next } else { end / size };
         if index.used.id != 0 && end != number * size + BLOCK {
@@ -521,9 +521,9 @@ fn resume(
         }
         return begin(number, index.previous_end);
     };
-    // Frames of another store may go on right behind the last one.
+    // Another store's frames may continue right after the last one.
     let has_room = is_shared || last.header.span == 1 && end + 2 * BLOCK <= last.limit;
-    // Nothing is written to where a block is lost.
+    // Never write to a segment that has an unreadable block.
     if !has_room || last.unreadable().is_some() {
         return begin(last.number + u64::from(last.header.span), end);
     }
@@ -547,8 +547,8 @@ fn resume(
 fn writable_copy(buffer: Buffer, used: &[u8], skipped: usize) -> Buffer {
     assert!(used.len() <= buffer.len(), "a segment of one size");
     let kept = &used[skipped..];
-    // SAFETY: `used` fits into the buffer, which is new, so that nobody else has it and the two do
-    // not overlap.
+    // SAFETY: `used` fits in the buffer, which is new, so no other code has it and the two do not
+    // overlap.
     unsafe { std::ptr::copy_nonoverlapping(kept.as_ptr(), buffer.base().add(skipped), kept.len()) };
     buffer
 }

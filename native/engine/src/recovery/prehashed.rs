@@ -1,11 +1,11 @@
-//! For tables whose keys are hashes already.
+//! A hasher for tables whose keys are already hashes.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// Builds hashers that take the last number they are given for the hash.
+/// Builds hashers that use the last number written as the hash.
 pub(crate) type Prehashed = BuildHasherDefault<Identity>;
 
-/// Takes a number for what it is.
+/// Returns its input as the hash.
 #[derive(Default)]
 pub(crate) struct Identity(u64);
 

@@ -1,9 +1,8 @@
-//! Makes the index anew from all segments: from their hints, or from their records.
+//! Rebuilds the index from all segments, using their hints or else their records.
 //!
-//! Of the records of a key the one with the highest sequence number counts, wherever merging has put
-//! it. Keys are told apart by 128 bits of a keyed hash. Memory stays bounded: when there are too
-//! many keys, those with the lower half of the hashes are done first, and the segments read again
-//! for the others.
+//! A key's record with the highest sequence number wins, wherever compaction has put it. Keys are
+//! identified by 128 bits of a keyed hash. Memory is bounded: if there are too many keys, the lower
+//! half of the hash range is processed first, and the segments are read again for the rest.
 
 use std::collections::HashMap;
 
@@ -23,9 +22,9 @@ use crate::record::{Header, Kind};
 use crate::seal::each_record;
 use crate::trash::Trash;
 
-/// Bytes of memory for a key, with what a hash table leaves empty.
+/// Bytes of memory per key, including the hash table's unused capacity.
 const BYTES_A_KEY: usize = 112;
-/// Fewer keys than this are always done at once.
+/// Fewer keys than this always take a single pass.
 const MIN_KEYS: usize = 1 << 10;
 
 /// The index and the log's end.
@@ -36,25 +35,25 @@ pub(crate) struct Rebuilt {
     pub last: Option<Mapping>,
 }
 
-/// What the segments are read for.
+/// The state of a rebuild.
 struct Rebuild<'a> {
     inventory: &'a Inventory,
     options: &'a Options,
     log_id: u64,
     hash_seed: u64,
-    /// Of each segment of the log whether its hint can be trusted.
+    /// For each log segment, whether its hint can be trusted.
     hinted: HashMap<u64, bool>,
     state: State,
     /// Sequence number of the newest table of key spaces.
     table_sequence: u64,
-    /// Hashes that one pass had memory for.
+    /// Width of the hash range that fitted in memory in one pass.
     width: u64,
 }
 
-/// Reads everything.
+/// Reads all segments.
 ///
 /// # Errors
-/// Damage anywhere but in a tail that a crash can have torn, or something cannot be read.
+/// Corruption anywhere but in a tail that a crash may have torn, or a failed read.
 pub(crate) fn rebuild(
     inventory: &Inventory,
     options: &Options,
@@ -75,7 +74,7 @@ pub(crate) fn rebuild(
 }
 
 impl Rebuild<'_> {
-    /// Follows the log to its end, by hints as far as there are any.
+    /// Follows the log to its end, using hints where they exist.
     fn survey(&mut self) -> Result<(Chain, Option<Mapping>), OpenError> {
         let mut chain = Chain::new(self.log_id);
         let mut previous = None;
@@ -113,8 +112,8 @@ impl Rebuild<'_> {
             .filter(|hint| expected.is_none_or(|end| end == hint.header.frames.end))
     }
 
-    /// Enters the keys whose hashes are not below `from`, or as many of them as there is memory for;
-    /// returns where the others begin.
+    /// Indexes the keys with hashes from `from` on, or as many as fit in memory. Returns the hash
+    /// at which the remaining keys begin.
     fn pass(&mut self, from: u64) -> Result<Option<u64>, OpenError> {
         let memory = (self.options.rebuild_memory as u64).min(self.options.max_memory / 2);
         let limit = (memory as usize / BYTES_A_KEY).max(MIN_KEYS);
@@ -184,7 +183,7 @@ impl Rebuild<'_> {
             return self.state.expiry_marks.add(header.sequence, before_ms);
         }
         if header.kind == Kind::BasePart {
-            // It says nothing about its key.
+            // A part does not affect its key's entry.
             return;
         }
         let id = self.identity(header.space, key);
@@ -229,7 +228,7 @@ struct Entry {
     put: bool,
 }
 
-/// A reading of all segments, for the keys of a range of hashes.
+/// One read of all segments, for the keys in a hash range.
 struct Pass {
     from: u64,
     /// The last hash of the range.
@@ -244,7 +243,7 @@ impl Pass {
     }
 
     fn add(&mut self, id: Identity, entry: Entry) {
-        // Two records of one key with one number are one, which merging has copied.
+        // Two records with the same key and sequence number are copies made by compaction.
         let rank = |entry: &Entry| (entry.sequence, lasting_record(entry.slot.address()));
         let newest = self.newest.entry(id).or_insert(entry);
         if rank(&entry) > rank(newest) {

@@ -1,9 +1,8 @@
 //! Applies the end of the log to the index of a checkpoint.
 //!
-//! One thread reads and verifies the frames; workers, each for some of the shards, find out which
-//! record of each key is the last, and enter that. Which of the entries that a checkpoint has for
-//! a hash is that of the key is known by comparing keys: those of the log's end are in memory, the
-//! others are read from disk, many at once.
+//! One thread reads and verifies the frames. Each worker owns some shards, finds the last record of
+//! each key and indexes it. Checkpoint entries with the same hash are distinguished by comparing
+//! keys: those in the end of the log are in memory, and the others are read from disk in batches.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -27,18 +26,18 @@ use crate::record::{Kind, View};
 use crate::seal::each_record;
 use crate::trash::Trash;
 
-/// Records that are handed to a worker at once, and how many such batches may wait.
+/// Records per batch sent to a worker, and the number of batches that may be queued.
 const BATCH: usize = 1024;
 const WAITING: usize = 8;
-/// Keys that a worker gathers before it enters them: within these bounds, as many as fit into the
-/// worker's share of half the memory budget, at this many bytes each.
+/// Bounds on the keys that a worker collects before it indexes them. Within these, it takes as many
+/// as fit in its share of half the memory budget, at `WINNER_BYTES` each.
 const MIN_WINNERS: u64 = 1 << 12;
 const MAX_WINNERS: u64 = 1 << 20;
 const WINNER_BYTES: u64 = 256;
 
 /// The end of the log in memory.
 pub(crate) struct Tail<'a> {
-    /// Where it begins.
+    /// Start address.
     pub begin: u64,
     /// Its segments, in order.
     pub segments: Vec<(&'a SegmentFile, &'a Mapping)>,
@@ -56,7 +55,7 @@ impl Tail<'_> {
     }
 }
 
-/// A record about a key.
+/// A record of a key, as sent to a worker.
 struct Seen<'a> {
     address: u64,
     shard: u16,
@@ -67,7 +66,7 @@ struct Seen<'a> {
     key: &'a [u8],
 }
 
-/// What is the same for all records.
+/// Parameters that are the same for all records.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub options: &'a Options,
@@ -79,7 +78,7 @@ pub(crate) struct Context<'a> {
 /// Applies the records of the tail to `state` and follows the chain to its end.
 ///
 /// # Errors
-/// Damage, or something cannot be read.
+/// Corruption, or a failed read.
 pub(crate) fn replay(
     context: Context<'_>,
     tail: &Tail<'_>,
@@ -142,8 +141,8 @@ fn read_tail<'a>(
     }
 }
 
-/// Verifies the frames of the first segment that are before the tail: the segment is in memory from
-/// now on, so nobody will look at its checksums again.
+/// Verifies the first segment's frames that precede the tail. The segment is served from memory
+/// from now on, so its checksums are not checked again.
 fn verify_before(
     begin: u64,
     segment: &SegmentFile,
@@ -162,7 +161,7 @@ fn verify_before(
     Ok(())
 }
 
-/// Gives records to the workers.
+/// Distributes records to the workers.
 struct Dispatch<'a, 's> {
     senders: Vec<SyncSender<Vec<Seen<'a>>>>,
     batches: HashMap<usize, Vec<Seen<'a>>>,
@@ -179,7 +178,7 @@ impl<'a> Dispatch<'a, '_> {
         }
         match header.kind {
             Kind::Spaces => return self.state.set_table(record.value),
-            // It says nothing about its key.
+            // A part does not affect its key's entry.
             Kind::BasePart => return,
             _ => {}
         }
@@ -199,7 +198,7 @@ impl<'a> Dispatch<'a, '_> {
         batch.push(seen);
         if batch.len() >= BATCH {
             let batch = std::mem::take(batch);
-            // A worker that is gone has an error to tell.
+            // A worker that has exited reports its error when it is joined.
             drop(self.senders[worker].send(batch));
         }
     }
@@ -225,16 +224,16 @@ impl Hash for Hashed<'_> {
     }
 }
 
-/// The last record of a key, as far as seen.
+/// The last record of a key seen so far.
 struct Winner {
-    /// Place of the shard among the worker's.
+    /// Index into the worker's shards.
     shard: u16,
     address: u64,
     put: bool,
     slot: Slot,
 }
 
-/// Works on some of the shards.
+/// Replays the records of some shards.
 struct Worker<'a, 't> {
     context: Context<'a>,
     tail: &'t Tail<'t>,
@@ -271,7 +270,7 @@ impl<'t> Worker<'_, 't> {
         self.winners.insert(key, Winner { shard, address, put, slot });
     }
 
-    /// Enters the winners so far.
+    /// Adds the winners collected so far to the index.
     fn enter(&mut self) -> Result<(), OpenError> {
         let winners: Vec<(Hashed<'t>, Winner)> = self.winners.drain().collect();
         let (tail, shards) = (self.tail, &mut self.shards);
@@ -304,7 +303,7 @@ impl<'t> Worker<'_, 't> {
             answers.into_iter().map(|yes| (yes.winner, yes.address)).collect();
         let mut last = None;
         for number in asked {
-            // One winner may have asked about several entries, one after another.
+            // One winner may have several consecutive questions.
             if last.replace(number) != Some(number) {
                 let (key, winner) = &winners[number];
                 let index = index_of(self.context.trash, shards, key, winner);
@@ -331,7 +330,7 @@ fn index_of<'i>(
         .or_insert_with(|| Index::new(trash.clone()))
 }
 
-/// Enters the last record of a key whose entry is at `place`. The checkpoint may have seen a later
+/// Indexes the last record of a key whose entry is at `place`, unless the checkpoint has a later
 /// one.
 fn apply(index: &mut Index, place: Option<Place>, winner: &Winner) {
     match place {

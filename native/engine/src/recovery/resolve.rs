@@ -1,5 +1,5 @@
-//! Whether records on disk are of certain keys: many small reads, in the order of their addresses,
-//! neighbours together, several at once.
+//! Checks whether records on disk have given keys. The many small reads are sorted by address,
+//! coalesced and run in parallel.
 
 use std::io::Error;
 use std::path::Path;
@@ -11,24 +11,24 @@ use crate::log::Segments;
 use crate::log::files::path_at;
 use crate::record::{HEADER, u32_at};
 
-/// Neighbours are read together when there is not more than this between them, up to so many bytes.
+/// Reads are coalesced across gaps of at most `MAX_GAP` bytes, up to `MAX_READ` bytes in total.
 const MAX_GAP: u64 = 4 << 10;
 const MAX_READ: u64 = 256 << 10;
-/// Threads that read, and how many records one is worth.
+/// Maximum number of reader threads, and the number of records that justifies one.
 const MAX_READERS: usize = 4;
 const RECORDS_A_READER: usize = 256;
 
-/// Is the record at `address` of the key of the `winner`?
+/// Asks whether the record at `address` has the key of `winner`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Question {
     pub address: u64,
     pub winner: usize,
 }
 
-/// The questions to which the answer is yes. Sorts all of them.
+/// Returns the questions whose keys match. Sorts `questions`.
 ///
 /// # Errors
-/// A record cannot be read; `dir` is where the segments are.
+/// A record cannot be read. `dir` is the directory of the segments.
 pub(crate) fn answer<'k>(
     dir: &Path,
     segments: &Segments,
@@ -53,7 +53,7 @@ pub(crate) fn answer<'k>(
     })
 }
 
-/// The record at `address`, and `offset` of its segment, cannot be read.
+/// A failed read of the record at `address`, which is at `offset` in its segment.
 struct Unread {
     address: u64,
     offset: u64,
@@ -105,7 +105,7 @@ fn answer_part<'k>(
             end = end.max(end_of(next));
             count += 1;
         }
-        // A record that is shorter than the key that was asked for may be the last of its file.
+        // The last record of a file may be shorter than the key that it is compared with.
         let file_len = place.file.len().map_err(failed(place.offset))?;
         let end = end.min(first.address - place.offset + file_len);
         let len = end.saturating_sub(first.address) as usize;
@@ -114,7 +114,7 @@ fn answer_part<'k>(
         }
         let read = &mut buffer[..len];
         match place.file.read_exact_at(read, place.offset) {
-            // A bad block between two records is no reason not to read them.
+            // The bad block may be between the records, so read them one by one.
             Err(error) if count > 1 && is_unreadable(&error) => {
                 for question in questions[..count].chunks(1) {
                     yes.extend(answer_part(segments, question, key_of)?);
@@ -134,7 +134,7 @@ fn answer_part<'k>(
     Ok(yes)
 }
 
-/// Whether the record that `bytes` begin with is of this key.
+/// Whether the record at the start of `bytes` has this key.
 pub(crate) fn has_key(bytes: &[u8], key: &[u8]) -> bool {
     bytes.len() >= HEADER
         && u32_at(bytes, 4) as usize == key.len()

@@ -1,10 +1,10 @@
 //! Estimates the size of the data when a store is opened.
 //!
 //! An index entry knows its record's length only to a power of two, and reading every record would
-//! make opening as slow as the data are large. So a sample of record headers is read, and each
-//! segment's live bytes are scaled by what the sample shows. Entries are drawn in proportion to
-//! their weight, so large records are always included. The standard error of the total is under
-//! 1 % for uncompressed values.
+//! make the time to open proportional to the data. So a sample of record headers is read, and each
+//! segment's live bytes are scaled by the result. Entries are drawn in proportion to their weight,
+//! so large records are always included. The standard error of the total is under 1 % for
+//! uncompressed values.
 
 use std::collections::HashMap;
 
@@ -16,10 +16,10 @@ use crate::log::Segments;
 use crate::record::{HEADER, Header, Kind, total_len, u32_at};
 use crate::shard::Shard;
 
-/// Records of each region that are read at most, and how many at a time.
+/// Maximum number of records read per region, and how many are read at a time.
 const SAMPLES: u64 = 512;
 const DEPTH: usize = 32;
-/// Bytes read of each: its header, its key, and the original length of a compressed value.
+/// Bytes read per record: its header, its key, and the original length of a compressed value.
 const PREFIX: u64 = 1024;
 
 /// An entry, and how many times it was drawn.
@@ -47,10 +47,10 @@ impl Ratio {
     }
 }
 
-/// Corrects the shards' accounts, in which every record counts by its weight so far. A record that
-/// cannot be read is left out of the sample; the damage is reported when its key is used.
+/// Corrects the shards' live bytes, in which each record so far counts by its weight. An unreadable
+/// record is left out of the sample; the corruption is reported when its key is used.
 pub(super) fn calibrate(shards: &mut [Shard], segments: &Segments, io: &dyn Io) {
-    // Each by itself: compressed records weigh little, and would hardly be drawn beside the others.
+    // Sample each region separately: compressed records weigh little and would rarely be drawn.
     for region in [Region::Log, Region::Merged] {
         calibrate_region(shards, region, segments, io);
     }
@@ -131,7 +131,7 @@ fn read_lengths(
     }
 }
 
-/// The uncompressed length of the record that begins with `bytes`, if it fits the entry.
+/// The uncompressed length of the record at the start of `bytes`, if it matches the entry.
 fn length(slot: Slot, bytes: &[u8]) -> Option<u64> {
     let header = Header::decode(bytes.first_chunk()?)?;
     if header.total_len() >= slot.size_bound() {

@@ -1,4 +1,4 @@
-//! What recovery makes: the indexes, and what there is to know about key spaces.
+//! The result of recovery: the indexes and the keyspace table.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::shard::{Shard, Space};
 use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
 use crate::trash::Trash;
 
-/// The indexes of one shard by the incarnation of their key space.
+/// The indexes of one shard, by keyspace generation.
 pub(crate) type Parts = HashMap<u32, Index>;
 
 /// The state at the end of the log, as far as it has been read.
@@ -29,14 +29,14 @@ pub(crate) struct State {
     pub sequence: u64,
     /// Records read from the log, or from hints.
     pub replayed: u64,
-    /// An intact table of key spaces was none that this version knows how to read.
+    /// An intact keyspace table had a format that this version cannot read.
     pub unreadable: bool,
     /// Which keys had expired.
     pub expiry_marks: Marks,
     pub trash: Trash,
 }
 
-/// The state as an open store has it.
+/// The recovered state in the form that an open store uses.
 pub(crate) struct Finished {
     pub shards: Vec<Shard>,
     pub next_space: u32,
@@ -50,7 +50,7 @@ impl State {
         State { parts, table, sequence: 0, replayed: 0, unreadable: false, expiry_marks, trash }
     }
 
-    /// Takes a logged table of key spaces into account, the newest so far.
+    /// Applies a logged keyspace table, which must be the newest so far.
     pub(crate) fn set_table(&mut self, value: &[u8]) {
         match SpaceTable::decode(value) {
             Some(table) => self.table = table,
@@ -58,11 +58,11 @@ impl State {
         }
     }
 
-    /// The shards, with the key spaces that exist at the end of the log.
+    /// Builds the shards, with the keyspaces that exist at the end of the log.
     ///
     /// # Errors
-    /// The store has more key spaces than asked for: they would not be reachable. Or its table of
-    /// key spaces makes no sense.
+    /// The store has more keyspaces than configured, which would be unreachable, or its keyspace
+    /// table is invalid.
     pub(crate) fn finish(
         self,
         options: &Options,
@@ -81,12 +81,12 @@ impl State {
             ));
         }
         let mut table = self.table.clone();
-        // The same numbers at each start until a flush or swap logs them.
+        // These ids are the same at each start, until a flush or swap logs them.
         while table.ids.len() < wanted {
             table.ids.push(table.next);
             table.next += 1;
         }
-        // Numbers that were never logged may be given to other spaces; keys must not come with them.
+        // Ids that were never logged may be assigned to other keyspaces, so they must have no keys.
         let is_beyond = |id: u32| id >= table.next && !is_hidden(id);
         let beyond = |parts: &Parts| parts.iter().any(|(&id, it)| is_beyond(id) && it.len() > 0);
         if self.parts.iter().any(beyond) {
@@ -102,7 +102,7 @@ impl State {
     }
 }
 
-/// Gives a shard the key spaces `ids`, and its accounts. Key spaces that were emptied are dropped.
+/// Adds the keyspaces `ids` to a shard and counts their entries. Flushed keyspaces are dropped.
 fn with_spaces(
     mut shard: Shard,
     mut parts: Parts,
@@ -127,9 +127,9 @@ fn with_spaces(
     shard
 }
 
-/// Threads that recovery uses for work on shards.
+/// Number of threads that recovery uses for work on shards.
 pub(crate) fn threads(shards: usize) -> usize {
-    // Asking reads several files of the control group.
+    // Cached, because the query reads several control group files.
     static PROCESSORS: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
     shards.min(
         *PROCESSORS.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)),

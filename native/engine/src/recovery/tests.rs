@@ -1,4 +1,4 @@
-//! Stores with merged segments, made by hand: the union of all segments is the truth.
+//! Recovery of stores with hand-made merged segments: the state is the union of all segments.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ fn get(engine: &Engine, name: &str) -> Option<String> {
     }
 }
 
-/// Waits until what an access has found missing is in memory.
+/// Waits until the records that an access missed are in memory.
 fn fetch(engine: &Engine, mut access: Access<'_>) {
     let (missing, (sender, receiver)) = (access.take_missing(), std::sync::mpsc::channel());
     drop(access);
@@ -80,8 +80,8 @@ struct Record<'a> {
     value: &'a str,
 }
 
-/// Writes merged segment `id` with one frame of these records, and its hint if `hint`; the offsets of
-/// the records.
+/// Writes merged segment `id` with one frame of these records, and its hint if `hint`. Returns the
+/// offsets of the records.
 fn write_merged(io: &SimIo, id: u64, records: &[Record<'_>], hint: bool) -> Vec<u64> {
     let (manifest, _) = super::open_manifest(&options(io), crate::Format::V5).expect("manifest");
     let start = MERGED | id << SHIFT;
@@ -139,7 +139,7 @@ fn path(id: u64) -> std::path::PathBuf {
     crate::log::merged_path(Path::new(DIR), id)
 }
 
-/// Adds a merged segment to an open store as merging does.
+/// Adds a merged segment to an open store, as compaction does.
 fn register(engine: &Engine, io: &SimIo, id: u64) -> u64 {
     let number = MERGED >> SHIFT | id;
     let file: Arc<dyn File> = io.open(&path(id), OpenMode::Write).expect("open");
@@ -184,7 +184,7 @@ fn of_all_segments_the_highest_sequence_counts() {
         ];
         write_merged(&io, 0, &records, hint);
         register(&engine, &io, 0);
-        // A checkpoint that lists the segment; what its entries say is not of interest.
+        // A checkpoint that lists the segment. Its entries do not matter here.
         checkpoint(&engine);
         drop(engine.close());
         remove_checkpoints(&io);
@@ -193,7 +193,7 @@ fn of_all_segments_the_highest_sequence_counts() {
         let found = ["a", "b", "c", "d", "e"].map(|name| get(&engine, name));
         let expected = [Some("newer"), Some("log"), None, Some("log"), Some("only here")];
         assert_eq!(found, expected.map(|value| value.map(str::to_owned)), "hint {hint}");
-        // Numbers go on behind the highest.
+        // Sequence numbers continue after the highest.
         put(&engine, "a", Some("newest"));
         drop(engine.close());
         remove_checkpoints(&io);
@@ -215,7 +215,7 @@ fn a_merged_segment_that_is_not_listed_is_a_leftover() {
     assert!(!io.file_names().contains(&path(3)));
 }
 
-/// Moves what is live of a sealed segment of the log to a merged one and drops it, with a power cut at
+/// Moves the live records of a sealed log segment to a merged one and drops it, with a power cut at
 /// each call.
 #[test]
 fn a_segment_whose_records_have_moved_is_dropped_with_the_list() {
@@ -245,7 +245,7 @@ fn a_segment_whose_records_have_moved_is_dropped_with_the_list() {
     images.push(io.snapshot());
     let (mut before, mut after) = (0, 0);
     for image in &images {
-        // Once by its checkpoint, once without.
+        // Once with the checkpoint and once without.
         for rebuild in [false, true] {
             let image = image.snapshot();
             if rebuild {

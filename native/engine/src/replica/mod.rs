@@ -1,11 +1,12 @@
-//! Stores that have the same log.
+//! Replication: stores that share a log.
 //!
-//! One of them leads: it takes writes as a store by itself does. The others *follow*: they get its frames, write them at the
-//! same addresses of their own logs, and enter their records into their indexes. Nothing is durable on any of them before an
-//! [`Agreement`] says that most have it. Who leads is not decided here.
+//! The leader accepts writes as a standalone store does. *Followers* receive its frames, write them
+//! at the same addresses of their own logs, and index their records. Nothing is durable on any
+//! store until an [`Agreement`] reports that a majority has it. Leader election happens elsewhere.
 //!
-//! A store that is opened with an agreement follows until [`Engine::lead`] is called. One that has led, or has frames that
-//! the next leader lacks, is opened anew, without these: see [`Options::last_frame`].
+//! A store that is opened with an [`Agreement`] follows until [`Engine::lead`] is called. A store
+//! that has led, or has frames that the next leader lacks, is reopened without those frames: see
+//! [`Options::last_frame`].
 //!
 //! [`Options::last_frame`]: crate::Options::last_frame
 
@@ -36,7 +37,7 @@ use crate::tools::verify_frames;
 pub const OWNER_FILE: &str = "OWNER";
 
 impl Engine {
-    /// What a reply must wait for, with [`Engine::wait_durable`], if it depends on the log up to
+    /// The value to pass to [`Engine::wait_durable`] for a reply that depends on the log up to
     /// `position`: that position, or a ticket if [`Agreement::confirms_reads`].
     #[inline]
     pub fn hold_reply(&self, position: Lsn) -> Lsn {
@@ -54,25 +55,25 @@ impl Engine {
         self.core().log.take_unconfirmed()
     }
 
-    /// A round that began after this ticket was taken has confirmed that this store leads.
+    /// Reports that a round begun after this ticket was taken has confirmed this store as leader.
     pub fn confirm(&self, ticket: Lsn) {
         self.core().log.confirm(ticket);
     }
 
-    /// Whether another store takes the writes.
+    /// Whether this store is a follower.
     pub fn follows(&self) -> bool {
         self.core().log.follows()
     }
 
-    /// Has `waiter` called once every write that was acknowledged before this call is durable in
-    /// this store, or with an error if that cannot be established soon. Without a waiter, this only
+    /// Calls `waiter` once every write that was acknowledged before this call is durable in this
+    /// store, or with an error if that cannot be established soon. Without a waiter, this only
     /// lowers [`Engine::staleness_ms`]. Returns false, and drops the waiter, if the store is known
     /// to lag or is closed.
     pub fn read_barrier(&self, waiter: Option<Waiter>) -> bool {
         self.core().log.request_barrier(self.core().time.steady_ms(), waiter)
     }
 
-    /// This store has every write that was acknowledged at least so many milliseconds ago.
+    /// This store has every write that was acknowledged at least this many milliseconds ago.
     pub fn staleness_ms(&self) -> Option<u64> {
         let fresh_at_ms = self.core().log.fresh_at_ms()?;
         // Both times are rounded down.
@@ -100,28 +101,28 @@ impl Engine {
         self.core().log.refuse_barriers_before(before_ms);
     }
 
-    /// Merging leaves the log alone from `address` on: other stores may lack it.
+    /// Keeps compaction away from the log from `address` on, which other stores may still lack.
     pub fn keep_from(&self, address: Lsn) {
         self.core().lasting.keep_from(address);
     }
 
-    /// What all stores that have this log have in common.
+    /// The identity that all stores with this log share.
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// The end of the log as it was when the store was opened, for a store with an agreement.
+    /// The end of a replicated store's log at the time when the store was opened.
     pub fn log_end(&self) -> LogEnd {
         self.log_end.clone()
     }
 
-    /// Most stores have all frames up to `number`.
+    /// Reports that a majority has all frames up to `number`.
     pub fn agree(&self, number: u64) {
         self.core().log.agree(number, self.core().time.now_ms());
     }
 
-    /// Begins an incarnation of the log, which must be higher than all before, and takes writes from now on. They are
-    /// durable when most stores have the frame that this writes.
+    /// Begins a term, which must be higher than all earlier ones, and accepts writes from now on.
+    /// They become durable only once a majority has the frame that this call writes.
     ///
     /// # Errors
     /// The frame could not be written: the log has failed.
@@ -155,8 +156,8 @@ impl Engine {
         is_written
     }
 
-    /// Everybody who waits for the log is told that it has failed: another store goes on with it. What this one has shown since
-    /// the last agreement may not stay; it has to be opened anew.
+    /// Fails the log and all its waiters, because another store has taken it over. Uncommitted data
+    /// that this store has exposed may be lost, so it must be reopened.
     pub fn abandon(&self, why: &str) {
         self.core().log.fail(Failure(why.into()));
     }
@@ -164,8 +165,8 @@ impl Engine {
     /// The bytes of a frame.
     ///
     /// # Errors
-    /// `NotFound` if merging has taken it away; `InvalidData` if it is corrupt on disk, which
-    /// [`Engine::corruption`] lists from then on; else what the disk says.
+    /// `NotFound` if compaction has removed it; `InvalidData` if it is corrupt on disk, which
+    /// [`Engine::corruption`] lists from then on; otherwise the I/O error.
     pub fn read_frame(&self, frame: &FrameAt) -> IoResult<Vec<u8>> {
         let mut bytes = Vec::with_capacity(frame.len as usize);
         self.read_frame_part(frame, 0..frame.len as usize, &mut bytes)?;
@@ -187,8 +188,9 @@ impl Engine {
         let segments = &self.core().log.segments;
         let guard = epoch::pin();
         if let Some(at) = segments.at(frame.address, &guard) {
-            // SAFETY: a segment's memory is contiguous, and given back from its beginning on. So all of a frame is there if
-            // its first byte is, and `guard` keeps it. It was handed to the committer: nobody writes to it any more.
+            // SAFETY: a segment's memory is contiguous and is released from its start. So the whole
+            // frame is present if its first byte is, and `guard` keeps it alive. The frame was
+            // handed to the committer, so it is no longer written to.
             let bytes = unsafe { std::slice::from_raw_parts(at, frame.len as usize) };
             out.extend_from_slice(&bytes[part]);
             return Ok(());
@@ -206,7 +208,7 @@ impl Engine {
             Ok(()) if part.start == 0 && is_last => frame::read(&out[at..], log_id, frame.address)
                 .map(drop)
                 .map_err(|what| (offset, what.into())),
-            // Known corruption is not sent up to the last part again and again.
+            // Reject known corruption at the first part, to avoid resending all but the last.
             Ok(()) if is_last || part.start == 0 && self.core().is_corrupt_at(frame.address) => {
                 let file = place.file.opened()?.unwrap_or(place.file);
                 let (start, end) = (frame.address - place.offset, place.offset + frame.len);

@@ -1,4 +1,4 @@
-//! Frames of the store that leads.
+//! Receiving frames from the leader.
 
 use smallvec::SmallVec;
 
@@ -10,32 +10,33 @@ use crate::log::Received;
 use crate::record::frame;
 use crate::sweep::reset_horizon;
 
-/// So many records are looked for ahead of their turn, so that their cache misses overlap.
+/// Number of records that are looked up ahead, so that their cache misses overlap.
 const WINDOW: usize = 16;
 
-/// Why frames were not taken. Those before them were.
+/// Why frames were rejected. Earlier frames were accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// They are damaged, or do not follow the last frame of this store.
+    /// The frames are corrupt, or do not follow this store's last frame.
     #[error("rejected a frame from the leader: {0}")]
     Unfit(String),
-    /// There is no room for them on the disk.
+    /// The disk has no space for the frames.
     #[error("the disk is full")]
     Full {
-        /// How many bytes of them were taken.
+        /// Bytes that were accepted.
         taken: usize,
     },
     /// This store leads, or its log has failed, or it is closed.
     #[error("the store is not a follower")]
     NotFollowing,
-    /// What the store has does not fit to them: it needs a copy of another store.
+    /// The store's data is inconsistent with the frames: it needs a snapshot from another store.
     #[error("the store is damaged: {0}")]
     Damaged(String),
 }
 
 impl Engine {
-    /// Takes whole frames as [`Engine::read_frame`] returns them, one behind the other. They are on disk when the agreement
-    /// hears so, and can be read when this returns, which may take long: it reads from disk what they replace.
+    /// Accepts consecutive whole frames as [`Engine::read_frame`] returns them. They are on disk
+    /// when the `Agreement` is notified, and readable when this returns. That may take long,
+    /// because the records that they replace are read from disk.
     ///
     /// # Errors
     /// See [`ReceiveError`].
@@ -52,7 +53,7 @@ impl Engine {
         })
     }
 
-    /// Enters the records of frames that have been written.
+    /// Indexes the records of frames that have been written.
     fn enter_frames(&self, mut frames: &[u8], received: &[Received]) -> Result<(), ReceiveError> {
         let core = self.core();
         for Received { at, records, mark, written_ms, holds_expiry } in received {
@@ -98,7 +99,7 @@ impl Engine {
             }
             drop(access);
             core.time.follow(*written_ms);
-            // Only now: a checkpoint that begins behind it must show its records.
+            // Must come last: a checkpoint that begins after this frame must include its records.
             core.log.entered(*mark, core.time.now_ms());
             frames = &frames[at.len as usize..];
         }

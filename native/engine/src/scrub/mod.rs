@@ -1,12 +1,12 @@
-//! Whether the store's files are intact.
+//! Checks that the store's files are intact.
 //!
 //! The scrub reads all files from disk at a bounded rate, so that corruption is found before a
-//! client or a recovery needs the data. Whatever else fails to read a segment makes it a *suspect*,
-//! which the scrub verifies at once. So there is one list of corrupt files, and an error that has
-//! passed, such as a lack of descriptors, does not get onto it.
+//! client or a recovery needs the data. Any other failed read makes its segment a *suspect*, which
+//! the scrub verifies at once. So there is one list of corrupt files, and transient errors, such as
+//! a lack of descriptors, stay off it.
 //!
-//! Hints, checkpoints and the list of segments can be derived again. They are rewritten, and do
-//! not make the store corrupt. Which keys are affected is the subject of [`crate::damage`].
+//! Hints, checkpoints and the list of segments can be derived again. They are rewritten, and do not
+//! make the store corrupt. [`crate::damage`] determines which keys are affected.
 
 mod progress;
 #[cfg(test)]
@@ -31,26 +31,26 @@ use crate::engine::Engine;
 use crate::log::Files;
 use crate::log::files::{CHECKPOINT_PREFIX, LIST};
 
-/// What the scrub has done since the store was opened.
+/// The scrub's progress since the store was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubStatus {
     /// The highest ticket of [`Engine::scrub_now`] whose pass has ended.
     pub finished: u64,
     /// Bytes of segments that the latest pass has verified.
     pub pass_done: u64,
-    /// Bytes of segments that it covers.
+    /// Bytes of segments that the latest pass covers.
     pub pass_total: u64,
-    /// Why it had to leave out a file, if it did.
+    /// Why the latest pass had to skip a file, if it did.
     pub error: Option<String>,
     /// Bytes read by all passes.
     pub bytes: u64,
-    /// When the last complete pass ended, also before the store was opened. Unix seconds, or 0.
+    /// When the last complete pass ended, even before the store was opened. Unix seconds, or 0.
     pub completed_s: u64,
-    /// Corrupt hints, checkpoints and lists of segments that were written again.
+    /// Corrupt hints, checkpoints and segment lists that were rewritten.
     pub rewritten: u64,
 }
 
-/// What the scrub's thread shares with the others. Its lock is a leaf.
+/// State that the scrub thread shares with other threads. Its lock is a leaf.
 #[derive(Default)]
 pub(crate) struct Scrub {
     state: Mutex<State>,
@@ -63,11 +63,11 @@ struct State {
     findings: BTreeMap<Option<u64>, Corruption>,
     /// Numbers of the segments that are to be verified at once.
     suspects: BTreeSet<u64>,
-    /// The same for the manifest, the list of segments and the checkpoints.
+    /// Whether the manifest, the segment list and the checkpoints are to be verified at once.
     suspects_metadata: bool,
-    /// The last ticket given out.
+    /// The last ticket issued.
     requested: u64,
-    /// Something has changed since the thread last looked.
+    /// The state has changed since the thread last checked it.
     is_woken: bool,
     status: ScrubStatus,
 }
@@ -80,14 +80,14 @@ impl Scrub {
         change(&mut state)
     }
 
-    /// Has the thread notice that the store is closing.
+    /// Wakes the thread so that it sees that the store is closing.
     pub(crate) fn stop(&self) {
         self.tell(|_| {});
     }
 }
 
 impl Core {
-    /// Something could not be read at this address: its segment is verified at once.
+    /// Reports a failed read at this address. Its segment is verified at once.
     pub(crate) fn suspect(&self, address: Lsn) {
         if let Some(number) = self.log.segments.number_of(address) {
             let file = self.log.segments.file(number);
@@ -102,8 +102,8 @@ impl Core {
         number.is_some() && self.scrub.state.lock().findings.contains_key(&number)
     }
 
-    /// Records corruption in a segment, or elsewhere. If it `is_news`, operators are told once.
-    /// The affected keys are looked for.
+    /// Records corruption in a segment or elsewhere, and logs it once if `is_news`. Triggers a
+    /// search for the affected keys.
     fn note_corruption(&self, segment: Option<u64>, corruption: Corruption, is_news: bool) {
         let text = corruption.to_string();
         let known = self.scrub.tell(|state| state.findings.insert(segment, corruption));
@@ -140,10 +140,10 @@ impl Core {
 }
 
 impl Engine {
-    /// The store's corrupt files, each with one corrupt place. Empty if none is known. Takes no
+    /// The store's corrupt files, each with one corrupt location. Empty if none is known. Takes no
     /// shard lock and does no I/O.
     ///
-    /// A file stays listed, also over a restart, until compaction has removed it or the scrub has
+    /// A file stays listed, even across a restart, until compaction has removed it or the scrub has
     /// read it intact.
     pub fn corruption(&self) -> Vec<Corruption> {
         self.core().corruption()
@@ -164,7 +164,7 @@ impl Engine {
         })
     }
 
-    /// How far the scrub is.
+    /// The scrub's progress.
     pub fn scrub_status(&self) -> ScrubStatus {
         self.core().scrub_status()
     }

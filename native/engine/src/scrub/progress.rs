@@ -1,6 +1,6 @@
-//! The file in which the scrub keeps its place and its findings. FORMAT.md draws it.
+//! The file in which the scrub keeps its position and findings. FORMAT.md shows the layout.
 //!
-//! Nothing depends on it: if it is missing or invalid, the next pass begins from the start.
+//! The file is optional: if it is missing or invalid, the next pass begins from the start.
 
 use std::io::{ErrorKind, Result};
 
@@ -9,9 +9,9 @@ use crate::log::Files;
 use crate::record::u64_at;
 
 pub(crate) const PROGRESS_FILE: &str = "SCRUB";
-/// Corrupt segments that are remembered over a restart. Further ones are found again by a pass.
+/// Corrupt segments that are remembered across a restart. A later pass finds the others again.
 pub(super) const MAX_REMEMBERED: usize = 26;
-/// Words in front of those segments.
+/// Number of 64-bit words before the list of corrupt segments.
 const FIXED: usize = 6;
 const LEN: usize = 8 * (FIXED + MAX_REMEMBERED);
 

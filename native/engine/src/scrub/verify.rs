@@ -28,19 +28,19 @@ const MAX_METADATA: u64 = 1 << 30;
 pub struct Corruption {
     /// The file.
     pub file: PathBuf,
-    /// Where in the file, in bytes.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
 }
 
-/// Why a file was not found intact.
+/// Why a file failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// It is corrupt.
+    /// The file is corrupt.
     #[error(transparent)]
     Corrupt(#[from] Corruption),
-    /// It could not be read now, for a reason that says nothing about its contents.
+    /// The file could not be read, for a reason that says nothing about its contents.
     #[error(transparent)]
     Io(#[from] Error),
 }
@@ -59,7 +59,7 @@ pub(crate) fn is_loss(error: &Error) -> bool {
     is_unreadable(error) || error.kind() == ErrorKind::UnexpectedEof
 }
 
-/// Is told the length of each read before it happens. It may wait, or fail the read.
+/// Called with the length of each read before it happens. It may wait, or fail the read.
 pub(super) type Pace = Arc<dyn Fn(u64) -> IoResult<()> + Send + Sync>;
 
 /// A file under verification. Reads bypass the page cache, and errors that do not mean corruption
@@ -103,7 +103,7 @@ impl Subject {
         })
     }
 
-    /// Up to `most` bytes from the beginning.
+    /// Reads the first `most` bytes, or fewer if the file is shorter.
     fn head(&self, most: u64) -> Result<Vec<u8>, VerifyError> {
         let len = self.len().map_err(|error| self.fault(0, error))?;
         let mut bytes = vec![0; len.min(most) as usize];
@@ -179,7 +179,7 @@ impl File for Subject {
     read_only_file!();
 }
 
-/// The first address of the segment whose file this is, going by its name.
+/// The first address of the segment in this file, derived from the file's name.
 pub(crate) fn start_of(path: &Path, shift: u32) -> Option<Lsn> {
     let name = path.file_name()?.to_str()?;
     let (region, id) = match name.strip_prefix(PREFIX) {
@@ -213,10 +213,10 @@ impl Verifier {
         Ok(Verifier { io, dir: dir.to_owned(), manifest, list, position })
     }
 
-    /// Verifies a segment or a checkpoint of the backup. Other files pass as they are.
+    /// Verifies a segment or a checkpoint of the backup. Other files are not checked.
     ///
-    /// Returns how many of its first bytes make an intact copy: all of them, except for a
-    /// segment's corrupt hint, which a store does without.
+    /// Returns the length of the prefix that makes an intact copy: the whole file, except for a
+    /// segment's corrupt hint, which a store does not need.
     ///
     /// # Errors
     /// See [`VerifyError`]. Pass corruption on to [`crate::Engine::report_corruption`].
@@ -246,7 +246,7 @@ impl Verifier {
         if (start..next).contains(&self.position) {
             return Some(self.position);
         }
-        // If that one is corrupt, its own verification says so.
+        // If the next segment is corrupt, its own verification reports that.
         let file = subject(&*self.io, path_at(&self.dir, next, self.manifest.shift)).ok()?;
         let end = file.header(self.manifest.log_id, next).ok()?.previous_end;
         (start + BLOCK..=next).contains(&end).then_some(end)

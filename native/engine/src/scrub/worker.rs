@@ -1,4 +1,4 @@
-//! The scrub's thread: what it verifies when, and how fast.
+//! The scrub thread: scheduling and rate limiting.
 
 use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ const MIN_RATE: u64 = 4 << 20;
 const MAX_RATE: u64 = 64 << 20;
 /// No scheduled pass begins or resumes this soon after opening, which spares short-lived stores.
 const GRACE: Duration = Duration::from_secs(60);
-/// The longest sleep, so that a clock that was set is noticed.
+/// The longest sleep, so that a change of the clock is noticed.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 
 /// A pass under way.
@@ -47,7 +47,7 @@ pub(crate) struct Worker {
     background: bool,
     opened: Instant,
     progress: Progress,
-    /// What the file says.
+    /// The progress as last saved to the file.
     saved: Progress,
     pass: Option<Pass>,
     /// The last ticket for which a pass has begun.
@@ -55,7 +55,7 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Takes over the findings from before the store was closed.
+    /// Restores the findings from before the store was closed.
     pub(crate) fn new(
         core: Arc<Core>,
         files: Arc<Files>,
@@ -111,7 +111,7 @@ impl Worker {
             let is_known = state.findings.contains_key(&Some(number));
             drop(state);
             if !is_known {
-                // Whoever suspects it tells operators, and will suspect it again if this fails.
+                // The reporter of the suspect logs the error, and reports again if this fails.
                 drop(self.check_segment(number, MAX_RATE, false));
             }
         } else if std::mem::take(&mut state.suspects_metadata) {
@@ -209,7 +209,7 @@ impl Worker {
         let corrupt = state.findings.keys().flatten().take(MAX_REMEMBERED);
         self.progress.corrupt = corrupt.copied().collect();
         drop(state);
-        // A failure costs only the place in the pass, and the next change tries again.
+        // A failure loses only the position in the pass, and the next change tries again.
         if self.progress != self.saved && self.progress.write(&self.files).is_ok() {
             self.saved = self.progress.clone();
         }
@@ -262,7 +262,7 @@ impl Worker {
         file.header(log_id, start)?;
         let end = match state.summary {
             Some(summary) => Some(summary.end),
-            // Frames that are not durable may be incomplete, or give way to a new leader's.
+            // Frames that are not durable may be incomplete, or be replaced by a new leader's.
             None if durable < start + covered => Some(durable.max(start)),
             // A corrupt header there is found when that segment is verified.
             None => expected_end(segments, number, covered).unwrap_or(None),
@@ -280,7 +280,7 @@ impl Worker {
         Ok(true)
     }
 
-    /// Has a corrupt stub rebuilt from its object.
+    /// Requests that a corrupt stub be rebuilt from its object.
     fn verify_stub(&self, number: u64, remote: &RemoteFile) -> IoResult<()> {
         if let Some(cloud) = &self.core.cloud
             && !remote.is_stub_intact()?
@@ -342,7 +342,7 @@ impl Worker {
     }
 
     /// Limits reads to `rate`. They fail when the store closes, or when compaction has removed the
-    /// segment, whose space an open file would keep. A slow read hurries when other work waits.
+    /// segment, whose space an open file would keep. A slow read speeds up when other work waits.
     fn pace(&self, rate: u64, segment: Option<u64>) -> Pace {
         let (core, ticket, background) = (Arc::clone(&self.core), self.ticket, self.background);
         Arc::new(move |bytes| -> IoResult<()> {

@@ -1,4 +1,4 @@
-//! The known damaged values of a shard.
+//! The values of a shard that are known to be corrupt.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -7,37 +7,38 @@ use crate::address::ChainPlace;
 use crate::index::Slot;
 use crate::meta::Meta;
 
-/// Damaged entries that a shard remembers. Beyond that the oldest are forgotten, and found again when they are read.
+/// Maximum number of corrupt entries that a shard remembers. Beyond that the oldest are forgotten,
+/// and found again when they are read.
 const MOST: usize = 1 << 15;
 
 /// A value that cannot be read.
 #[derive(Clone, Debug)]
 pub(crate) struct Damage {
-    /// Incarnation of the key space, and the index's bits of the key's hash.
+    /// Keyspace generation, and the bits of the key's hash that the index keeps.
     pub space: u32,
     pub hash: u32,
-    /// The stamp of its chain, if the entry leads to one in a table; else 0.
+    /// The stamp of the value's chain, if the entry points to a chain table; otherwise 0.
     pub stamp: u64,
     /// Address of the record that cannot be read.
     pub record: u64,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub what: Box<str>,
-    /// Its bytes are what was written, and make no sense: reading them again is of no use.
+    /// The bytes are as written but invalid, so reading them again cannot help.
     pub is_lasting: bool,
     pub name: Option<Name>,
-    /// The name is from the damaged record. Its hash vouches for the key, but nothing for the rest.
+    /// The name comes from the corrupt record. The hash confirms the key, but not the metadata.
     pub is_meta_doubtful: bool,
     /// Unix milliseconds.
     pub since_ms: u64,
-    /// Operators have been told.
+    /// The corruption has been logged.
     pub told: bool,
-    /// How often it was looked at again, and when it is next.
+    /// Number of rechecks so far, and the time of the next.
     pub looks: u32,
     pub next_look_ms: u64,
 }
 
 impl Damage {
-    /// Damage to the record at `record`, which an entry of a key space with this hash needs.
+    /// Corruption of the record at `record`, which the entry with this keyspace and hash needs.
     pub(crate) fn new((space, hash): (u32, u32), record: u64, what: &str, now_ms: u64) -> Damage {
         Damage {
             space,
@@ -55,23 +56,24 @@ impl Damage {
         }
     }
 
-    /// The same for a chain, by its stamp, whose key is known.
+    /// Attributes the corruption to the chain with this stamp, whose key is known.
     pub(crate) fn of_chain(self, stamp: u64, key: &[u8], meta: Meta) -> Damage {
         Damage { stamp, name: Some(Name { key: key.into(), meta }), ..self }
     }
 
-    /// The same, if the bytes are what was written.
+    /// Sets whether the corruption is permanent.
     pub(crate) fn lasting(self, is_lasting: bool) -> Damage {
         Damage { is_lasting, ..self }
     }
 
-    /// Type, flags and expiry, as far as they are known of the entry.
+    /// Type, flags and expiry of the entry, as far as they are known.
     pub(crate) fn meta(&self, slot: Slot) -> Meta {
         let expiry_ms = u64::from(slot.expiry_s()) * 1000;
         self.name.as_ref().map_or(Meta { expiry_ms, ..Meta::default() }, |name| name.meta)
     }
 
-    /// Whether the value may belong to `key`. While its key is unknown, any key with the same hash may be the one.
+    /// Whether the value may belong to `key`. While its key is unknown, any key with the same hash
+    /// matches.
     pub(crate) fn may_be(&self, key: &[u8]) -> bool {
         self.name.as_ref().is_none_or(|name| *name.key == *key)
     }
@@ -92,11 +94,11 @@ impl Damage {
     }
 }
 
-/// The damaged entries of a shard, by their addresses.
+/// The corrupt entries of a shard, by address.
 #[derive(Default)]
 pub(crate) struct Damages {
     pub by_entry: HashMap<u64, Damage>,
-    /// In the order in which they came, with some that are gone.
+    /// Insertion order. May include entries that have been removed.
     order: VecDeque<u64>,
 }
 
@@ -126,7 +128,7 @@ impl Damages {
         if self.by_entry.is_empty() { None } else { self.by_entry.get(&at) }
     }
 
-    /// The entry is gone, or leads elsewhere.
+    /// Called when the entry is removed or points elsewhere.
     #[inline]
     pub(crate) fn forget(&mut self, at: u64) {
         if !self.by_entry.is_empty() {
@@ -162,7 +164,7 @@ mod tests {
             }
             assert!(damages.len() <= MOST && damages.order.len() <= 2 * MOST);
         }
-        // Of the others the newest are left.
+        // Of the others, the newest remain.
         assert!(damages.get(8).is_none() && damages.get(3 * MOST as u64 * 8 - 8).is_some());
     }
 

@@ -23,12 +23,12 @@ pub(crate) use view::{NO_BATCH, View};
 
 /// One key space's part of a shard.
 pub(crate) struct Space {
-    /// Incarnation: a flush gives the space a new one, which makes the records of the old one garbage.
+    /// Generation. A flush assigns a new one, which makes the records of the old one garbage.
     pub id: u32,
     pub index: Index,
     /// How many keys expire.
     pub ends: Ends,
-    /// Whoever reads the space depends on this position: the last flush or swap.
+    /// Position of the last flush or swap, on which every read of the keyspace depends.
     pub lsn: u64,
     /// The values that are kept as objects.
     pub chains: Chains,
@@ -40,8 +40,9 @@ impl Space {
         Space { id, index, ends: Ends::default(), lsn: 0, chains }
     }
 
-    /// The entry of a key with this hash to whose chain the record at `address` belongs, and the
-    /// chain's handle; no handle if the record is all that is known of the chain, and unreadable.
+    /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's
+    /// handle. There is no handle if the record is unreadable and is all that is known of the
+    /// chain.
     pub(crate) fn chain_with(&self, hash: u32, address: u64) -> Option<(Place, Option<u32>)> {
         let mut found = None;
         let place = self.index.find(hash, |slot| match ChainPlace::of(slot.address()) {
@@ -69,7 +70,7 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
-    /// Both together.
+    /// Keys of both kinds.
     pub(crate) fn all(self) -> u64 {
         self.given + self.of_contents
     }
@@ -80,13 +81,13 @@ impl Ends {
         *self.of(slot) += u64::from(slot.expiry_s() != 0);
     }
 
-    /// Discounts an entry that is removed or replaced.
+    /// Subtracts an entry that is removed or replaced.
     #[inline]
     pub(crate) fn remove(&mut self, slot: Slot) {
         *self.of(slot) -= u64::from(slot.expiry_s() != 0);
     }
 
-    /// Discounts entries that were removed.
+    /// Subtracts entries that were removed.
     pub(crate) fn subtract(&mut self, gone: Ends) {
         self.given -= gone.given;
         self.of_contents -= gone.of_contents;
@@ -98,17 +99,17 @@ impl Ends {
     }
 }
 
-/// What a shard's lock protects.
+/// The state that a shard's lock protects.
 pub(crate) struct Shard {
     pub spaces: Vec<Space>,
-    /// What readers see without the lock.
+    /// The state that lock-free readers see.
     pub view: Arc<View>,
-    /// How much of each segment the shard's entries need.
+    /// The bytes of each segment that the shard's entries keep live.
     pub live: Live,
     pub cache: Cache,
     /// Names of records that are on disk only.
     pub names: Names,
-    /// Entries whose values are known to be damaged.
+    /// Entries whose values are known to be corrupt.
     pub damages: Damages,
 }
 
@@ -125,12 +126,12 @@ impl Shard {
         }
     }
 
-    /// Shows readers without the lock what a key space is now.
+    /// Publishes the current state of a keyspace to lock-free readers.
     pub(crate) fn publish_space(&self, number: usize, guard: &Guard) {
         self.view.publish(number, &self.spaces[number], guard);
     }
 
-    /// Makes the shard visible to readers without the lock, once its key spaces are complete.
+    /// Makes the shard visible to lock-free readers, once its keyspaces are complete.
     pub(crate) fn publish(&mut self) -> Arc<View> {
         let (view, guard) = (View::new(self.spaces.len()), epoch::pin());
         let spaces = self.spaces.iter().enumerate();

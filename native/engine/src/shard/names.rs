@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 
 use crate::meta::Meta;
 
-/// Memory of a name beside its key: its share of the map and the queue, and the allocator's header.
+/// Bytes per name besides its key: its share of the map and the queue, and the allocator's header.
 const OVERHEAD: u64 = 112;
 /// Names that are dropped under one hold of the shard's lock.
 const TRIMMED_AT_ONCE: usize = 1024;
@@ -26,7 +26,7 @@ impl Name {
     }
 }
 
-/// How much a table of names holds: whichever of the two is more.
+/// Capacity of a table of names. The larger of the two limits applies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NameLimit {
     pub bytes: u64,
@@ -34,7 +34,7 @@ pub(crate) struct NameLimit {
     pub count: usize,
 }
 
-/// Names by the addresses of their records; the oldest leave first.
+/// Names by record address, evicted oldest first.
 #[derive(Default)]
 pub(crate) struct Names {
     by_address: HashMap<u64, Name>,
@@ -80,7 +80,7 @@ impl Names {
         self.bytes
     }
 
-    /// How many names have been inserted, ever.
+    /// Total number of names ever inserted.
     pub(crate) fn inserted(&self) -> u64 {
         self.inserted
     }
@@ -102,7 +102,7 @@ mod tests {
         names.insert(5_000, name.clone(), small);
         assert_eq!(names.bytes(), small.bytes);
         assert!(names.get(4_990).is_none() && names.get(4_991).is_some());
-        // A name that is longer than the limit is still there for whoever asked.
+        // A name that exceeds the limit is still kept for the caller that requested it.
         names.insert(1, name, NameLimit { bytes: 0, count: 0 });
         assert!(names.get(1).is_some() && names.get(5_000).is_none());
     }

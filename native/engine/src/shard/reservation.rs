@@ -1,9 +1,9 @@
-//! A shard that belongs to a transaction which is waiting for the disk.
+//! Reserves a shard for a transaction that is waiting for the disk.
 //!
 //! The transaction releases the shard's lock while it waits, since the engine's threads need it to
-//! bring in what was read. The reservation keeps what the transaction has seen true meanwhile:
-//! other commands may read the shard but not lock it for writing, no key in it is removed for
-//! having expired, and no chain becomes a plain record, to which a delta could not be added.
+//! install what was read. The reservation keeps the transaction's reads valid meanwhile: other
+//! commands may read the shard but not lock it for writing, no expired key is removed from it, and
+//! no chain becomes a plain record, to which a delta could not be added.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{Shard, View};
 
-/// Whether a shard is reserved. Set under the shard's lock, so reliable for whoever holds that.
+/// Whether a shard is reserved. Set under the shard's lock, so reliable while that lock is held.
 #[derive(Default)]
 pub(crate) struct Reservation {
     held: AtomicBool,

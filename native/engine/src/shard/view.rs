@@ -1,4 +1,4 @@
-//! What readers see of a shard without its lock.
+//! The lock-free view of a shard.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,23 +12,23 @@ use crate::index::IndexReader;
 /// Deletions are remembered by this many hash classes, see [`View::deleted`].
 const DELETED: usize = 256;
 
-/// No batch is under way.
+/// No batch is in progress.
 pub(crate) const NO_BATCH: u64 = u64::MAX;
 
 /// A key space's part of a shard.
 pub(crate) struct SpaceView {
     pub index: Arc<IndexReader>,
-    /// Whoever reads the space depends on this position: the last flush or swap.
+    /// Position of the last flush or swap, on which every read of the keyspace depends.
     pub lsn: u64,
 }
 
 /// The public side of a shard. Only the holder of the shard's lock changes it.
 pub(crate) struct View {
     spaces: Box<[Atomic<SpaceView>]>,
-    /// The newest position, just behind it, of a deletion by class of key hash: who finds no key
-    /// depends on it, since a crash could bring the key back while the deletion is not durable.
+    /// The position just after the newest deletion, by class of key hash. A lookup that finds no
+    /// key depends on it, since a crash could bring the key back while the deletion is not durable.
     deleted: Box<[AtomicU64]>,
-    /// Where in the log the batch begins that is under way; [`NO_BATCH`] without one.
+    /// Log position at which the batch in progress begins; [`NO_BATCH`] without one.
     batch: AtomicU64,
     pub reservation: Reservation,
 }
@@ -49,40 +49,41 @@ impl View {
         let view = Owned::new(SpaceView { index: space.index.reader(), lsn: space.lsn });
         let old = self.spaces[number].swap(view, Ordering::AcqRel, guard);
         if !old.is_null() {
-            // SAFETY: nobody can load the old view any more, and it was swapped out only once.
+            // SAFETY: no reader can load the old view any more, and it was swapped out only once.
             unsafe { guard.defer_destroy(old) };
         }
     }
 
-    /// A key space for a reader without the lock.
+    /// A keyspace, for a lock-free reader.
     #[inline]
     pub(crate) fn space<'g>(&self, number: u16, guard: &'g Guard) -> Option<&'g SpaceView> {
         // SAFETY: null, or a view that is destroyed through the epoch after it was swapped out.
         unsafe { self.spaces[usize::from(number)].load(Ordering::Acquire, guard).as_ref() }
     }
 
-    /// Log records below this position do not belong to a batch that is under way. A reader without the lock could see
-    /// a part of such a batch, so it accepts a record only if it lies below this position, and the position was the
-    /// same before and after the search. It sees each key as it was before the batch until all of it is done.
+    /// Log records below this position do not belong to a batch in progress. A lock-free reader
+    /// could see part of such a batch, so it accepts a record only if it is below this position,
+    /// and the position was the same before and after the search. It sees each key as it was before
+    /// the batch until the whole batch is done.
     ///
-    /// Whoever has seen one key of a batch either sees here that it is under way, or sees all of it: the position is
-    /// set in all shards concerned before the first key changes.
+    /// A reader that has seen one key of a batch either sees here that it is in progress, or sees
+    /// all of it: the position is set in all affected shards before the first key changes.
     #[inline]
     pub(crate) fn settled_below(&self) -> u64 {
         self.batch.load(Ordering::Acquire)
     }
 
-    /// Begins a batch whose records are at `from` and behind; 0 if more changes than the keys of these records.
+    /// Begins a batch whose records start at `from`. Pass 0 if it changes more than their keys.
     pub(crate) fn begin_batch(&self, from: u64) {
         self.batch.store(from, Ordering::Release);
     }
 
-    /// Ends it.
     pub(crate) fn end_batch(&self) {
         self.batch.store(NO_BATCH, Ordering::Release);
     }
 
-    /// The log position that a reply depends on if no key with this hash was found. To be read after the search.
+    /// The log position that a reply depends on if no key with this hash was found. To be read
+    /// after the search.
     #[inline]
     pub(crate) fn deleted(&self, hash: u32) -> u64 {
         self.deleted[hash as usize % DELETED].load(Ordering::Acquire)
@@ -97,7 +98,8 @@ impl View {
 impl Drop for View {
     fn drop(&mut self) {
         for space in &self.spaces {
-            // SAFETY: `&mut self`: nobody reads the views any more; each is owned by this alone.
+            // SAFETY: `&mut self` means that the views have no readers any more, and `self` is
+            // their only owner.
             unsafe {
                 let space = space.load(Ordering::Relaxed, crossbeam_epoch::unprotected());
                 if !space.is_null() {

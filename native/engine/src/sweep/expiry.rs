@@ -1,14 +1,13 @@
-//! Expired keys go, and access times are kept from coming round, at a bounded cost.
+//! Removes expired keys and keeps access times from wrapping around, at a bounded cost.
 //!
-//! Each index table has a time before which nothing in it expires, so that a round that finds
-//! nothing to do has looked at one number for each table. Tables in which something may be due are
-//! swept, one under each hold of the shard's lock, until the round's budget is used up; the next
-//! round goes on from there. So a million keys that expire together are gone within a few rounds,
-//! and nobody waits for more than one table.
+//! Each index table has a time before which nothing in it expires, so an idle round checks one
+//! number per table. Tables in which a key may be due are swept, one per hold of the shard's lock,
+//! until the round's budget is used up; the next round continues from there. So a million keys that
+//! expire together are gone within a few rounds, and no command waits for more than one table.
 //!
-//! The index knows expiries by two seconds. Entries of which it does not say whether they have expired have to be looked
-//! at one by one, so only a few tables are looked through for them in a round: a small store loses its keys at once, and
-//! in a large one they stay, seen by nobody, up to two seconds longer.
+//! The index stores expiry times at a resolution of two seconds. Entries that it leaves undecided
+//! must be checked individually, so a round scans only a few tables for them. A small store removes
+//! its keys at once; in a large one they stay, invisibly, for up to two seconds longer.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
@@ -24,19 +23,19 @@ use crate::sweep::reset::follow_clock_back;
 use crate::sweep::{Precision, sweep_table};
 use crate::usage::OLDEST_ACCESS_S;
 
-/// Slots looked through for expired keys in a round; the table that exceeds it is finished. Takes
-/// about a tenth of the time between two rounds when every entry has expired.
+/// Slots scanned for expired keys per round; the table that exceeds this is finished. Takes about a
+/// tenth of the interval between rounds when every entry has expired.
 const SLOTS_A_ROUND: usize = 1 << 19;
-/// The same in tables where nothing is known to have expired.
+/// The same limit for tables in which nothing is known to have expired.
 const EARLY_SLOTS_A_ROUND: usize = 1 << 16;
-/// Tables whose time is looked at under one hold of a lock: 64 KiB.
+/// Tables whose due time is checked per lock hold: 64 KiB.
 const LOOKS_A_HOLD: usize = 1 << 14;
-/// Rounds in which every table is looked through for old access times: half the time in which one
-/// can go from the oldest that is kept to one that has come round.
+/// Rounds within which every table is scanned for old access times: half the time that the oldest
+/// retained access time needs to wrap around.
 const AGEING_ROUNDS: usize =
     ((ACCESS_SPAN - OLDEST_ACCESS_S) as u128 * 500 / ROUND.as_millis()) as usize;
 
-/// Where the sweep is.
+/// The position of the sweep.
 pub(super) struct Expiry {
     /// For each shard's part of each key space, shard by shard.
     parts: Vec<Cursors>,
@@ -44,23 +43,23 @@ pub(super) struct Expiry {
     next: usize,
 }
 
-/// The tables of a part with which to go on.
+/// The tables of a part at which to continue.
 #[derive(Clone, Copy, Default)]
 struct Cursors {
     due: usize,
     age: usize,
 }
 
-/// What a round did.
+/// Counters of one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Round {
     /// How often a shard's lock was taken to look for expired keys.
     pub holds: u64,
-    /// Slots looked through for them.
+    /// Slots scanned for expired keys.
     pub slots: usize,
-    /// Those of tables where nothing was known to have expired.
+    /// Of these, slots in tables where nothing was known to have expired.
     pub early_slots: usize,
-    /// Most of these under one hold.
+    /// Maximum number of slots scanned in one lock hold.
     pub most_slots: usize,
     /// Entries removed.
     pub removed: u64,
@@ -72,7 +71,6 @@ impl Expiry {
         Expiry { parts: vec![Cursors::default(); parts], next: 0 }
     }
 
-    /// Does one round.
     pub(super) fn round(&mut self, core: &Core) -> Round {
         if let Some(step_ms) = core.time.observe(core.log.follows()) {
             core.notices.push(true, describe_step(step_ms));
@@ -106,7 +104,7 @@ impl Expiry {
         }
     }
 
-    /// Breaks off when the round's budget is used up.
+    /// Breaks when the round's budget is used up.
     fn expire_part(
         &mut self,
         core: &Core,
@@ -115,7 +113,7 @@ impl Expiry {
         round: &mut Round,
         unnamed: &mut Unnamed,
     ) -> ControlFlow<()> {
-        // Expired in seconds, rounded up: due below this.
+        // The current time in seconds, rounded up. Earlier expiry times are due.
         let past_s = u32::try_from(now_ms.div_ceil(1000)).unwrap_or(u32::MAX);
         let cursor = &mut self.parts[number].due;
         loop {
@@ -156,7 +154,7 @@ impl Expiry {
                 Due::GoOn(table) => *cursor = table,
                 Due::Nothing => break,
             }
-            // Else the next hold would come before everybody who waits for the lock.
+            // Otherwise the next hold would overtake the threads that wait for the lock.
             RwLockWriteGuard::unlock_fair(shard);
         }
         *cursor = 0;
@@ -252,12 +250,12 @@ mod tests {
     fn a_million_keys_of_one_second_go_in_a_few_rounds_and_short_holds() {
         const KEYS: u32 = 1_000_000;
         let (Recovered { core, .. }, clock) = store();
-        // Some stay: one that expires never, one later.
+        // Two keys stay: one never expires, and one expires later.
         (0..KEYS).for_each(|n| put(&core, n, NOW_MS + 6_000));
         put(&core, KEYS, 0);
         put(&core, KEYS + 1, NOW_MS + 60_000);
         let mut expiry = Expiry::new(&core);
-        // Each of the two parts with keys is looked at once, the others are known to have none.
+        // Each of the two parts with keys is checked once; the others are known to have none.
         let idle = expiry.round(&core);
         assert_eq!(idle, Round { holds: 8, ..Round::default() });
         clock.set(NOW_MS + 6_000);
@@ -288,7 +286,7 @@ mod tests {
         assert!(reads.into_inner() > 0);
         assert_eq!(Access::new(&core, NOW_MS).expires(1), 1);
         clock.set(NOW_MS + 61_000);
-        // Two: the first one goes on where the budget ended the last.
+        // Two rounds: the first continues where the previous one ran out of budget.
         assert_eq!((0..2).map(|_| expiry.round(&core).removed).sum::<u64>(), 1);
         assert_eq!(len(&core), 1);
     }
@@ -335,7 +333,7 @@ mod tests {
     fn an_access_long_ago_does_not_come_round() {
         let (Recovered { core, .. }, clock) = store();
         (0..20_000).for_each(|n| put(&core, n, 0));
-        // Without expiry, too.
+        // Aging also runs when expiry is off.
         core.sweeping.store(false, Ordering::Relaxed);
         let mut expiry = Expiry::new(&core);
         // As few rounds as if there were a thousand times the tables.

@@ -1,5 +1,5 @@
-//! The background thread that removes expired keys, enforces the memory budget, prepares the next segment file, and
-//! frees large things.
+//! The background thread that removes expired keys, enforces the memory budget, prepares the next
+//! segment file, and frees large allocations.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -30,36 +30,36 @@ use watchdog::Watchdog;
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
 
-/// Rounds between two tries to prepare a spare file.
+/// Rounds between attempts to prepare a spare file.
 const SPARE_PAUSE: u32 = 50;
 
-/// Zeros that were written before save a sync from having to note where its blocks are. For frames of more bytes than this, on
-/// average, that costs the disk less than to write them twice.
+/// A file filled with zeros spares each sync the metadata update for new blocks. Above this average
+/// frame size in bytes, that update costs the disk less than writing the bytes twice.
 const LARGE_FRAME: u64 = 96 << 10;
 
 /// A callback that is run in each round.
 pub(crate) type Chore = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
 
-/// The background thread's work and what others tell it.
+/// The background thread's state, and the signals that other threads send it.
 pub(crate) struct Sweeper {
     core: Arc<Core>,
     files: Arc<Files>,
     disk: Arc<Disk>,
     /// Whether to prepare spare files.
     spares: bool,
-    /// Whether to notice deleted files.
+    /// Whether to detect deleted files.
     watches_files: bool,
     /// The caller's callback, once it is set.
     chore: OnceLock<Chore>,
     trash: Mutex<TrashBin>,
     stopping: Mutex<bool>,
     wake: Condvar,
-    /// Set when it is woken during a round: the next one then begins at once.
+    /// Set by a wake-up during a round, so that the next round begins at once.
     is_woken: AtomicBool,
     /// How many rounds have ended; locked during each.
     rounds: Mutex<u64>,
     round_ended: Condvar,
-    /// Rounds to wait before another try to prepare a spare file.
+    /// Rounds left until the next attempt to prepare a spare file.
     spare_pause: AtomicU32,
 }
 
@@ -76,7 +76,7 @@ impl Sweeper {
             core,
             files,
             disk,
-            // They make syncs quicker, for which nobody waits in that mode.
+            // Spares speed up syncs, for which no client waits in async mode.
             spares: options.spare_segments && !is_async,
             watches_files: options.maintenance && !options.is_read_only,
             chore: OnceLock::new(),
@@ -111,7 +111,7 @@ impl Sweeper {
         }
     }
 
-    /// Has a round run, and calls `act` before the next one begins, or else at `deadline`.
+    /// Triggers a round and calls `act` before the next one begins, or else at `deadline`.
     pub(crate) fn after_round<T>(&self, deadline: Instant, act: impl FnOnce() -> T) -> T {
         let Some(mut rounds) = self.rounds.try_lock_until(deadline) else { return act() };
         let before = *rounds;
@@ -131,10 +131,10 @@ impl Sweeper {
         self.wake.notify_one();
     }
 
-    /// Works until stopped.
+    /// Runs until stopped.
     pub(crate) fn run(&self) {
         let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
-        // The first at once: the first segment of a new store may want it.
+        // Prepare the first spare at once: a new store's first segment may use it.
         while !self.prepare_spare() {}
         let mut written = self.frames_written();
         let mut trimmer = HeapTrimmer::default();
@@ -167,8 +167,9 @@ impl Sweeper {
         }
     }
 
-    /// Frees what no reader can be using any more. That takes two advances of the epoch; leaving
-    /// them to later rounds would keep evicted segments in memory beside those that replace them.
+    /// Frees memory that no reader can be using any more. That takes two advances of the epoch;
+    /// leaving them to later rounds would keep evicted segments in memory beside those that replace
+    /// them.
     fn free_retired(&self) {
         (0..3).for_each(|_| crossbeam_epoch::pin().flush());
         self.trash.lock().empty();
@@ -182,7 +183,7 @@ impl Sweeper {
 
     /// See [`crate::Engine::set_chore`].
     pub(crate) fn set_chore(&self, chore: Chore) {
-        // The first one stays.
+        // Only the first callback is kept.
         let _ = self.chore.set(chore);
     }
 
@@ -196,10 +197,10 @@ impl Sweeper {
         self.core.log.tell_called();
     }
 
-    /// A spare that cannot be made is no failure: the committer makes the file itself then, and
-    /// reports what goes wrong.
+    /// Failing to prepare a spare is harmless: the committer then creates the file itself, and
+    /// reports any error.
     ///
-    /// False while there is more to do.
+    /// Returns false while there is more to do.
     fn prepare_spare(&self) -> bool {
         if !self.spares || *self.stopping.lock() {
             return true;
@@ -219,8 +220,9 @@ impl Sweeper {
         })
     }
 
-    /// Takes the records of emptied key spaces out of the accounts, and frees the indexes. Each
-    /// stays on the list until it has no entry left, so that the read cache still finds these.
+    /// Subtracts the records of flushed keyspaces from the live bytes, and frees their indexes.
+    /// Each keyspace stays on the list until it has no entry left, so that the read cache still
+    /// finds them.
     fn discount_emptied(&self) {
         let emptied = &self.core.spaces.emptied;
         let count = emptied.lock().len();

@@ -8,14 +8,14 @@ use crate::error::WriteError;
 use crate::index::{Due, EXPIRY_UNIT_S};
 use crate::missing::Missing;
 
-/// Tables whose time is compared under one hold of a lock.
+/// Tables whose due time is checked per lock hold.
 const TABLES_PER_HOLD: usize = 1 << 14;
 
 /// On a leader: resets the horizon if the clock is behind it, and resumes writes when it is not.
 pub(super) fn follow_clock_back(core: &Core) {
     if core.pause_if_clock_is_behind() {
         let Some(has_removed) = remove_marked(core) else { return };
-        // After any other error, followers tell the reset from the time of the next frame.
+        // After any other error, followers infer the reset from the time of the next frame.
         if core.expiry_marks.log_reset(&core.log, has_removed) == Err(WriteError::Busy) {
             return;
         }
@@ -25,7 +25,7 @@ pub(super) fn follow_clock_back(core: &Core) {
     core.log.resume_writes();
 }
 
-/// On a follower: resets the horizon before the next record is entered.
+/// On a follower: resets the horizon before the next record is indexed.
 pub(crate) fn reset_horizon(core: &Core) {
     while remove_marked(core).is_none() {
         std::thread::sleep(super::ROUND);
@@ -40,8 +40,8 @@ fn forget_horizon(core: &Core) {
     core.shards.iter().for_each(|shard| drop(shard.write()));
 }
 
-/// Removes every key that expires before the horizon. Returns false if expiry is held, so that
-/// they stay, and `None` if a transaction has reserved a shard, so that it has to be repeated.
+/// Removes every key that expires before the horizon. Returns false if expiry is held, so the keys
+/// stay, and `None` if a transaction has reserved a shard, so the call must be repeated.
 fn remove_marked(core: &Core) -> Option<bool> {
     let horizon_ms = core.expiry_marks.horizon_ms();
     let before_s = u32::try_from(horizon_ms.div_ceil(1000)).unwrap_or(u32::MAX);

@@ -9,10 +9,10 @@ use crate::platform::trim_memory;
 const TABLES_PER_ROUND: usize = 512;
 /// The heap is trimmed when its use has fallen by an eighth, and by at least this many bytes.
 const MIN_TRIM_BYTES: u64 = 4 << 20;
-/// Rounds between that and the trim, so that retired tables have been freed.
+/// Rounds between that drop and the trim, so that retired tables have been freed.
 const TRIM_DELAY_ROUNDS: u32 = 10;
-/// The same if as much has been freed while the use has not fallen, as when objects replace each
-/// other. That may go on for ever, and trimmed pages are faulted in again.
+/// The delay if as much has been freed but use has not fallen, as when objects replace each other.
+/// That may continue indefinitely, and trimmed pages are faulted in again.
 const CHURN_DELAY_ROUNDS: u32 = 50;
 
 /// Does one round of shrinking, and returns the bytes that indexes and objects take afterwards.
@@ -29,7 +29,7 @@ pub(super) fn shrink_indexes(core: &Core) -> u64 {
             if let Some(index) = indexes.find(|index| index.may_shrink()) {
                 index.shrink_one();
             }
-            // Otherwise the next hold would come before everybody who waits for the lock.
+            // Otherwise the next hold would overtake the threads that wait for the lock.
             RwLockWriteGuard::unlock_fair(shard);
         }
         bytes += shard.read().spaces.iter().map(|space| space.index.bytes()).sum::<u64>();
@@ -45,7 +45,7 @@ pub(super) struct HeapTrimmer {
     peak: u64,
     /// Consecutive rounds in which the use was well below that.
     low_rounds: u32,
-    /// The bytes that had been freed at the last trim, and the rounds since that became much more.
+    /// Total bytes freed as of the last trim, and rounds since the total grew past the threshold.
     released: u64,
     churn_rounds: u32,
 }

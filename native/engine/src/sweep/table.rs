@@ -13,18 +13,18 @@ use crate::observer::Change;
 use crate::shard::{Ends, Shard};
 use crate::stats::Counters;
 
-/// How a sweep treats entries that it cannot judge or name from memory.
+/// How a sweep treats entries whose expiry or name is not in memory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precision {
     /// They stay for a later round.
     InMemory,
-    /// It reads their expiry from disk, and removes them even if it cannot report them.
+    /// The sweep reads their expiry from disk, and removes them even if it cannot report them.
     Exact,
 }
 
-/// Removes the expired entries of one index table of a key space; returns how many slots it scanned, and how many
-/// entries it removed. If expired keys have to be reported, those whose names are on disk stay, and are added to
-/// `missing`.
+/// Removes the expired entries of one index table of a key space; returns how many slots it
+/// scanned, and how many entries it removed. If expired keys have to be reported, those whose names
+/// are on disk stay, and are added to `missing`.
 pub(crate) fn sweep_table(
     core: &Core,
     shard: &mut Shard,
@@ -42,16 +42,16 @@ pub(crate) fn sweep_table(
     let follows = [follows(Change::Expired), follows(Change::Emptied)];
     let guard = epoch::pin();
     let mut removed = Ends::default();
-    // Logged before the first key goes: a reader that misses it has to wait for the mark.
+    // Logged before the first key is removed: a reader that misses the key must wait for the mark.
     let mark = LazyCell::new(|| core.expiry_marks.log(&core.log, now_ms, &guard));
     let Shard { spaces, live, view, damages, names, .. } = shard;
     let space = &mut spaces[number];
     let slots = space.index.retain_in_table(table, |slot| {
-        // Rounded up: it has expired by then at the latest, and not a whole unit before.
+        // Rounded up: the key expires by then at the latest, and less than a unit earlier.
         let End { at_ms: latest_ms, of_contents } = slot.end();
         let unit_ms = u64::from(EXPIRY_UNIT_S) * 1000;
         let may_have = !matches!(slot.expiry_s(), 0 | u32::MAX) && latest_ms < now_ms + unit_ms;
-        // A chain that has not been followed yet stays until it has.
+        // A chain stays until it has been resolved.
         let place = ChainPlace::of(slot.address());
         let lost = damages.get(slot.address());
         if !may_have || !is_exact && lost.is_none() && matches!(place, Some(ChainPlace::Newest(_)))
@@ -81,7 +81,7 @@ pub(crate) fn sweep_table(
                 }
                 (None, None) => match name() {
                     Some(name) => core.note_expired(number, &name.key, name.meta.end()),
-                    // Damaged, and without a key there is nothing to report.
+                    // Corrupt, and without a key there is nothing to report.
                     None if lost.is_some() || is_exact => {}
                     None => {
                         missing.add(part, space.id, *slot, Part::Name);
@@ -96,7 +96,7 @@ pub(crate) fn sweep_table(
         core.leave(live, &mut space.chains, *slot, &guard);
         damages.forget(slot.address());
         if is_in_log(changed) && changed >= durable {
-            // A crash that loses the record could bring an older one of its key back.
+            // A crash that loses the record could bring back an older record of its key.
             view.note_deletion(slot.hash(), changed + 1);
         }
         false

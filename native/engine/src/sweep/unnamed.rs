@@ -13,7 +13,7 @@ const BATCH: usize = 1024;
 /// The names that one round of the sweep still needs.
 pub(super) struct Unnamed {
     pub missing: Missing,
-    /// The tables to sweep again when the names are there: shard and key space, and the number.
+    /// The tables to sweep again once the names are loaded: shard and keyspace, and table number.
     tables: Vec<((u16, usize), usize)>,
     noted: usize,
     /// The round does not wait for the disk beyond this, since the thread has other duties.
@@ -43,7 +43,7 @@ impl Unnamed {
     }
 
     /// Reads the names, then removes and reports their keys; returns how many. Called without
-    /// locks. What takes too long is left to a later round, which finds the names in memory.
+    /// locks. Slow reads are left to a later round, which finds the names in memory.
     pub(super) fn resolve(&mut self, core: &Core, now_ms: u64) -> u64 {
         if self.tables.is_empty() {
             return 0;

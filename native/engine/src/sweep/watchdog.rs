@@ -46,7 +46,7 @@ impl Watchdog {
         }
     }
 
-    /// Any other error than a missing name proves nothing, and is left to those who write.
+    /// Errors other than a missing name prove nothing, and are left to the writing threads.
     fn find_missing(&mut self, core: &Core, files: &Files) -> Option<PathBuf> {
         let segments = &core.log.segments;
         let states = segments.states().into_iter().filter(|state| state.has_file);

@@ -1,26 +1,24 @@
-//! Who gets how much of the memory budget.
+//! Divides the memory budget.
 //!
-//! The index and the segments still being written need what they need. If all sealed segments and all
-//! objects fit into the rest, they are all kept in memory, and nothing is ever fetched. If not, objects
-//! and records get their parts by how often each are used. Of the records' part the newest segments get
-//! a quarter, since what was written lately is often read soon, and the read cache the other three: it
-//! keeps what is used, wherever it was written.
+//! The index and the segments still being written take what they need. If all sealed segments and
+//! all objects fit in the rest, they all stay in memory, and nothing is ever fetched. Otherwise
+//! objects and records get shares according to how often each is used. The newest segments get a
+//! quarter of the records' share, since recent writes are often read soon. The read cache gets the
+//! other three quarters: it keeps the records in use, wherever they were written.
 
 use std::cmp::Reverse;
 
-/// The newest segments' part of what is left, as one in so many, when not all fit.
+/// When not all segments fit, the newest get the remaining bytes divided by this.
 const WARM_PART: u64 = 4;
-/// Everything has to fit this much better, as one part in so many, before what was put out is
-/// brought in again: or a store at the limit would go back and forth.
+/// Evicted segments are reloaded only if everything fits with the budget divided by this to spare.
+/// Otherwise a store at the limit would oscillate.
 const HYSTERESIS: u64 = 16;
 
-/// Neither objects nor records get less than this part of what both have, as one in so many, if they
-/// can use it.
+/// Objects and records each get at least their joint budget divided by this, if they can use it.
 const LEAST_PART: u64 = 8;
-/// Objects may grow by this part of what they take before the next round, as one in so many, without
-/// others being driven out.
+/// Objects may grow by their size divided by this before the next round, without evicting others.
 const GROWTH: u64 = 8;
-/// The part of what is known of past use that is forgotten in a round, as one in so many.
+/// Each round, the use counts decay by their value divided by this.
 const FORGOTTEN: u64 = 16;
 
 /// How often objects and records were used lately.
@@ -33,9 +31,9 @@ pub(crate) struct Uses {
 }
 
 impl Uses {
-    /// Takes in how often objects and records have been used, ever.
+    /// Updates the counts from the cumulative uses of objects and records.
     pub(super) fn note(&mut self, objects: u64, records: u64) {
-        // A key space that was emptied takes its count with it.
+        // A total can fall, because a flushed keyspace takes its count with it.
         let since = |now: u64, last: u64| now.saturating_sub(last);
         let faded = |uses: u64| uses - uses.div_ceil(FORGOTTEN).min(uses);
         self.objects = faded(self.objects) + since(objects, self.last.0);
@@ -44,8 +42,8 @@ impl Uses {
     }
 }
 
-/// Divides `bytes` among objects, which take `objects` now, and records, which have `stored` bytes on
-/// disk: what objects may take, and what is left for records.
+/// Divides `bytes` between objects, which now take `objects`, and records, which have `stored`
+/// bytes on disk. Returns the limit for objects and the bytes left for records.
 pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64, u64) {
     let wanted = objects.saturating_add(objects / GROWTH);
     if wanted.saturating_add(stored) <= bytes {
@@ -61,18 +59,18 @@ pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64,
     (part, bytes - part.min(wanted))
 }
 
-/// What is left of `bytes` for records beside `objects` that cannot be evicted.
+/// The bytes left for records beside `objects` that cannot be evicted.
 pub(super) fn beside(bytes: u64, objects: u64) -> u64 {
     bytes.saturating_sub(objects).max(bytes / LEAST_PART)
 }
 
-/// A sealed segment that may be in memory or not.
+/// A sealed segment that may be kept in memory or evicted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub number: u64,
     pub bytes: u64,
     pub in_memory: bool,
-    /// Whether it is one of the log's, which are younger than merged ones.
+    /// Whether it is a log segment. Those are younger than merged ones.
     pub in_log: bool,
 }
 
@@ -151,7 +149,7 @@ mod tests {
         assert_eq!(divide(1000, 900, 5000, uses(0, 10)), (125, 875));
         assert_eq!(divide(1000, 900, 5000, uses(10, 0)), (875, 125));
         assert_eq!(divide(1000, 900, 5000, uses(0, 0)), (500, 500));
-        // Nobody has more than can be used while the other has too little.
+        // Neither side gets more than it can use while the other has too little.
         assert_eq!(divide(1000, 80, 5000, uses(10, 0)), (875, 910));
         assert_eq!(divide(1000, 2000, 50, uses(0, 10)), (950, 50));
         assert_eq!(divide(0, 2000, 50, uses(0, 10)), (0, 0));
@@ -163,7 +161,7 @@ mod tests {
         (1..300).for_each(|n| uses.note(1_000_000, n * 10));
         assert_eq!(uses.objects, 0);
         assert!(uses.records > 100);
-        // An emptied key space.
+        // A flushed keyspace.
         uses.note(0, 0);
     }
 

@@ -17,13 +17,14 @@ use crate::record::{Header, Kind, MAX_VALUE, View};
 use crate::shard::{Damage, Shard, Space};
 use crate::spaces::RESERVED;
 
-/// Tries to insert a record into a cache that has to make much room for it, or whose old memory is
-/// still being read. Then the record is fetched again when it is asked for again.
+/// Attempts to insert a record into a cache that must evict a lot for it, or whose old memory is
+/// still being read. After that, the record is fetched again on the next request.
 const TRIES: u32 = 64;
-/// The first of them follow each other at once: they are for the room.
+/// The first attempts run without a pause: they only make space.
 const PROMPT_TRIES: u32 = 8;
-/// The next ones wait for readers, so long each. A reader may be a thread that does not run, on a busy
-/// machine: those behind it would else fetch in vain, again and again. The last tries take more memory.
+/// The next attempts each wait `PAUSE` for readers. On a busy machine a reader may be descheduled,
+/// and without the wait other commands would repeat their fetches uselessly. The last attempts
+/// allocate more memory.
 const PATIENT_TRIES: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(1);
 /// Beyond this bound on its length, a remote record's exact length is looked up before it is read.
@@ -32,8 +33,8 @@ const LONG_REMOTE_RECORD: u32 = 64 << 10;
 impl Landing for Core {
     fn locate(&self, address: u64) -> Option<Place> {
         let mut place = self.log.segments.on_disk(address)?;
-        // A merged segment's file ends with its last frame, and that of a backup where the log ended:
-        // perhaps nearer than the bound on the length of its last record.
+        // A merged segment's file ends with its last frame, and a backup's where the log ended.
+        // That may be before the size bound of the last record.
         place.end = place.end.min(place.file.len().ok()?);
         Some(place)
     }
@@ -86,7 +87,7 @@ impl Landing for Core {
         let len = view.header.total_len() as usize;
         match bytes.get(..len) {
             Some(record) => self.cache(cold, record),
-            // The padding behind the last record of a file.
+            // The file ends before the padding of its last record.
             None => {
                 let mut record = bytes.to_vec();
                 record.resize(len, 0);
@@ -108,17 +109,17 @@ impl Landing for Core {
                 load.fail(cold.address, &error.to_string());
             });
         }
-        // The address may be gone because the record was moved: then its slot is another by now.
+        // The address may be gone because the record was moved. Its slot then points elsewhere.
         self.note_damaged(cold, &error.to_string(), false);
     }
 }
 
 impl Core {
-    /// Has records brought into memory, see [`crate::Engine::fetch`].
+    /// Requests that records be loaded into memory; see [`crate::Engine::fetch`].
     pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
         let folds = missing.take_folds();
         if let [value, ..] = folds[..] {
-            // A command needs few of them: it asks for the next one when it is run again.
+            // A command needs few base rewrites: it requests the next one when it is retried.
             return self.objects.fold(value, Box::new(move |_| waiter()));
         }
         let boost = missing.boost();
@@ -142,7 +143,7 @@ impl Core {
         }
     }
 
-    /// True if the error is one of the cloud tier, which says nothing about the record.
+    /// True if the error comes from the cloud tier, and so says nothing about the record.
     pub(super) fn note_if_unavailable(&self, cold: &ColdRef, error: &Error) -> bool {
         let Some(cloud) = self.cloud.as_ref().filter(|_| is_unavailable(error)) else {
             return false;
@@ -154,7 +155,7 @@ impl Core {
         true
     }
 
-    /// Notes the record as damaged, if something still points to it.
+    /// Marks the record as corrupt, if an entry still points to it.
     pub(super) fn note_damaged(&self, cold: &ColdRef, what: &str, is_lasting: bool) {
         let mut shard = self.shards[usize::from(cold.shard)].write();
         if find(&mut shard.spaces, cold.space, cold.hash, cold.address).is_some() {
@@ -162,7 +163,7 @@ impl Core {
             let damage = Damage::new(of, cold.address, what, self.time.now_ms());
             self.note_damage(&mut shard, cold.address, damage.lasting(is_lasting));
             drop(shard);
-            // At once, so that the command which is told of the damage can also list the key.
+            // At once, so that the command that gets the error can also list the key.
             if !self.is_remote(cold.address) {
                 self.name_from_record((usize::from(cold.shard), cold.address));
             }
@@ -179,7 +180,7 @@ impl Core {
             let guard = epoch::pin();
             let shard = &mut *self.shards[usize::from(shard)].write();
             let Shard { spaces, cache, .. } = shard;
-            // Overwritten, deleted, moved by a merge, or landed already.
+            // Overwritten, deleted, moved by compaction, or already cached.
             if find(spaces, space, hash, address).is_none() {
                 return;
             }
@@ -193,8 +194,9 @@ impl Core {
     }
 
     /// Points the entry of a record that the cache moves or evicts to its new address; false if
-    /// there is none. An emptied key space counts too: its entries are followed once more, when
-    /// they are discounted, and must not lead into memory that the cache has reused.
+    /// there is no entry. Flushed keyspaces are included: their entries are followed once more,
+    /// when they are subtracted from the live bytes, and must not point to memory that the cache
+    /// has reused.
     pub(super) fn follow_cache(&self, spaces: &mut [Space], moved: Moved) -> bool {
         if spaces.iter().any(|space| space.id == moved.space) {
             return repoint(spaces, moved);
@@ -203,8 +205,8 @@ impl Core {
         emptied.iter_mut().any(|(_, space)| repoint(std::slice::from_mut(space), moved))
     }
 
-    /// Gives others time to go on, so that memory which they may be reading comes free. However long
-    /// they take, there is memory in the end.
+    /// Gives readers time to finish, so that memory which they may be using is freed. The last
+    /// attempts get memory however long the readers take.
     fn await_memory(&self, tries: u32) {
         if tries == 0 {
             return;
@@ -219,8 +221,7 @@ impl Core {
     }
 }
 
-/// The record as it was before it was compressed; without a checksum, which nobody looks at in
-/// memory.
+/// The uncompressed record. It has no checksum, since checksums are not verified in memory.
 fn decompressed(view: &View<'_>) -> Result<Vec<u8>, &'static str> {
     let value = decompress(view.value, MAX_VALUE)?;
     let value_len = u32::try_from(value.len()).map_err(|_| "value too long")?;
@@ -232,7 +233,7 @@ fn decompressed(view: &View<'_>) -> Result<Vec<u8>, &'static str> {
     Ok(record)
 }
 
-/// The entry of a key space incarnation that has the address `from`.
+/// The entry with the address `from` in the keyspace of generation `id`.
 pub(super) fn find(
     spaces: &mut [Space],
     id: u32,
@@ -244,7 +245,7 @@ pub(super) fn find(
     Some((space, place))
 }
 
-/// Points an entry to another address of the same record; false if it has gone elsewhere.
+/// Points an entry to another address of the same record; false if the entry has changed.
 fn repoint(spaces: &mut [Space], moved: Moved) -> bool {
     let Some((space, place)) = find(spaces, moved.space, moved.hash, moved.from) else {
         return false;

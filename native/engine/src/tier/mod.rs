@@ -1,4 +1,4 @@
-//! What of the store is in memory, and how the rest gets there.
+//! Decides which data stays in memory, and loads the rest on demand.
 
 mod balance;
 mod landing;

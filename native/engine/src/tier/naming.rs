@@ -22,18 +22,18 @@ use crate::shard::{Name, NameLimit};
 
 /// A hint up to this long is loaded by the fetching thread, which takes it about a millisecond.
 const SHORT_HINT: u64 = 256 << 10;
-/// A longer one is loaded after one name has been asked for per so many of its bytes. A long
-/// record counts as one name for as many of its own.
+/// A longer hint is loaded after one name has been requested per this many of its bytes. A long
+/// record counts as one more name per this many of its own bytes.
 const HINT_BYTES_A_NAME: u64 = 32 << 10;
-/// The background thread loads no further hint in a round once it has loaded so many bytes.
+/// The background thread stops loading hints for the round after this many bytes.
 const HINT_BYTES_A_ROUND: u64 = 32 << 20;
-/// The names' part of the memory budget, as one in so many, and its upper bound in bytes.
+/// Names get the memory budget divided by `BUDGET_PART`, but at most `MAX_BYTES`.
 const BUDGET_PART: u64 = 64;
 const MAX_BYTES: u64 = 16 << 20;
 
 impl Core {
-    /// Lets the shards keep all these names until their command has run. A command that has been
-    /// run before may have got other names then, and needs those as well.
+    /// Lets the shards keep all these names until their command has run. A retried command may have
+    /// fetched other names in earlier attempts, and needs those as well.
     pub(super) fn expect_names(&self, names: &mut [ColdRef], attempts: u32) {
         names.sort_unstable_by_key(|cold| cold.shard);
         let factor = (attempts as usize + 1).saturating_pow(2);
@@ -43,7 +43,7 @@ impl Core {
         }
     }
 
-    /// What to read for the name of a record.
+    /// The extent to read for the name of a record.
     pub(super) fn name_extent(&self, cold: &ColdRef) -> Option<Extent> {
         let whole = || Some(Extent::of_record(self.locate(cold.address)?, cold.len));
         self.extent_in_hint(cold.address, cold.len).or_else(whole)
@@ -65,7 +65,8 @@ impl Core {
         Some(Extent { place, len, cached: true })
     }
 
-    /// The blocks of a remote segment's hint. However long that is, the record is farther away.
+    /// The blocks of a remote segment's hint. Even a long hint is cheaper than downloading the
+    /// record.
     fn blocks_of_stub(&self, number: u64, remote: &RemoteFile) -> Option<Arc<HintBlocks>> {
         let Some(blocks) = remote.hint_blocks() else {
             self.cloud.as_ref().inspect(|cloud| cloud.repair(number));
@@ -123,7 +124,7 @@ impl Core {
         (blocks.map_or(HintState::Unusable, HintState::Loaded), header.body_len)
     }
 
-    /// Takes the bytes of [`Core::name_extent`]; none if they could not be read.
+    /// Handles the bytes read for [`Core::name_extent`], which are empty if the read failed.
     pub(super) fn land_name(&self, cold: &ColdRef, bytes: &[u8]) {
         let found = self.entry_in_hint(cold.address, bytes).or_else(|| head_of(cold, bytes));
         if found.is_some_and(|(header, key)| self.keep_name(cold, &header, key, true)) {
@@ -135,11 +136,11 @@ impl Core {
         if head.is_some_and(|(header, key)| self.keep_name(cold, &header, &key, true)) {
             return;
         }
-        // Damage: rare enough to be read by itself.
+        // Corruption is rare enough to read the record separately.
         match self.read_record(cold).as_deref().map(|bytes| View::read(bytes, cold.address)) {
             Ok(Ok(view)) => _ = self.keep_name(cold, &view.header, view.key, false),
             Ok(Err(what)) => self.note_damaged(cold, what, false),
-            // Nothing is wrong with the record; its command asks again.
+            // Nothing is wrong with the record; its command retries.
             Err(error) if lacks_descriptors(error) || self.note_if_unavailable(cold, error) => {}
             Err(error) => self.note_damaged(cold, &error.to_string(), false),
         }
@@ -161,8 +162,8 @@ impl Core {
         Ok(bytes)
     }
 
-    /// Keeps the name if an entry still needs it. False if it is to be checked against the entry,
-    /// and does not fit.
+    /// Keeps the name if an entry still needs it. False if the header does not match the entry; the
+    /// name is then kept only without `check`.
     fn keep_name(&self, cold: &ColdRef, header: &Header, key: &[u8], check: bool) -> bool {
         let name = Name { key: key.into(), meta: Meta::of(header) };
         let (number, hash) = (usize::from(cold.shard), self.hash(key));

@@ -1,4 +1,4 @@
-//! Brings memory to what the budget allows: segments in and out, the read cache larger or smaller.
+//! Enforces the memory budget by loading and evicting segments and resizing the read cache.
 
 use std::collections::HashSet;
 use std::io::{Error, ErrorKind};
@@ -18,21 +18,21 @@ use crate::seal::each_record;
 
 /// Work of a shard's cache under one hold of the shard's lock, see `Cache::trim`.
 const TRIM_WORK: u64 = 64 << 10;
-/// What is needed beside index and segments: buffers for reads in flight, queues, stacks.
+/// Bytes needed besides index and segments: buffers for reads in flight, queues, stacks.
 const OVERHEAD: u64 = 4 << 20;
-/// A shard's cache gets room for this many chunks, however little there is.
+/// Minimum capacity of a shard's cache in chunks, however small the budget is.
 const LEAST_CHUNKS: u64 = 4;
-/// The part of the boost that wears off in a round, as one in so many.
+/// Each round, the boost decays by its value divided by this.
 const BOOST_DECAY: u64 = 8;
-/// The bytes of a segment that is copied into memory, at a time.
+/// Bytes per read when a segment is copied into memory.
 const PIECE: usize = 1 << 20;
 
 const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory budget, and new \
     keys may soon be refused. Raise FERRICSTORE_MAX_MEMORY or delete keys";
 
 impl Core {
-    /// One round of keeping to the budget. `uses` is what was seen in the rounds before; `stopping` is asked between steps
-    /// that take long.
+    /// Enforces the budget for one round. `uses` holds the counts of earlier rounds; `stopping` is
+    /// polled between long steps.
     pub(crate) fn keep_to_budget(&self, uses: &mut Uses, stopping: &dyn Fn() -> bool) {
         let durable = self.log.durable();
         let segments = self.log.segments.states();
@@ -40,7 +40,8 @@ impl Core {
             .into_iter()
             .filter(|segment| !segment.damaged)
             .partition(|it| self.is_sealed(it));
-        // What belongs to objects is not read where it is: the segments that have nothing else need not be in memory.
+        // Records of objects are not read in place, so segments that have nothing else need not be
+        // in memory.
         let is_read = |share: &Share| share.records > share.in_chains;
         let size = self.log.segments.size();
         let window = open_segment_window(self.memory.max(), size);
@@ -50,7 +51,7 @@ impl Core {
             self.log.segments.release(segment.number, end, &self.log.trash);
         }
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
-        // Beside the window there is what is not durable yet, which has the same bound.
+        // Besides the window there is the data that is not durable yet, which has the same bound.
         let most = window.map_or(u64::MAX, |window| 2 * window);
         let idle = self.log.buffers.trim(self.memory.max(), size, Instant::now());
         let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
@@ -92,14 +93,14 @@ impl Core {
         let size = self.log.segments.size();
         let start = self.log.segments.start(segment.number);
         let whole = u64::from(segment.span) * size;
-        // What lies behind the last frame was never touched, and takes no memory.
+        // The bytes after the last frame were never touched, and take no memory.
         let bytes = segment.summary.map_or(whole, |summary| summary.end - start);
         let (number, in_memory) = (segment.number, segment.is_all_in_memory());
         Candidate { number, bytes, in_memory, in_log: is_in_log(start) }
     }
 
-    /// Memory of all indexes in bytes, how often objects have been used, and how many records have been
-    /// fetched.
+    /// Memory of all indexes in bytes, how often objects have been used, and how many records have
+    /// been fetched.
     fn measure_shards(&self) -> (u64, u64, u64) {
         let (mut bytes, mut fetched, mut keys) = (self.naming.bytes(), 0, 0);
         for shard in &self.shards {
@@ -134,8 +135,8 @@ impl Core {
         }
     }
 
-    /// Brings a segment into memory at once, if there is room for all. It has just been made; nothing
-    /// points to it yet.
+    /// Loads a newly written segment at once, if all segments fit in memory. Nothing points to it
+    /// yet.
     pub(crate) fn warm(&self, number: u64) {
         if self.memory.all_fits.load(Ordering::Relaxed)
             && let Some(segment) = self.log.segments.state(number)
@@ -156,13 +157,13 @@ impl Core {
                 self.suspect(self.log.segments.start(segment.number));
                 self.log.segments.replace(segment.number, None, &self.log.trash);
             }
-            // For want of memory or of descriptors: it is tried again.
+            // Out of memory or descriptors: a later round tries again.
             Err(_) => {}
         }
     }
 
-    /// The bytes of a sealed segment whose frames end at `end`, once all of them have been found
-    /// intact: nobody looks at the checksums of what is in memory.
+    /// Loads a sealed segment whose frames end at `end`, and verifies all of them, because
+    /// checksums are not checked in memory.
     fn load(&self, segment: &SegmentState, end: u64) -> std::io::Result<Memory> {
         let memory = self.bytes_of(segment)?;
         let start = self.log.segments.start(segment.number);
@@ -172,12 +173,12 @@ impl Core {
         if intact { Ok(memory) } else { Err(ErrorKind::InvalidData.into()) }
     }
 
-    /// A copy of a segment's bytes. Its file is not mapped: a page that is not in memory would stop a scheduler, and one
-    /// that cannot be read the whole process.
+    /// A copy of a segment's bytes. Its file is not mapped: a page fault would stall a scheduler,
+    /// and an unreadable page would kill the process.
     fn bytes_of(&self, segment: &SegmentState) -> std::io::Result<Memory> {
         let file = self.log.segments.file(segment.number).ok_or(ErrorKind::NotFound)?;
         if RemoteFile::of(&*file).is_some() {
-            // It has left since it was chosen.
+            // The segment has moved to the cloud tier since it was chosen.
             return Err(ErrorKind::NotFound.into());
         }
         let range = u64::from(segment.span) * self.log.segments.size();
@@ -185,7 +186,7 @@ impl Core {
         let buffer = Buffer::new(range as usize)?;
         for offset in (0..len).step_by(PIECE) {
             let piece = PIECE.min((len - offset) as usize);
-            // SAFETY: the piece lies within the buffer, which nobody else has yet, and whose bytes
+            // SAFETY: the range is within the buffer, which no other code has yet, and whose bytes
             // are zero until they are written here.
             let bytes = unsafe {
                 std::slice::from_raw_parts_mut(buffer.base().add(offset as usize), piece)
@@ -202,13 +203,13 @@ impl Core {
         }
     }
 
-    /// Gives each shard's cache its part, and makes those that are too large smaller.
+    /// Gives each shard's cache its share, and shrinks those that are too large.
     fn limit_cache(&self, bytes: u64, stopping: &dyn Fn() -> bool) {
         self.chunks.set_budget(bytes);
         let boost = self.memory.cache_boost.load(Ordering::Relaxed);
         let shards = self.shards.len() as u64;
         let part = (bytes / shards).max(LEAST_CHUNKS * self.chunks.size() as u64);
-        // A command that met one larger boost may have set it meanwhile: then it stays.
+        // If a command has set a larger boost meanwhile, that one stays.
         let less = boost - boost.div_ceil(BOOST_DECAY);
         let _ = self.memory.cache_boost.compare_exchange(
             boost,
@@ -234,7 +235,7 @@ impl Core {
     }
 }
 
-/// Whether the segment's bytes are not what they were, rather than not to be had now.
+/// Whether the error means that the segment is corrupt, rather than temporarily unavailable.
 fn is_damage(error: &Error) -> bool {
     is_unreadable(error)
         || matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)

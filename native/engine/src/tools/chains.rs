@@ -1,4 +1,4 @@
-//! Values that consist of several records: whether all of these are there, and their copies.
+//! Checks that multi-record values are complete, and copies them.
 
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
@@ -43,14 +43,14 @@ impl Layout {
     }
 }
 
-/// Whether what is left of a value need not be whole: it has expired, and merging takes the records of
-/// such a value in any order.
+/// Whether a value may be incomplete because it has expired. Compaction drops the records of such a
+/// value in any order.
 fn has_expired(broken: &Broken, now_ms: u64) -> bool {
     let expiry_ms = broken.newest.as_ref().map_or(0, |(_, header)| header.expiry_ms);
     expiry_ms != 0 && (broken.gone || now_ms > expiry_ms)
 }
 
-/// Follows the chains of a store and reports those that lead nowhere.
+/// Follows the chains of a store and reports the broken ones.
 pub(super) fn check(layout: &Layout, starts: &[Start], now_ms: u64, report: &mut CheckReport) {
     let locate = |address| layout.locate(address);
     for batch in starts.chunks(BATCH) {
@@ -76,12 +76,13 @@ pub(super) fn check(layout: &Layout, starts: &[Start], now_ms: u64, report: &mut
     }
 }
 
-/// What is left of a chain.
+/// The recoverable part of a chain.
 pub(super) enum Remains {
     Usable(Box<Usable>),
-    /// It had expired, and is not whole any more.
+    /// The chain has expired and is no longer complete.
     Expired,
-    /// It has no intact base. Neither have the chains that end with the records at these addresses.
+    /// The chain has no intact base, nor do the chains that end with the records at these
+    /// addresses.
     Broken(Vec<u64>),
 }
 
@@ -122,11 +123,11 @@ impl Usable {
         &self.followed.records.deltas()[..self.deltas]
     }
 
-    /// Copies it to the key space with the number `space` of another store, in which its key is not.
-    /// Returns the bytes of its values, or `None` if a record can no longer be read.
+    /// Copies the chain to keyspace `space` of another store, which must not have its key. Returns
+    /// the bytes of its values, or `None` if a record can no longer be read.
     ///
     /// # Errors
-    /// The other store takes no writes.
+    /// The other store refuses writes.
     pub(super) fn copy(
         &self,
         layout: &Layout,
@@ -137,7 +138,7 @@ impl Usable {
         Ok(copy.run(self.deltas())?.then_some(copy.bytes))
     }
 
-    /// Its value as an object.
+    /// Decodes the chain's value as an object.
     pub(super) fn decode(
         &self,
         layout: &Layout,
@@ -166,11 +167,11 @@ impl Usable {
     }
 }
 
-/// A chain on its way.
+/// A chain that is being copied.
 struct Copy<'c> {
     layout: &'c Layout,
     core: &'c Core,
-    /// Number of the key space, of the first shard: there is only one.
+    /// Number of the keyspace. The target store has only one shard.
     space: u16,
     followed: &'c Followed,
     bytes: u64,
@@ -179,8 +180,8 @@ struct Copy<'c> {
 }
 
 impl Copy<'_> {
-    /// Writes all records anew, in their order. Deltas that the base has carried come after it. False
-    /// if one that was intact can no longer be read.
+    /// Rewrites all records in order. Deltas that the base carried come after it. False if a record
+    /// that was intact can no longer be read.
     fn run(&mut self, members: &[Member]) -> Result<bool, WriteError> {
         let Some(mut newest) = self.base()? else { return Ok(false) };
         let mut deltas = Deltas::default();
@@ -216,7 +217,7 @@ impl Copy<'_> {
         self.append((Kind::Base, &header), &[], &base.encode()).map(Some)
     }
 
-    /// Appends a record, however long that takes.
+    /// Appends a record, waiting for as long as the log is busy.
     fn append(
         &mut self,
         (kind, header): (Kind, &Header),
@@ -239,7 +240,7 @@ impl Copy<'_> {
         }
     }
 
-    /// Enters the key, as recovery does.
+    /// Indexes the key, as recovery does.
     fn enter(&self, newest: Member) {
         let core = self.core;
         let now_s = core.time.now_s();
@@ -254,14 +255,14 @@ impl Copy<'_> {
     }
 }
 
-/// Returns when the log may take more.
+/// Waits until the log may accept more writes.
 pub(super) fn wait_for_room(core: &Core) {
     let (sender, receiver) = std::sync::mpsc::channel();
     let waiter = core.log.wait_room(Box::new(move |_| {
         let _ = sender.send(());
     }));
     if waiter.is_none() {
-        // The waiter is always called; were it lost, the channel would say so.
+        // The waiter is always called. If it were dropped, `recv` would return an error.
         let _ = receiver.recv();
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a store is intact.
+//! Checks whether a store is intact.
 
 use std::path::Path;
 
@@ -8,11 +8,11 @@ use super::meter::Meter;
 use super::{CheckReport, Settings, lock};
 use crate::error::OpenError;
 
-/// Reads everything in the data directory `dir` and says what is damaged. Writes nothing, but for
-/// the empty file of the lock if there is none.
+/// Reads everything in the data directory `dir` and reports corruption. Writes nothing, except an
+/// empty lock file if there is none.
 ///
 /// # Errors
-/// The store is in use, there is none, or the directory cannot be read. Damage is no error.
+/// The store is in use, there is none, or the directory cannot be read. Corruption is not an error.
 pub fn check(dir: &Path, settings: &mut Settings<'_>) -> Result<CheckReport, OpenError> {
     let io = &settings.source();
     expect_store(&**io, dir)?;

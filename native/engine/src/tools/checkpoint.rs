@@ -1,4 +1,4 @@
-//! Verifies checkpoints: that they are whole, and that what they point to can be there.
+//! Verifies that checkpoints are complete, and that their entries point into existing segments.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -13,26 +13,26 @@ use crate::io::{Io, OpenMode};
 use crate::log::files::CHECKPOINT_PREFIX;
 use crate::spaces::is_hidden;
 
-/// What an intact checkpoint says.
+/// The summary of an intact checkpoint.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verified {
     pub id: u64,
-    /// Where reading the log begins after it.
+    /// The log position at which replay begins.
     pub begin: u64,
     /// The log was durable up to here.
     pub end: u64,
-    /// Entries, of all key spaces, and the bytes of their records as their size classes say.
+    /// Entries of all keyspaces, and the bytes of their records according to their size classes.
     pub keys: u64,
     pub live_bytes: u64,
 }
 
-/// Where and what is wrong.
+/// The location and description of a defect.
 struct Wrong {
     place: (u64, u64),
     what: String,
 }
 
-/// Verifies the checkpoints that the list of segments names, and says what the newest intact one is.
+/// Verifies the checkpoints in the segment list, and returns the newest intact one.
 pub(super) fn verify_all(
     io: &dyn Io,
     layout: &Layout,
@@ -97,9 +97,9 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
     Ok(verified)
 }
 
-/// The addresses that entries may have: of the segments that the checkpoint names, and of the log
-/// that is read after it. None when it names segments that have been merged away since, or are
-/// missing: then it is not used, and that segments are missing is said elsewhere.
+/// The addresses that entries may have: in the segments that the checkpoint names, and in the log
+/// that is replayed after it. Empty if it names segments that were compacted or are missing: such a
+/// checkpoint is not used, and missing segments are reported elsewhere.
 fn ranges(layout: &Layout, footer: &Footer) -> Vec<Range<u64>> {
     let named: HashSet<u64> = footer.of.segments.iter().copied().collect();
     let numbers = layout.segments.iter().map(|segment| segment.start(layout.shift) >> layout.shift);

@@ -28,27 +28,27 @@ use crate::record::summary::Summary;
 use crate::record::{HEADER as RECORD_HEADER, Header, Kind};
 use crate::spaces::{PAGES, SpaceTable, is_hidden};
 
-/// Incarnations of key spaces that are told apart: each flush makes one.
+/// Maximum number of keyspace generations that are tracked. Each flush creates one.
 const MAX_SPACES: usize = 1 << 20;
-/// Memory of one key while keys are counted.
+/// Bytes of memory per key while keys are counted.
 const COUNTED_KEY: u64 = 80;
-/// A longer hint block is not read: an honest one has a part of its segment, without the values.
+/// A longer hint block is not read: a valid one holds only part of its segment, without the values.
 const MAX_HINT: u64 = 1 << 30;
 
 /// A store that has been read.
 pub(super) struct Inspection {
     pub report: CheckReport,
-    /// `None` when nothing says whose segments these are.
+    /// `None` if the store's identity cannot be determined.
     pub layout: Option<Layout>,
     /// Where each segment has intact records.
     pub runs: Vec<Vec<Run>>,
-    /// Keys the hashes of the records.
+    /// Seed of the records' key hashes.
     pub seed: u64,
-    /// Records about keys.
+    /// Records of keys.
     pub key_records: u64,
     /// The newest intact table of key spaces, with its sequence number.
     pub table: Option<(u64, SpaceTable)>,
-    /// Incarnations of key spaces that have records, as far as they are not too many.
+    /// Keyspace generations that have records, up to `MAX_SPACES`.
     pub spaces: BTreeSet<u32>,
     /// The hashes of the intact pages, also of deleted ones.
     pub pages: HashSet<u128>,
@@ -57,7 +57,7 @@ pub(super) struct Inspection {
 /// Reads everything below `dir` and verifies it.
 ///
 /// # Errors
-/// The directory cannot be read. Damage is no error but goes to the report.
+/// The directory cannot be read. Corruption is not an error, but goes in the report.
 pub(super) fn inspect(
     io: &Arc<dyn Io>,
     dir: &Path,
@@ -113,7 +113,7 @@ struct Newest {
 struct Inspector {
     report: CheckReport,
     seed: u64,
-    /// `None` once they are too many.
+    /// `None` once there are too many.
     keys: Option<HashMap<u128, Newest>>,
     most_keys: u64,
     key_records: u64,
@@ -231,7 +231,7 @@ impl Inspector {
         });
     }
 
-    /// An intact hint knows how many records there were.
+    /// Adds to the loss. With an intact hint, the number of lost records is exact.
     fn note_loss(&mut self, (ranges, bytes): (u64, u64), entries: Option<u64>, records: u64) {
         let by_size = bytes / SMALLEST_RECORD;
         let loss = &mut self.report.loss;
@@ -240,7 +240,7 @@ impl Inspector {
         loss.records += entries.map_or(by_size, |entries| entries.saturating_sub(records));
     }
 
-    /// The segment's hint, if it has an intact one; damage to it is reported.
+    /// The segment's hint, if it is intact. A corrupt one is reported.
     fn hint(&mut self, layout: &Layout, segment: &SegmentFile) -> Option<Hint> {
         let at = segment.covered(layout.shift);
         let len = segment.file_len.checked_sub(at).filter(|len| *len > 0)?;
@@ -263,7 +263,8 @@ impl Inspector {
         }
     }
 
-    /// Where the segment's frames end, by what else says so. `None` in the last one of the log.
+    /// Where the segment's frames end, according to other metadata. `None` in the log's last
+    /// segment.
     fn frames_end(
         &mut self,
         layout: &Layout,
@@ -304,7 +305,7 @@ impl Inspector {
         end.map(|(_, offset)| offset).or(complete)
     }
 
-    /// Holds what the list of segments says against the records.
+    /// Compares the segment list's summary with the records.
     fn compare_list(&mut self, layout: &Layout, segment: &SegmentFile, summary: &Summary) {
         let listed = segment.listed.and_then(|listed| listed.summary);
         if listed.is_some_and(|listed| listed != *summary) {
@@ -314,7 +315,7 @@ impl Inspector {
         }
     }
 
-    /// Holds an intact hint against the records.
+    /// Compares an intact hint with the records.
     fn compare(&mut self, segment: &SegmentFile, shift: u32, hint: &Hint, found: &Found) {
         let (mut sum, seed) = (0u128, self.seed);
         let each = hint.each(|entry| {
@@ -344,7 +345,7 @@ impl Inspector {
             return;
         }
         if header.kind == Kind::BasePart {
-            // It says nothing about its key.
+            // A part does not affect its key's entry.
             return;
         }
         self.key_records += 1;
@@ -401,8 +402,8 @@ impl Inspector {
     }
 }
 
-/// What makes a hint's entry and a record the same, as a number. Sums of them are equal, as good as
-/// certain, if the sets are.
+/// A fingerprint that is equal for a record and its hint entry. Equal sums of fingerprints almost
+/// certainly mean equal sets.
 fn print(offset: u64, header: &Header, hash: u128) -> u128 {
     let mut bytes = [0u8; 24 + RECORD_HEADER];
     bytes[..8].copy_from_slice(&offset.to_le_bytes());
@@ -411,27 +412,27 @@ fn print(offset: u64, header: &Header, hash: u128) -> u128 {
     xxh3_128(&bytes)
 }
 
-/// What an intact segment contains.
+/// The contents of an intact segment.
 struct Found {
     frames: Frames,
     records: u64,
-    /// Sum of the records' prints, see [`fn@print`].
+    /// Sum of the records' fingerprints, see [`fn@print`].
     fingerprint: u128,
     summary: Summary,
 }
 
-/// Collects what is found in one segment.
+/// Collects the findings in one segment.
 struct Tally<'t, 'm, 's> {
     of: &'t mut Inspector,
     segment: &'t SegmentFile,
     meter: &'m Meter<'s>,
-    /// Bytes of the segments before.
+    /// Bytes of the preceding segments.
     done: u64,
     /// Address of the segment.
     start: u64,
     records: u64,
     fingerprint: u128,
-    /// Damaged ranges and their bytes.
+    /// Number of corrupt ranges, and their bytes.
     damaged: (u64, u64),
     summary: Summary,
 }

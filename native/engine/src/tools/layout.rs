@@ -1,4 +1,4 @@
-//! Which files a store consists of, as far as its own lists and the names in its directory say.
+//! Finds a store's files from its own lists and the names in its directory.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,7 +18,7 @@ use crate::record::segment_header::SegmentHeader;
 use crate::record::segments_file::{Listed, SegmentsFile};
 use crate::recovery::{LOCK_FILE, MANIFEST_FILE, NEW_MANIFEST_FILE};
 
-/// Files that are being made, or wait to be used, and mean nothing.
+/// Unfinished and spare files, which hold no data of the store.
 const MEANINGLESS: [&str; 9] = [
     NEW_STUB,
     NEW_CACHE,
@@ -31,7 +31,7 @@ const MEANINGLESS: [&str; 9] = [
     NEW_MANIFEST_FILE,
 ];
 
-/// Whether an open store makes a file of this name that has none of its data.
+/// Whether `name` is a file that an open store creates but that holds none of its data.
 pub fn is_auxiliary_file(name: &str) -> bool {
     MEANINGLESS.contains(&name)
         || name == crate::scrub::PROGRESS_FILE
@@ -53,7 +53,7 @@ pub(super) struct SegmentFile {
     pub merged: bool,
     pub id: u64,
     pub span: u32,
-    /// `None` if it is damaged.
+    /// `None` if the header is corrupt.
     pub header: Option<SegmentHeader>,
     pub listed: Option<Listed>,
 }
@@ -70,12 +70,12 @@ impl SegmentFile {
         RemoteFile::of(&*self.file)
     }
 
-    /// First id behind it.
+    /// The first id after this segment.
     pub(super) fn next_id(&self) -> u64 {
         self.id + u64::from(self.span)
     }
 
-    /// Bytes of the file that are addresses; behind them is the hint.
+    /// Bytes of the file that have addresses. The hint follows them.
     pub(super) fn covered(&self, shift: u32) -> u64 {
         u64::from(self.span) << shift
     }
@@ -87,7 +87,7 @@ pub(super) struct Layout {
     pub log_id: u64,
     pub shift: u32,
     pub list: Option<SegmentsFile>,
-    /// Those of the log by id, then the merged ones.
+    /// Log segments by id, then the merged ones.
     pub segments: Vec<SegmentFile>,
     /// Checkpoints by id.
     pub checkpoints: BTreeMap<u64, PathBuf>,
@@ -109,7 +109,7 @@ impl Names {
     }
 }
 
-/// Whether there is a store, or what is left of one, in `dir`.
+/// Checks that `dir` contains a store, or the remains of one.
 ///
 /// # Errors
 /// There is none, or the directory cannot be read.
@@ -157,8 +157,8 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
 }
 
 impl Layout {
-    /// Looks at the directory, at the lists in it, and at the first block of each segment. What is
-    /// wrong goes to the report; `None` when nothing says whose segments these are.
+    /// Reads the directory, its lists and the first block of each segment. Problems go in the
+    /// report. `None` if the store's identity cannot be determined.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -198,7 +198,7 @@ impl Layout {
         Ok(Some(layout))
     }
 
-    /// Reports the files that its extent names and that it lacks. Returns where its log must end.
+    /// Reports files that the extent lists but the store lacks. Returns where the log must end.
     pub(super) fn check_extent(&self, io: &dyn Io, report: &mut CheckReport) -> u64 {
         let path = self.dir.join(EXTENT_FILE);
         let found = Extent::read(io, &self.dir, self.log_id).and_then(|recorded| {
@@ -239,7 +239,7 @@ impl Layout {
         log_end
     }
 
-    /// Whether a segment is one of this store, where it claims to be.
+    /// Whether a segment belongs to this store. Its header overrides the position in its file name.
     fn belongs(&self, segment: &mut SegmentFile, report: &mut CheckReport) -> bool {
         let Some(header) = segment.header else { return true };
         if (header.log_id, header.shift) != (self.log_id, self.shift) {
@@ -261,7 +261,7 @@ impl Layout {
         segment.id < 1 << (48 - self.shift)
     }
 
-    /// Keeps what the list of segments has, and what came after it.
+    /// Keeps the segments that are listed, and those that are newer than the list.
     fn apply_list(&mut self, dir: &Path, report: &mut CheckReport) {
         let Some(list) = &self.list else { return };
         let merged_bit = MERGED >> self.shift;
@@ -294,7 +294,7 @@ impl Layout {
         entry.and_then(|entry| entry.summary).map_or(0, |summary| summary.records)
     }
 
-    /// How many segment sizes those cover that do not say so themselves.
+    /// Sets each segment's span, inferring it if the header is corrupt.
     fn set_spans(&mut self) {
         let size = 1u64 << self.shift;
         for at in 0..self.segments.len() {
@@ -310,7 +310,7 @@ impl Layout {
         }
     }
 
-    /// Only merging makes gaps in the log, and only below where the list says that it ends.
+    /// Only compaction leaves gaps in the log, and only below the list's `log_next`.
     fn check_gaps(&self, dir: &Path, report: &mut CheckReport) {
         let log_next = self.list.as_ref().map_or(0, |list| list.log_next);
         let mut expected = 0;
@@ -330,7 +330,7 @@ impl Layout {
     }
 }
 
-/// What the smallest record with a key takes.
+/// Size in bytes of the smallest record with a key.
 pub(super) const SMALLEST_RECORD: u64 = 40;
 
 /// The identity and segment size that most segments name.
@@ -384,7 +384,7 @@ fn read_list(
     None
 }
 
-/// Reads the headers of all segments there are.
+/// Reads the headers of all segments.
 fn open_all(open: &Arc<OpenFiles>, names: &Names, report: &mut CheckReport) -> Vec<SegmentFile> {
     let log = names.log.iter().map(|(id, path)| (*id, path, false));
     let merged = names.merged.iter().map(|(id, path)| (*id, path, true));

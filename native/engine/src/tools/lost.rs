@@ -1,4 +1,4 @@
-//! Tells which keys the corrupt records of a store were about.
+//! Identifies the keys of a store's corrupt records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,7 +21,7 @@ const MAX_WORK_BYTES: u64 = 16 << 30;
 pub(super) struct Lost {
     /// Their headers and keys.
     pub records: Vec<(Header, Vec<u8>)>,
-    /// Places that may have held further ones.
+    /// Corrupt ranges that may have held further records.
     pub unnamed: u64,
     work_bytes: u64,
 }
@@ -96,8 +96,8 @@ impl Lost {
         }
     }
 
-    /// Header and key of the corrupt record that `bytes` begin with. If one flipped bit in them
-    /// explains its checksum, that is corrected; otherwise they are taken as they are.
+    /// Header and key of the corrupt record at the start of `bytes`. If one flipped bit in them
+    /// explains the checksum mismatch, it is corrected; otherwise they are taken as they are.
     fn identify(&mut self, bytes: &mut [u8], address: u64) -> Option<(Header, Vec<u8>)> {
         let key_len = name_in(bytes).map_or(0, |(header, _)| header.key_len as usize);
         for bit in 4 * 8..(HEADER + key_len).min(bytes.len()) * 8 {

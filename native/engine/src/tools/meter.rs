@@ -1,4 +1,4 @@
-//! How far a tool is.
+//! Progress reporting for the tools.
 
 use std::cell::RefCell;
 
@@ -8,15 +8,15 @@ const STEP: u64 = 4 << 20;
 /// How much of the work is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What is being done, in a word.
+    /// The name of the current stage.
     pub stage: &'static str,
-    /// Bytes gone through, and bytes to go through, of this stage.
+    /// Bytes of this stage that have been processed.
     pub done: u64,
-    /// See `done`.
+    /// Total bytes of this stage.
     pub total: u64,
 }
 
-/// Counts bytes and tells somebody now and then.
+/// Counts bytes and reports progress periodically.
 pub(super) struct Meter<'t> {
     state: RefCell<State<'t>>,
 }
@@ -41,7 +41,7 @@ impl<'t> Meter<'t> {
         state.tell_now();
     }
 
-    /// So many bytes of the stage are done, in all; never fewer than before.
+    /// Sets the total bytes done in this stage. The count never decreases.
     pub(super) fn reach(&self, done: u64) {
         let mut state = self.state.borrow_mut();
         state.progress.done = state.progress.done.max(done.min(state.progress.total));

@@ -1,8 +1,8 @@
-//! Looking after a store that is not open: checking, salvaging, and telling what is in it.
+//! Offline tools that check, salvage and describe a store that is not open.
 //!
-//! [`fn@check`] reads everything and says what is damaged, [`fn@salvage`] copies what is intact to a new
-//! store, [`fn@stat`] describes a store by its files. All of them read through small buffers, whatever
-//! the size of the store, and believe nothing that a file says before they have verified it.
+//! [`fn@check`] reads everything and reports corruption, [`fn@salvage`] copies the intact data to a
+//! new store, and [`fn@stat`] describes a store from its files. All of them read through small
+//! buffers, regardless of the store's size, and trust no file contents before verifying them.
 
 mod chains;
 mod check;
@@ -39,17 +39,17 @@ pub use salvage::salvage;
 pub(crate) use segment::{verify_frames, visit_intact};
 pub use stat::stat;
 
-/// How a tool works.
+/// The settings of a tool run.
 pub struct Settings<'s> {
-    /// Where the files are.
+    /// The file system.
     pub io: Arc<dyn Io>,
     /// Bytes that tables in memory may take.
     pub memory: u64,
-    /// Told now and then how far it is.
+    /// Called periodically with the progress.
     pub progress: Box<dyn FnMut(Progress) + 's>,
-    /// What time it is.
+    /// The source of the current time.
     pub clock: Arc<dyn Clock>,
-    /// Names of files that are no part of a store and yet go with it, to a salvaged one too.
+    /// Names of files that are not part of a store but accompany it. A salvage copies them too.
     pub companions: &'static [&'static str],
     /// How values are read. A salvage needs it to find the pages of lists and streams.
     pub codec: Arc<dyn Codec>,
@@ -58,7 +58,7 @@ pub struct Settings<'s> {
 }
 
 impl<'s> Settings<'s> {
-    /// The defaults: 1 GiB, and nobody is told.
+    /// The defaults: 1 GiB of memory, and no progress reports.
     pub fn new(io: Arc<dyn Io>) -> Settings<'s> {
         Settings {
             io,
@@ -71,13 +71,13 @@ impl<'s> Settings<'s> {
         }
     }
 
-    /// The disk as the store is read from it.
+    /// The file system through which the store is read.
     fn source(&self) -> Arc<dyn Io> {
         let io = Arc::clone(&self.io);
         self.cloud.as_ref().map_or_else(|| Arc::clone(&self.io), |tier| tier.view(io))
     }
 
-    /// What could not be downloaded must not pass for damaged.
+    /// Fails after a download error, so that an outage is not reported as corruption.
     fn expect_no_outage(&self) -> Result<(), OpenError> {
         match self.cloud.as_ref().and_then(|tier| tier.read_failure()) {
             Some(cause) => {
@@ -88,7 +88,7 @@ impl<'s> Settings<'s> {
     }
 }
 
-/// Keeps everybody else out of the store, `None` on a file system where nobody can write.
+/// Locks the store against other processes. `None` on a read-only file system.
 ///
 /// # Errors
 /// The store is in use or being restored, or the lock cannot be taken.

@@ -1,23 +1,23 @@
-//! What the tools say.
+//! The reports that the tools return.
 
 use std::path::PathBuf;
 
-/// Damages kept; those beyond are counted only.
+/// Maximum number of findings that are listed. Further ones are only counted.
 const MAX_DAMAGES: usize = 10_000;
 
-/// What a damage means.
+/// The consequence of a corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
-    /// Nothing is lost, and the store opens: what is damaged is made anew.
+    /// Nothing is lost, and the store opens: the corrupt part is rebuilt.
     Harmless,
     /// Records are lost or cannot be trusted.
     Records,
-    /// The store cannot be opened for lack of this; the records may be whole.
+    /// The store cannot be opened without this part, but the records may be intact.
     Store,
 }
 
 impl Meaning {
-    /// In one word, for machines.
+    /// A one-word, machine-readable name.
     pub fn name(self) -> &'static str {
         match self {
             Meaning::Harmless => "harmless",
@@ -26,7 +26,7 @@ impl Meaning {
         }
     }
 
-    /// In a sentence.
+    /// A one-sentence explanation for users.
     pub fn explanation(self) -> &'static str {
         match self {
             Meaning::Harmless => "no records are lost; it is rebuilt when the store is opened",
@@ -36,22 +36,22 @@ impl Meaning {
     }
 }
 
-/// A place that is not as it was written.
+/// A corrupt range of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
     pub file: PathBuf,
-    /// Where in the file, bytes.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// How many bytes it concerns; 0 if that is not known.
+    /// Length in bytes; 0 if unknown.
     pub len: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
-    /// What that means.
+    /// The consequence for the store.
     pub meaning: Meaning,
 }
 
-/// What is there, as far as it is intact.
+/// Counts of the intact parts of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Segments of the log.
@@ -72,42 +72,42 @@ pub struct Totals {
     pub bytes: u64,
 }
 
-/// What damage has taken, at most.
+/// An upper bound on the data lost to corruption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Places in files.
+    /// Corrupt ranges in files.
     pub ranges: u64,
-    /// Bytes of these.
+    /// Total bytes of these ranges.
     pub bytes: u64,
-    /// Records, and so keys, that these can have held. Of such a key there is an older version, or
-    /// none, and one that was deleted there may be back.
+    /// Records, and so keys, that these ranges may have held. Such a key has an older version or
+    /// none, and a key that was deleted there may be back.
     pub records: u64,
 }
 
-/// What [`fn@crate::tools::check`] has found.
+/// The result of [`fn@crate::tools::check`].
 #[derive(Clone, Debug, Default)]
 pub struct CheckReport {
-    /// What is damaged, by file and offset.
+    /// The corrupt ranges, by file and offset.
     pub damages: Vec<Damage>,
-    /// Damages beyond those listed.
+    /// Number of corrupt ranges beyond those listed.
     pub more_damages: u64,
-    /// What is worth knowing and no damage.
+    /// Observations that are not corruption.
     pub notes: Vec<String>,
-    /// Files that are none of a store's.
+    /// Files that do not belong to a store.
     pub others: Vec<PathBuf>,
-    /// What is intact.
+    /// Counts of the intact parts.
     pub totals: Totals,
-    /// What is not.
+    /// An upper bound on the lost data.
     pub loss: Loss,
-    /// Keys that have a value, expired ones included; `None` if they are too many for the memory, or
-    /// damage makes it a guess.
+    /// Keys that have a value, expired ones included. `None` if there are too many for the memory
+    /// limit, or corruption makes the count unreliable.
     pub live_keys: Option<u64>,
     /// The store was closed, and nothing was written since.
     pub clean_close: bool,
 }
 
 impl CheckReport {
-    /// Whether nothing is damaged.
+    /// Whether no corruption was found.
     pub fn is_intact(&self) -> bool {
         self.damages.is_empty()
     }
@@ -134,24 +134,24 @@ impl CheckReport {
     }
 }
 
-/// What [`fn@crate::tools::salvage`] has done.
+/// The result of [`fn@crate::tools::salvage`].
 #[derive(Clone, Debug, Default)]
 pub struct SalvageReport {
-    /// What was found in the damaged store.
+    /// The findings in the corrupt store.
     pub found: CheckReport,
     /// Keys written to the new store, by the number of their key space.
     pub keys: Vec<u64>,
     /// Bytes of these keys and their values.
     pub bytes: u64,
-    /// Times that the damaged store was read.
+    /// Number of times that the corrupt store was read.
     pub passes: u64,
     /// Records that were intact at first and could not be read again.
     pub unreadable: u64,
-    /// The newest table of key spaces may be among what is lost.
+    /// The newest keyspace table may have been lost.
     pub spaces_lost: bool,
-    /// The keys that differ from what they were, as far as their names can be told.
+    /// The keys that differ from the original, as far as their names are known.
     pub changed: Vec<ChangedKey>,
-    /// Corrupt places that may have held further keys.
+    /// Corrupt ranges that may have held further keys.
     pub unnamed: u64,
     /// The companions that the caller has found missing or unusable, each with the consequence.
     pub lost_files: Vec<String>,
@@ -164,23 +164,23 @@ pub struct ChangedKey {
     pub space: Option<u16>,
     /// Its name.
     pub key: Vec<u8>,
-    /// What it has lost.
+    /// How the key has changed.
     pub loss: KeyLoss,
 }
 
-/// How a key has changed, from the worst to the least.
+/// How a key has changed, from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyLoss {
-    /// No version of it is intact.
+    /// No version of the key is intact.
     Dropped,
-    /// It lacks the elements of corrupt pages.
+    /// The value lacks the elements of corrupt pages.
     Shortened,
-    /// It has an earlier value, or is back after its deletion.
+    /// The key has an earlier value, or is back after its deletion.
     Reverted,
 }
 
 impl KeyLoss {
-    /// In one word.
+    /// A one-word name.
     pub fn name(self) -> &'static str {
         match self {
             KeyLoss::Dropped => "dropped",
@@ -199,7 +199,7 @@ impl SalvageReport {
             && self.lost_files.is_empty()
     }
 
-    /// A key was written to a key space. Those of the reserved one are none of a database.
+    /// Counts a key written to a keyspace. Keys of the reserved keyspace belong to no database.
     pub(super) fn count(&mut self, space: u16) {
         if let Some(keys) = self.keys.get_mut(usize::from(space)) {
             *keys += 1;
@@ -207,24 +207,24 @@ impl SalvageReport {
     }
 }
 
-/// What [`fn@crate::tools::stat`] has found.
+/// The result of [`fn@crate::tools::stat`].
 #[derive(Clone, Debug, Default)]
 pub struct StatReport {
-    /// Files that are none of a store's.
+    /// Files that do not belong to a store.
     pub others: Vec<PathBuf>,
     /// Identity of the store.
     pub log_id: u64,
     /// Size of a segment in bytes.
     pub segment_size: u64,
-    /// Files and records, as their headers and hints say.
+    /// Files and records, according to headers and hints.
     pub totals: Totals,
-    /// Of the records, those that end a key.
+    /// Records that delete a key.
     pub tombstones: u64,
-    /// Of the records, changes of a value; images of large values; and parts of such images.
+    /// Records that hold changes to a value.
     pub deltas: u64,
-    /// See `deltas`.
+    /// Records that list the parts of a large value's image.
     pub bases: u64,
-    /// See `deltas`.
+    /// Records that hold such parts.
     pub base_parts: u64,
     /// Records by size: `sizes[n]` are those of less than `2^n` bytes and not less than `2^(n-1)`.
     pub sizes: Vec<u64>,
@@ -232,22 +232,22 @@ pub struct StatReport {
     pub sequences: (u64, u64),
     /// The newest checkpoint's id; 0 if there is none.
     pub checkpoint: u64,
-    /// Position in the log at which reading begins after that checkpoint, and end of the log.
+    /// The log position at which replay begins after that checkpoint.
     pub replay_from: u64,
-    /// See `replay_from`.
+    /// The end of the log.
     pub log_end: u64,
-    /// Bytes of log that opening the store reads, beside the checkpoint.
+    /// Bytes of log that opening the store reads, besides the checkpoint.
     pub replay_bytes: u64,
-    /// Keys by the newest checkpoint.
+    /// Number of keys in the newest checkpoint.
     pub keys: Option<u64>,
-    /// Bytes of records that these keys use, as their size classes say, and those of all records.
+    /// Bytes of the records that these keys use, according to their size classes.
     pub live_bytes: Option<u64>,
-    /// See `live_bytes`.
+    /// Bytes of all records.
     pub record_bytes: u64,
-    /// Of its last frame: see FORMAT.md.
+    /// The term of the last frame; see FORMAT.md.
     pub incarnation: u32,
     /// The last frame says that the store was closed.
     pub clean_close: bool,
-    /// What is worth knowing.
+    /// Further observations.
     pub notes: Vec<String>,
 }

@@ -9,7 +9,7 @@ use crate::paged::PageId;
 use crate::pages::keys;
 use crate::spaces::PAGES;
 
-/// A value as the new store gets it.
+/// A value as it is written to the new store.
 pub(super) struct Root {
     pub image: Vec<u8>,
     /// The family of its pages; 0 if it has none.
@@ -18,8 +18,8 @@ pub(super) struct Root {
     pub is_shortened: bool,
 }
 
-/// Removes from a value what is in lost pages, and adds the hashes of the others to `needed`. `None`
-/// if nothing is left of it.
+/// Removes the contents of lost pages from a value, and adds the hashes of its other pages to
+/// `needed`. `None` if nothing is left of the value.
 pub(super) fn repair(
     object: &mut dyn Object,
     inspection: &Inspection,

@@ -1,8 +1,8 @@
-//! Copies what is intact of a damaged store to a new one.
+//! Copies the intact data of a corrupt store to a new one.
 //!
-//! The newest intact record of each key counts, by its sequence number. To find it in bounded memory
-//! the store is read several times, each time for a part of all keys, by their hashes. A
-//! collection with a corrupt change is kept as it was before that change.
+//! Each key's intact record with the highest sequence number wins. To find it in bounded memory the
+//! store is read several times, each time for one range of key hashes. A collection with a corrupt
+//! change is kept as it was before that change.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -37,12 +37,13 @@ const OFFSET_BITS: u32 = 37;
 /// Key spaces that a store without a table can be expected to have.
 const USUAL_SPACES: u32 = 16;
 
-/// Copies the newest intact version of each key in the data directory `dir` to a new store in `out`,
-/// which is absent or empty. The new store appears when it is complete.
+/// Copies the newest intact version of each key in the data directory `dir` to a new store in
+/// `out`, which is absent or empty. The new store appears when it is complete.
 ///
-/// A key space keeps its number by the newest intact table of key spaces. One that no table names has
-/// the number it would have had if no other table had been written: the count of the table plus the
-/// distance of its incarnation from the table's `next`; without any table, its incarnation.
+/// A keyspace keeps its number from the newest intact keyspace table. One that no table names gets
+/// the number that it would have had if no other table had been written: the length of the table
+/// plus the distance of its generation from the table's `next`. Without any table, the number is
+/// its generation.
 ///
 /// # Errors
 /// The store is in use, or there is none; `out` is not empty; files cannot be written. Nothing is
@@ -100,9 +101,9 @@ fn copy(
     options.clock = Arc::clone(&settings.clock);
     options.spaces = numbering.count;
     let engine = Engine::open(options)?;
-    // What has expired is for the server to remove, by its clock.
+    // Leave expired keys for the server to remove, by its own clock.
     engine.set_sweeping(false);
-    // Chains are entered as recovery does, and nobody looks them through before the store is opened.
+    // Chains are indexed as in recovery, and stay unresolved until the store is next opened.
     engine.merge_pause(true);
     report.keys = vec![0; usize::from(numbering.count)];
     report.spaces_lost = numbering.uncertain;
@@ -123,7 +124,7 @@ fn copy(
     copied.and(closed)
 }
 
-/// Which number each incarnation of a key space gets.
+/// Maps keyspace generations to keyspace numbers.
 struct Numbering<'i> {
     table: Option<&'i SpaceTable>,
     /// Key spaces of the new store.
@@ -147,7 +148,7 @@ impl<'i> Numbering<'i> {
         numbering
     }
 
-    /// `None` for a space that was emptied, or whose number is beyond all bounds.
+    /// `None` for a keyspace that was flushed, or whose number is out of range.
     fn number(&self, space: u32) -> Option<u16> {
         if let Some(at) = HIDDEN.iter().position(|&hidden| hidden == space) {
             return Some(self.count + at as u16);
@@ -163,7 +164,7 @@ impl<'i> Numbering<'i> {
     }
 }
 
-/// A record of a key, as small as can be.
+/// A compact reference to a record of a key.
 struct Entry {
     hash: u128,
     /// Sequence number, and in the lowest bit whether the key has a value.
@@ -210,7 +211,7 @@ struct Broken {
 impl Copier<'_, '_> {
     fn run(&mut self, memory: u64) -> Result<(), OpenError> {
         let most = (memory / size_of::<Entry>() as u64).max(1024) as usize;
-        // Twice as many as needed, since no two parts are of equal size.
+        // Twice as many passes as needed, since the hash ranges differ in size.
         let passes = (2 * self.inspection.key_records).div_ceil(most as u64).max(1);
         self.report.passes = 1;
         let lost = Lost::find(self.inspection, self.layout);
@@ -229,7 +230,7 @@ impl Copier<'_, '_> {
         }
         let needed = std::mem::take(&mut self.needed_pages);
         if !needed.is_empty() {
-            // A page never changes, so any record of it will do, also one that was deleted.
+            // A page never changes, so any record of it will do, even if the page was deleted.
             let is_needed =
                 |seen: &Seen| seen.header.kind != Kind::Delete && needed.contains(&seen.hash);
             let mut pages = self.find(most, is_needed);
@@ -241,8 +242,8 @@ impl Copier<'_, '_> {
         Ok(())
     }
 
-    /// Reads the store once for the wanted records about keys. Beyond `most`, only the newest ones
-    /// of each key are kept.
+    /// Reads the store once for the wanted key records. Beyond `most`, only the newest record of
+    /// each key is kept.
     fn find(&mut self, most: usize, is_wanted: impl Fn(&Seen) -> bool) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
         let sizes = self.layout.segments.iter().map(|segment| segment.file_len);
@@ -296,14 +297,15 @@ impl Copier<'_, '_> {
     }
 
     fn note_change(&mut self, space: u32, key: &[u8], loss: KeyLoss) {
-        // A lost page shows in the value that names it.
+        // A lost page is reported with the value that names it.
         if let Some(number) = self.numbering.number(space).filter(|_| space != PAGES) {
             let space = (!is_hidden(space)).then_some(number);
             self.report.changed.push(ChangedKey { space, key: key.to_vec(), loss });
         }
     }
 
-    /// Writes these versions, and returns the keys for which that was not possible, by their hashes.
+    /// Writes these versions, and returns the keys for which that was not possible, by their
+    /// hashes.
     fn write_all(&mut self, mut entries: Vec<Entry>) -> Result<HashMap<u128, Broken>, OpenError> {
         entries.sort_unstable_by_key(|entry| entry.place);
         self.meter.begin("writing keys", entries.len() as u64);
@@ -319,7 +321,7 @@ impl Copier<'_, '_> {
         Ok(broken)
     }
 
-    /// Gives each of these keys its newest version that is intact, if it has one since it was deleted.
+    /// Gives each of these keys its newest intact version since its last deletion, if there is one.
     fn revert(&mut self, mut broken: HashMap<u128, Broken>) -> Result<(), OpenError> {
         if broken.is_empty() {
             return Ok(());
@@ -462,7 +464,7 @@ fn keep_newest(entries: &mut Vec<Entry>) {
     entries.dedup_by_key(|entry| entry.hash);
 }
 
-/// Writes one key, however long the engine takes.
+/// Writes one key, retrying for as long as the engine is busy or has to read from disk.
 fn put(
     engine: &Engine,
     now_ms: u64,
@@ -489,7 +491,7 @@ fn put(
                         let _ = sender.send(());
                     }),
                 );
-                // The waiter is always called; were it lost, the channel would say so.
+                // The waiter is always called. If it were dropped, `recv` would return an error.
                 let _ = receiver.recv();
             }
             Err(WriteError::Busy) => {

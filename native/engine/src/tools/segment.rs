@@ -14,13 +14,13 @@ use crate::record::hint::Frames;
 use crate::record::segment_header::LEN as HEADER_LEN;
 use crate::record::{HEADER, Header, Kind, MAX_VALUE, u32_at};
 
-/// Longest value of a table of key spaces: 65,536 of them, and the number in front.
+/// Maximum size of a keyspace table: 65,536 ids and the number before them.
 const MAX_TABLE: u64 = 4 * 65_537;
-/// How often the bytes of a segment are verified at most, in the search for intact records: enough
-/// for any accident, and a bound for files that were made to take long.
+/// Maximum number of times that a segment's bytes are verified in the search for intact records. It
+/// suffices for any accidental corruption, and bounds the time that a crafted file can take.
 const PATIENCE: u64 = 16;
 
-/// What is wrong, and where in the file.
+/// A defect and its offset in the file.
 #[derive(Debug)]
 pub(super) struct Trouble {
     pub offset: u64,
@@ -43,7 +43,7 @@ impl From<Unreadable> for Trouble {
 pub(super) struct Seen {
     pub header: Header,
     pub checksum: u32,
-    /// Of its key space and key.
+    /// Hash of the keyspace and key.
     pub hash: u128,
     /// The value of a table of key spaces.
     pub table: Option<Vec<u8>>,
@@ -62,14 +62,14 @@ pub(super) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
     hash.digest128()
 }
 
-/// How closely a record is looked at.
+/// How thoroughly a record is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Look {
-    /// All of it, by its checksum.
+    /// Verify the checksum and decode the value.
     Verify,
-    /// The same, but without decoding its value.
+    /// Verify only the checksum.
     Checksum,
-    /// Header and key, of a record that was verified before.
+    /// Read only header and key, of a record that was verified before.
     Key,
 }
 
@@ -77,16 +77,16 @@ pub(super) enum Look {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Run {
     pub range: Range<u64>,
-    /// Whole frames, one behind the other; else records somewhere in a damaged part.
+    /// True for consecutive whole frames; false for scattered records in a corrupt range.
     pub whole: bool,
 }
 
-/// Which frame comes next in the log.
+/// Tracks which frame may come next in the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Chain {
     last: u64,
     incarnation: Incarnation,
-    /// Frames may be missing before the next: a damaged part, or merged segments.
+    /// Frames may be missing before the next one, because of corruption or compaction.
     pub gap: bool,
 }
 
@@ -103,19 +103,19 @@ impl Chain {
     }
 }
 
-/// Is told what is found in a segment.
+/// Receives the findings in a segment.
 pub(super) trait Visit {
     /// An intact record.
     fn record(&mut self, offset: u64, record: &Seen);
-    /// A damaged part.
+    /// A corrupt range.
     fn damage(&mut self, range: Range<u64>, what: String);
-    /// Bytes that mean nothing are not as they were written.
+    /// Unused bytes differ from what was written.
     fn harmless(&mut self, range: Range<u64>, what: &str);
-    /// All before this offset is done.
+    /// Everything before this offset has been processed.
     fn reached(&mut self, offset: u64);
 }
 
-/// What a segment consists of.
+/// The result of walking a segment.
 #[derive(Debug, Default)]
 pub(super) struct Walked {
     pub runs: Vec<Run>,
@@ -123,15 +123,15 @@ pub(super) struct Walked {
     pub count: u64,
     /// The last frame says that the log was closed there.
     pub closed: bool,
-    /// There is something behind the last frame that a crash may have left.
+    /// The last frame is followed by bytes that a crash may have left.
     pub torn: bool,
 }
 
 /// Verifies the checksums of the frames between the offsets `from` and `end` in the first `len`
-/// bytes of a segment's file, in one pass. Without an `end`, they stop where none follows.
+/// bytes of a segment's file, in one pass. Without an `end`, it stops where no frame follows.
 ///
 /// # Errors
-/// The offset of the first corrupt place, and what is wrong there.
+/// The offset and description of the first corruption.
 pub(crate) fn verify_frames(
     file: &dyn File,
     len: u64,
@@ -291,10 +291,11 @@ impl<'f> Reader<'f> {
         Ok(())
     }
 
-    /// Key and value, unpacked, of a record that was seen at `offset`, once more verified.
+    /// Verifies the record that was seen at `offset` again, and returns its key and uncompressed
+    /// value.
     ///
     /// # Errors
-    /// It cannot be read any more.
+    /// The record can no longer be read.
     pub(super) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Trouble> {
         let limit = self.window.len();
         let seen = self.record(offset, limit, Look::Verify)?;
@@ -324,7 +325,7 @@ impl<'f> Reader<'f> {
     /// Visits the records of a frame.
     ///
     /// # Errors
-    /// One of them, or the frame as a whole, is damaged; those before have been visited.
+    /// A record, or the frame as a whole, is corrupt. Earlier records have been visited.
     fn frame_records(
         &mut self,
         offset: u64,
@@ -356,8 +357,8 @@ impl<'f> Reader<'f> {
         Ok(frame)
     }
 
-    /// Goes through a segment whose frames end at the offset `end`, as something else in the store
-    /// says; `None` if nothing does, as at the end of the log. Then they go `at_least` so far.
+    /// Walks a segment whose frames end at the offset `end` according to other metadata. With
+    /// `None`, as at the end of the log, the frames must reach the offset `at_least`.
     pub(super) fn walk(
         &mut self,
         end: Option<u64>,
@@ -423,7 +424,7 @@ impl<'f> Reader<'f> {
                 break;
             }
             let to = next.unwrap_or(limit);
-            // The damage is where it was noticed, the frame as a whole does not count.
+            // Report the corruption from where it was detected, but discard the frame as a whole.
             let from = trouble.offset.clamp(at, to);
             visit.damage(from..to, trouble.what);
             self.search(at..to, &mut |offset, seen| visit.record(offset, seen));
@@ -435,7 +436,7 @@ impl<'f> Reader<'f> {
         at
     }
 
-    /// Visits an intact frame; where it ends.
+    /// Visits an intact frame, and returns where it ends.
     fn take_frame(
         &mut self,
         at: u64,
@@ -446,7 +447,7 @@ impl<'f> Reader<'f> {
     ) -> u64 {
         let mut record = |offset: u64, seen: &Seen| visit.record(offset, seen);
         if let Err(trouble) = self.frame_records(at, frame, Look::Verify, &mut record) {
-            // Read a moment ago it was intact.
+            // The frame was intact when it was read a moment ago.
             visit.damage(trouble.offset..trouble.offset, trouble.what);
         }
         chain.take(frame);
@@ -469,8 +470,8 @@ impl<'f> Reader<'f> {
         to
     }
 
-    /// Where behind the damage at `at` the next frame begins. If nothing says that there must be
-    /// one, only one that was written when this place was durable already.
+    /// The offset of the next frame after the corruption at `at`. Unless it is `certain` that there
+    /// is one, only a frame that was written when `at` was already durable counts.
     fn next_frame(&mut self, at: u64, limit: u64, chain: &Chain, certain: bool) -> Option<u64> {
         let mut offset = at + BLOCK;
         while offset + FRAME_HEADER <= limit {
@@ -486,7 +487,7 @@ impl<'f> Reader<'f> {
         None
     }
 
-    /// Visits all intact records in a damaged part.
+    /// Visits all intact records in a corrupt range.
     fn search(&mut self, range: Range<u64>, visit: &mut dyn FnMut(u64, &Seen)) {
         let mut at = range.start;
         while at + HEADER as u64 <= range.end && self.work > 0 {
@@ -500,9 +501,8 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// Goes through the frames by their headers, and those of their records, without verifying
-    /// more than the frames' headers. Says which they are, how many, and whether the last one closed
-    /// the log.
+    /// Visits the headers of all records, verifying only the frame headers. Returns the range of
+    /// frames, their count, and whether the last one closed the log.
     pub(super) fn skim(&mut self, visit: &mut dyn FnMut(&Header)) -> (Frames, u64, bool) {
         let limit = self.window.len();
         let (mut at, mut chain, mut closed) =
@@ -544,7 +544,7 @@ impl<'f> Reader<'f> {
         Ok(())
     }
 
-    /// Whether there are zeros only, as far as the file goes.
+    /// Whether the part of `range` that is within the file is all zeros.
     fn is_zero(&mut self, range: Range<u64>) -> bool {
         let end = range.end.min(self.window.len());
         let mut zero = true;

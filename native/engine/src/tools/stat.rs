@@ -1,4 +1,4 @@
-//! Describes a store by its files, without opening it.
+//! Describes a store from its files, without opening it.
 
 use std::path::Path;
 
@@ -12,9 +12,9 @@ use crate::error::OpenError;
 use crate::record::hint::Hint;
 use crate::record::{Header, Kind};
 
-/// Describes the store in the data directory `dir`: by headers and hints where there are any, else by
-/// the records. Verifies little, writes nothing and takes no lock: of a store that is in use the
-/// figures may not belong together.
+/// Describes the store in the data directory `dir`, from headers and hints where they exist and
+/// otherwise from the records. Verifies little, writes nothing and takes no lock, so the statistics
+/// of a store that is in use may be inconsistent.
 ///
 /// # Errors
 /// There is no store, or the directory cannot be read.
@@ -60,7 +60,7 @@ fn add_segment(layout: &Layout, segment: &SegmentFile, report: &mut StatReport) 
         Some(hint) => {
             totals.hints += 1;
             let frames = hint.header.frames;
-            // A hint that makes no sense is found by checking; what it says is counted as it is.
+            // A malformed hint is left for `check` to find; its entries are counted as they are.
             let _ = hint.each(|entry| count_record(report, &entry.header));
             (frames, frames.last - frames.first.min(frames.last) + 1, false)
         }
@@ -100,7 +100,7 @@ fn count_record(report: &mut StatReport, header: &Header) {
     *highest = header.sequence.max(*highest);
 }
 
-/// What opening the store will read.
+/// Records how much of the log opening the store will replay.
 fn set_replay(layout: &Layout, newest: Option<Verified>, report: &mut StatReport) {
     if let Some(newest) = newest {
         report.checkpoint = newest.id;

@@ -7,7 +7,7 @@ use crate::error::OpenError;
 use crate::io::{Io, OpenMode};
 use crate::recovery::{LOCK_FILE, MANIFEST_FILE};
 
-/// Where the new store is until it is complete.
+/// The subdirectory that holds the new store until it is complete.
 const UNFINISHED: &str = "salvage.new";
 
 /// The directory of the new store.
@@ -16,12 +16,12 @@ pub(super) struct Target {
     dir: PathBuf,
     /// Where the store is until it is complete.
     pub unfinished: PathBuf,
-    /// The directory was made for it.
+    /// The salvage created the directory.
     made: bool,
 }
 
 impl Target {
-    /// Makes the directories.
+    /// Creates the directories.
     pub(super) fn prepare(io: Arc<dyn Io>, dir: &Path) -> Result<Target, OpenError> {
         let made = match io.list(dir) {
             Ok(files) if files.is_empty() => false,
@@ -36,7 +36,7 @@ impl Target {
         Ok(Target { io, dir: dir.to_owned(), unfinished, made })
     }
 
-    /// Copies those of these files that are there.
+    /// Copies those of the named files that exist.
     pub(super) fn add(&self, from: &Path, names: &[&str]) -> Result<(), OpenError> {
         const PIECE: u64 = 1 << 20;
         for name in names {
@@ -58,8 +58,8 @@ impl Target {
         Ok(())
     }
 
-    /// Gives the files of the complete store their place. The manifest comes last: without it, a
-    /// directory with segments is no store.
+    /// Moves the files of the complete store into place. The manifest comes last: without it, a
+    /// directory with segments is not a store.
     pub(super) fn complete(&self) -> Result<(), OpenError> {
         let io = &*self.io;
         let failed = |error| OpenError::io("complete", &self.dir)(error);
@@ -75,13 +75,13 @@ impl Target {
         Ok(())
     }
 
-    /// By a second name, or on a file system that has no such thing by renaming.
+    /// Uses a hard link, or a rename if the file system has no hard links.
     fn move_up(&self, file: &Path) -> std::io::Result<()> {
         let to = self.dir.join(file.file_name().unwrap_or_default());
         self.io.hard_link(file, &to).or_else(|_| self.io.rename(file, &to))
     }
 
-    /// What cannot be removed does no harm.
+    /// Errors are ignored, because leftover files are harmless.
     fn remove_unfinished(&self) {
         for file in self.io.list(&self.unfinished).unwrap_or_default() {
             drop(self.io.remove(&file));
@@ -89,7 +89,7 @@ impl Target {
         drop(self.io.remove_dir(&self.unfinished));
     }
 
-    /// Leaves nothing behind, as far as that is possible.
+    /// Removes everything that the salvage created, as far as possible.
     pub(super) fn discard(&self) {
         self.remove_unfinished();
         for file in self.io.list(&self.dir).unwrap_or_default() {

@@ -5,21 +5,21 @@ use std::ops::Range;
 
 use crate::io::File;
 
-/// Bytes read at once, and after a read that failed: so that one bad sector does not hide what is
-/// around it.
+/// Bytes per read, and the smaller size used after a failed read so that one bad sector does not
+/// hide its neighbors.
 const PIECE: u64 = 1 << 20;
 const SMALL: u64 = 4096;
 
-/// Why bytes cannot be had.
+/// A failed read.
 #[derive(Debug)]
 pub(super) struct Unreadable {
-    /// Where in the file.
+    /// Byte offset in the file.
     pub offset: u64,
     pub error: Error,
 }
 
 impl Unreadable {
-    /// In a few words.
+    /// A short description.
     pub(super) fn what(&self) -> String {
         if self.error.kind() == ErrorKind::UnexpectedEof {
             "the file ends here".into()
@@ -29,13 +29,13 @@ impl Unreadable {
     }
 }
 
-/// Reads a file piece by piece, mostly from its beginning to its end.
+/// Reads a file in chunks, mostly sequentially.
 pub(super) struct Window<'f> {
     file: &'f dyn File,
     len: u64,
     buffer: Vec<u8>,
     at: u64,
-    /// The last small piece that could not be read.
+    /// The last small chunk that could not be read.
     failed: Range<u64>,
 }
 
@@ -45,7 +45,7 @@ impl<'f> Window<'f> {
         Window { file, len, buffer: Vec::new(), at: 0, failed: 0..0 }
     }
 
-    /// `offset`, or the end of the piece around it if reading that has just failed.
+    /// `offset`, or the end of its chunk if reading that has just failed.
     pub(super) fn skip_failed(&self, offset: u64) -> u64 {
         if self.failed.contains(&offset) { self.failed.end } else { offset }
     }
@@ -55,10 +55,10 @@ impl<'f> Window<'f> {
         self.len
     }
 
-    /// Some of the `most` bytes at `offset`, at least one.
+    /// Between 1 and `most` bytes at `offset`.
     ///
     /// # Errors
-    /// There are none, or the device says so.
+    /// `offset` is beyond the end, or the read fails.
     pub(super) fn piece(&mut self, offset: u64, most: u64) -> Result<&[u8], Unreadable> {
         let held = self.at..self.at + self.buffer.len() as u64;
         if !held.contains(&offset) {
@@ -84,7 +84,7 @@ impl<'f> Window<'f> {
         Ok(out)
     }
 
-    /// Hands on the bytes from `from` to `to`.
+    /// Passes the bytes from `from` to `to` to `visit`, in chunks.
     ///
     /// # Errors
     /// As [`Window::piece`].

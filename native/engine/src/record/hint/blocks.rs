@@ -1,8 +1,8 @@
 //! Finding one record's entry in a hint without reading the whole hint again.
 //!
-//! A hint has one checksum, and each entry is encoded relative to the one before. So it is verified
-//! once as a whole and divided into short blocks, of which memory keeps where they are and their
-//! checksums: about one byte for each key.
+//! A hint has one checksum, and each entry is encoded relative to the previous one. The hint is
+//! therefore verified once as a whole and divided into short blocks, whose positions and checksums
+//! stay in memory: about one byte per key.
 
 use std::ops::Range;
 
@@ -87,7 +87,7 @@ mod tests {
     use crate::record::{Header, Kind};
 
     fn key_of(offset: u64) -> Vec<u8> {
-        // Now and then longer than a block.
+        // Some keys are longer than a block.
         offset.to_string().repeat(if offset.is_multiple_of(13) { 100 } else { 1 }).into_bytes()
     }
 
