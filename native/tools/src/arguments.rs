@@ -74,36 +74,36 @@ writes nothing, so the numbers may be inconsistent while a server is running.
 Exit status: 0, or 2 if DIR is not a store.
 ";
 
-/// What to do.
+/// A parsed `check`, `salvage` or `stat` command.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Command {
     /// `check`, `salvage` or `stat`.
     pub name: &'static str,
     pub dir: PathBuf,
-    /// Of `salvage` only.
+    /// The output directory of `salvage`.
     pub out: PathBuf,
     pub json: bool,
     pub progress: bool,
-    /// Bytes.
+    /// The memory budget in bytes.
     pub memory: u64,
     /// The cloud tier to download from.
     pub bucket: Option<Location>,
 }
 
-/// What the command line asks for.
+/// The action that the command line selects.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Invocation {
     Help(&'static str),
     Run(Command),
     Import(Box<import::Options>),
-    /// The start script asks what these words mean.
+    /// Arguments that the start script passes on for translation into settings.
     Settings(Vec<OsString>),
 }
 
-/// Understands the words of a command line.
+/// Parses the arguments of a command line.
 ///
 /// # Errors
-/// A sentence about what is wrong with them.
+/// A message that says which argument is wrong.
 pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
     let (name, rest) = match words.split_first() {
         None => return Ok(Invocation::Help(HELP)),
@@ -159,14 +159,15 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
     Ok(Invocation::Run(command))
 }
 
-/// A word of a command line.
+/// A command-line argument.
 pub(crate) enum Word {
-    /// With its dashes.
+    /// An option's name, with its dashes.
     Option(String),
     Other(OsString),
 }
 
-/// The next one. It does not borrow the parser, so that one function can hand an option on to another.
+/// The next argument. It does not borrow the parser, so that one function can pass an option on to
+/// another.
 pub(crate) fn next_word(parser: &mut lexopt::Parser) -> Result<Option<Word>, lexopt::Error> {
     Ok(parser.next()?.map(|argument| match argument {
         lexopt::Arg::Short(letter) => Word::Option(format!("-{letter}")),

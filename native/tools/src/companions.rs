@@ -1,4 +1,4 @@
-//! What lies in a data directory beside the store: the files of its server, and strangers.
+//! Files in a data directory that are not part of the store: the server's files, and unknown files.
 
 use std::fs;
 use std::io::Write;
@@ -11,7 +11,7 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Looks at the files of the server that have been found, and notes the others.
+/// Verifies the server's files that the check has found, and adds a note for each unknown file.
 pub(crate) fn verify(report: &mut CheckReport) {
     for file in &report.others {
         let Some(known) = NAMES.iter().find(|known| **known == name(file)) else { continue };
@@ -25,8 +25,8 @@ pub(crate) fn verify(report: &mut CheckReport) {
     note_strangers(&report.others, &mut report.notes);
 }
 
-/// Makes the salvaged store in `out` start without the users or settings that are damaged. Without
-/// any file of users it would be open to everybody.
+/// Replaces corrupt users and settings files, so that the salvaged store in `out` can start.
+/// Without any users file it would accept every client.
 pub(crate) fn replace_damaged(report: &mut SalvageReport, out: &Path) -> std::io::Result<()> {
     let is_damaged = |known| report.found.damages.iter().any(|it| name(&it.file) == known);
     let (has_lost_users, has_lost_settings) = (is_damaged(USERS), is_damaged(SETTINGS));
@@ -47,7 +47,7 @@ pub(crate) fn replace_damaged(report: &mut SalvageReport, out: &Path) -> std::io
     Ok(())
 }
 
-/// Notes the files that belong to nobody who is known.
+/// Adds a note for each file that belongs to neither the store nor the server.
 pub(crate) fn note_strangers(others: &[PathBuf], notes: &mut Vec<String>) {
     let strangers = others.iter().map(|file| name(file)).filter(|name| !NAMES.contains(&&**name));
     notes.extend(strangers.map(|name| format!("{name}: not part of a store")));

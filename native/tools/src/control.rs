@@ -23,7 +23,7 @@ Shows or changes the cluster of the local server. See docs/operations/cluster.md
 --port, --node-name or --data-dir selects one of several local servers.
 ";
 
-/// The options of a start that say which server is meant. `cluster` has other options of its own.
+/// The start options that select a server. `cluster` has other options of its own.
 const ADDRESS_OPTIONS: [&str; 4] = ["--port", "--node-name", "--data-dir", "--dir"];
 
 /// Longer than draining the connections and the last sync may take.
@@ -36,9 +36,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let (cluster_words, cluster_address) = split_address(&words);
-    // The others take the arguments of a start.
+    // The other commands take the same arguments as `start`.
     let (own, address) = match command {
-        // Like Mix's script, `rpc` ignores further words that are not options.
+        // Like Mix's script, `rpc` ignores further arguments that are not options.
         "rpc" if words.get(1).is_some_and(|word| word.starts_with("--")) => words.split_at(1),
         "rpc" => (&words[..], &[][..]),
         "cluster" => (&cluster_words[..], &cluster_address[..]),
@@ -126,7 +126,7 @@ fn call(env: &Environment, server: Option<Server>, request: &[&str]) -> Outcome<
     }
 }
 
-/// Waits for a server that boots or restarts. One without a token will never have a socket.
+/// Waits for the socket of a server that boots or restarts. A server without a token never has one.
 fn await_socket(mut server: Server) -> Server {
     let deadline = Instant::now() + BOOT_TIMEOUT;
     while server.socket.is_none()

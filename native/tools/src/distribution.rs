@@ -26,7 +26,7 @@ const MAX_EPMD_REPLY_LEN: u64 = 1 << 20;
 
 /// The variables that give a virtual machine this node's name, or let it call that node.
 pub(crate) fn variables(identity: &Identity, env: &Environment) -> BTreeMap<String, String> {
-    // A long name needs a dot in its host, which those of containers lack.
+    // A long name needs a dot in its host name, which a container's host name lacks.
     let is_long = identity.node.split_once('@').is_some_and(|(_, host)| host.contains('.'));
     let mut options = env.raw("ELIXIR_ERL_OPTIONS").to_owned();
     let mut variables = vec![
@@ -41,7 +41,7 @@ pub(crate) fn variables(identity: &Identity, env: &Environment) -> BTreeMap<Stri
         options += &format!(" -kernel inet_dist_use_interface {{{}}}", address.replace('.', ","));
     }
     // One port mapper serves the whole machine, so it listens on all addresses unless it is certain
-    // that only this one is needed.
+    // that only loopback is needed.
     if host == Some(std::net::Ipv4Addr::LOCALHOST) {
         variables.push(("ERL_EPMD_ADDRESS", "127.0.0.1"));
     }
@@ -134,7 +134,7 @@ pub(crate) fn is_reachable(server: &Server) -> bool {
         && is_registered() == Some(true)
 }
 
-/// What `epmd -names` prints, after four bytes of port number.
+/// The output of `epmd -names`, preceded by four bytes of port number.
 fn registered_names(mapper: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&mapper, EPMD_TIMEOUT)?;
     stream.set_read_timeout(Some(EPMD_TIMEOUT))?;

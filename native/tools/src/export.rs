@@ -67,7 +67,7 @@ struct Options {
     progress: bool,
 }
 
-/// `None` asks for help.
+/// `None` means that help was requested.
 fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let (mut endpoint, mut dir, mut flavor, mut files) = (Endpoint::default(), None, None, vec![]);
     let (mut has_modules, mut skips_unsupported, mut progress) = (false, false, false);
@@ -202,7 +202,7 @@ fn summary_of(reply: &Value) -> Option<Summary> {
     Some(Summary { keys: count("keys")?, libraries: count("libraries")?, left_out })
 }
 
-/// Shows how much has been written.
+/// A writer that shows the number of bytes written as progress.
 struct Metered {
     sink: Box<dyn Write + Send>,
     bytes: u64,

@@ -43,7 +43,8 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
     }
 }
 
-/// A health port alone is enough to address a server, and may be another one's.
+/// A health port alone is enough to address a server, and may belong to another server than the one
+/// found.
 fn names_another_address(env: &Environment, server: &Server) -> bool {
     let address = ["FERRICSTORE_HEALTH_PORT", "FERRICSTORE_HEALTH_BIND", "FERRICSTORE_BIND"];
     server.differences(env).iter().any(|name| address.contains(&&**name))

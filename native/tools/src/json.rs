@@ -1,4 +1,4 @@
-//! Reports for programs: one JSON object in a line. Numbers may be larger than 2^53.
+//! Machine-readable reports: one JSON object on one line. Numbers may be larger than 2^53.
 
 use ferric_engine::tools::{ChangedKey, CheckReport, Damage, SalvageReport, StatReport, Totals};
 use serde_json::{Value, json};

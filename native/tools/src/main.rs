@@ -37,12 +37,12 @@ use ferric_engine::io::PosixIo;
 use ferric_engine::tools::{Settings, check, salvage, stat};
 use progress::Display;
 
-/// Exit statuses: everything is well, something is damaged or lost, nothing could be said.
+/// Exit statuses: success, a problem such as corruption or data loss, and failure without a result.
 const WELL: u8 = 0;
 const DAMAGED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// A result, or a sentence for the user.
+/// A result whose error is a message for the user.
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 fn main() -> ExitCode {
@@ -65,11 +65,11 @@ fn main() -> ExitCode {
         _ => return run_on_files(name, &words),
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
-        // Who does not read the output to its end has seen enough.
+        // A reader that closes the pipe early, such as `head`, needs no error message.
         if error.downcast_ref().map(std::io::Error::kind) != Some(std::io::ErrorKind::BrokenPipe) {
             eprintln!("ferricstore {name}: {error}");
         }
-        // As redis-cli does, and as Docker wants it of a health check.
+        // Status 1, as redis-cli uses and as Docker expects from a failed health check.
         DAMAGED
     }))
 }
@@ -130,7 +130,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
     }
 }
 
-/// Writes the result to the standard output. Who does not read it to the end has seen enough.
+/// Writes the result to the standard output. A broken pipe does not change the exit status.
 fn print(text: &str, status: u8) -> u8 {
     match std::io::stdout().write_all(text.as_bytes()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => FAILED,

@@ -1,4 +1,4 @@
-//! Says on the standard error how far a command is.
+//! Shows a command's progress on the standard error.
 
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
@@ -9,10 +9,10 @@ use ferric_engine::tools::Progress;
 /// Time between two lines, on a terminal and elsewhere.
 const ON_TERMINAL: Duration = Duration::from_millis(200);
 const ELSEWHERE: Duration = Duration::from_secs(5);
-/// What takes less is not worth a line.
+/// A stage shows no progress until it has run for this long.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Shows progress, or does not.
+/// Shows progress towards a known total, if progress is enabled.
 pub(crate) struct Display {
     wanted: bool,
     terminal: bool,
@@ -31,7 +31,7 @@ impl Display {
         Display { wanted: always || terminal, terminal, began, shown, stage: Cell::new("") }
     }
 
-    /// Shows how far it is, if it is time to.
+    /// Shows a progress line, if one is due.
     pub(crate) fn show(&self, progress: Progress) {
         let now = Instant::now();
         let done = progress.done >= progress.total;
@@ -51,7 +51,7 @@ impl Display {
             (true, true) => ("\r\x1b[K", "\n"),
             (false, _) => ("", "\n"),
         };
-        // Progress that cannot be shown is no reason to stop.
+        // Ignore errors: the command does not depend on the progress display.
         let _ = write!(std::io::stderr(), "{begin}{line}{end}");
     }
 }
@@ -79,7 +79,7 @@ impl Counter {
         if self.is_wanted && self.shown.elapsed() >= interval {
             (self.shown, self.has_line) = (Instant::now(), self.is_terminal);
             let (begin, end) = if self.is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };
-            // Progress that cannot be shown is no reason to stop.
+            // Ignore errors: the command does not depend on the progress display.
             let _ = write!(std::io::stderr(), "{begin}{}{end}", line());
         }
     }

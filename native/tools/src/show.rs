@@ -1,13 +1,13 @@
-//! Reports for people.
+//! Human-readable reports.
 
 use std::fmt::Write;
 
 use ferric_engine::tools::{ChangedKey, CheckReport, Damage, SalvageReport, StatReport};
 
-/// Damages shown one by one.
+/// The maximum number of corruptions that are listed individually.
 const SHOWN: usize = 200;
 
-/// What checking has found.
+/// The result of `check`.
 pub(crate) fn check(report: &CheckReport) -> String {
     let mut out = String::new();
     damages(&mut out, report);
@@ -42,7 +42,7 @@ pub(crate) fn check(report: &CheckReport) -> String {
     out
 }
 
-/// What salvaging has done.
+/// The result of `salvage`.
 pub(crate) fn salvage(report: &SalvageReport) -> String {
     let mut out = String::new();
     damages(&mut out, &report.found);
@@ -78,7 +78,7 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
     out
 }
 
-/// What a store is like.
+/// The result of `stat`.
 pub(crate) fn stat(report: &StatReport) -> String {
     let mut out = String::new();
     report.notes.iter().for_each(|note| line(&mut out, format_args!("note: {note}")));
@@ -175,7 +175,7 @@ fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
     let _ = writeln!(out, "{text}");
 }
 
-/// Bytes in the unit that suits them.
+/// Formats a size in the largest unit that fits.
 pub(crate) fn size(bytes: u64) -> String {
     match (bytes.max(1).ilog2() / 10).min(4) {
         0 => format!("{bytes} B"),

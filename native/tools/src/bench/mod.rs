@@ -1,4 +1,4 @@
-//! `bench`: how many requests a server answers and how soon, alone or beside another one.
+//! `bench`: measures the throughput and latency of a server, or compares several.
 
 mod options;
 
@@ -12,7 +12,7 @@ use options::{HELP, Options, Output};
 use crate::client::Connection;
 use crate::{Outcome, WELL, print};
 
-/// Characters of the bar of a histogram's row that has all requests.
+/// Width in characters of the bar of a histogram row that holds all requests.
 const BAR: f64 = 50.0;
 
 /// All runs of a command on a server.
@@ -31,13 +31,13 @@ impl Measured {
         rates[rates.len() / 2]
     }
 
-    /// p50, p99, p99.9 and the longest, in milliseconds.
+    /// p50, p99, p99.9 and the maximum, in milliseconds.
     fn quantiles(&self) -> [f64; 4] {
         [0.5, 0.99, 0.999, 1.0].map(|share| self.latency.quantile(share).as_secs_f64() * 1e3)
     }
 }
 
-/// Does it; the exit status.
+/// Runs the command, and returns the exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
     let Some(options) = options::parse(words)? else { return Ok(print(HELP, WELL)) };
     if options.output == Output::Csv {
@@ -56,7 +56,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
     Ok(WELL)
 }
 
-/// The servers take turns, so that what else happens on the machine meets all alike.
+/// The servers take turns, so that other load on the machine affects all of them equally.
 fn measure(command: &[String], options: &Options) -> Outcome<Vec<Measured>> {
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
     let closing: Vec<&str> = options.closing.split_whitespace().collect();

@@ -46,7 +46,7 @@ const TESTS: [(&str, &str); 10] = [
     ("xadd", "XADD bench:stream MAXLEN ~ 100000 * field __data__"),
 ];
 
-/// Bytes of requests that all clients together may keep ready.
+/// The maximum total size in bytes of the requests that the clients prepare.
 const MAX_PREPARED: u128 = 4 << 30;
 
 /// How results are shown.
@@ -70,7 +70,7 @@ pub(super) struct Options {
     pub output: Output,
 }
 
-/// Understands the words behind `bench`; `None` asks for help.
+/// Parses the arguments after `bench`. `None` means that help was requested.
 pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         servers: vec![Endpoint::default()],
@@ -99,7 +99,7 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     if options.servers.iter().any(|server| server.tls.is_some()) {
         return Err("TLS is not supported: use the server's plain port".into());
     }
-    // A request has some dozens of bytes beside its value.
+    // A request has a few dozen bytes in addition to its value.
     let each = u128::from(options.value) + 64;
     if u128::from(options.clients) * u128::from(options.depth) * each > MAX_PREPARED {
         return Err("the requests would take more than 4 GiB: lower -c, -P or -d".into());

@@ -1,20 +1,20 @@
-//! Replies as text. Recursion is as deep as a reply is nested, which its parser bounds.
+//! Formats replies as text. The recursion depth equals a reply's nesting, which the parser bounds.
 
 use ferric_resp::{DoubleText, Value};
 
-/// For whom.
+/// The output format.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Format {
     /// With types, quotes and numbered elements.
     #[default]
     Human,
-    /// The bytes as they are, an element a line.
+    /// The unchanged bytes, one element per line.
     Raw,
     Csv,
     Json,
 }
 
-/// What separates elements and replies in the raw format.
+/// The separators between elements and after replies in the raw format.
 #[derive(Clone)]
 pub(super) struct Delimiters {
     pub element: Vec<u8>,
@@ -28,7 +28,7 @@ impl Default for Delimiters {
 }
 
 impl Format {
-    /// A reply as it is printed.
+    /// Formats a reply for printing.
     pub(super) fn of(self, value: &Value, delimiters: &Delimiters) -> Vec<u8> {
         let text = match self {
             Format::Raw => {
@@ -42,7 +42,7 @@ impl Format {
     }
 }
 
-/// Bytes in quotes, as they can be typed again.
+/// Quotes and escapes bytes so that they can be typed as input again.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from('"');
     for byte in bytes {

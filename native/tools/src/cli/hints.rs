@@ -1,4 +1,4 @@
-//! What the server says of its commands (`COMMAND DOCS`), as hints, completions and help.
+//! Hints, completions and help, built from the server's reply to `COMMAND DOCS`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ferric_resp::Value;
 
 use crate::client::{items, pairs, text};
 
-/// Commands by their names in capitals; those of subcommands have two words.
+/// Commands by upper-case name. The name of a subcommand has two words.
 #[derive(Default)]
 pub(super) struct Manual(BTreeMap<String, Page>);
 
@@ -18,9 +18,9 @@ struct Page {
 
 struct Argument {
     synopsis: String,
-    /// It is one word that always stands in its place.
+    /// Whether it is a single required positional argument.
     is_plain: bool,
-    /// The keywords by which it is known to have been given, if it is given once at most.
+    /// The keywords that show that the argument has been given. Empty if it may be repeated.
     tokens: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ impl Manual {
         self.0.is_empty()
     }
 
-    /// What may still follow on a line.
+    /// The synopsis of the arguments that may still follow on `line`.
     pub(super) fn hint(&self, line: &str) -> Option<String> {
         let words = ferric_resp::words(line.as_bytes()).ok()?;
         let words: Vec<String> =
@@ -57,7 +57,7 @@ impl Manual {
         (!rest.is_empty()).then(|| if line.ends_with(' ') { rest } else { format!(" {rest}") })
     }
 
-    /// The names that begin so, in the same kind of letters.
+    /// The command names with this prefix, in upper case if the prefix is, or else in lower case.
     pub(super) fn completions(&self, begun: &str) -> Vec<String> {
         let upper = begun.to_uppercase();
         let names = self
@@ -67,7 +67,7 @@ impl Manual {
         names.map(|name| if begun == upper { name.clone() } else { name.to_lowercase() }).collect()
     }
 
-    /// About a command and its subcommands, or about a `@group`; else which groups there are.
+    /// Help for a command and its subcommands, or for a `@group`. Any other topic lists the groups.
     pub(super) fn help(&self, topic: &str) -> String {
         let (wanted, group) = (format!("{} ", topic.to_uppercase()), topic.strip_prefix('@'));
         let pages = self.0.iter().filter(|(name, page)| {

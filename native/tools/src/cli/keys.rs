@@ -1,4 +1,4 @@
-//! Which keys there are, and which of them are large or hot.
+//! Lists keys, and finds the largest and the hottest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Write, stdout};
@@ -50,7 +50,7 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
                         largest.pop_first();
                     }
                 }
-                // It has gone meanwhile.
+                // The key has been deleted meanwhile.
                 _ => {}
             }
         }
@@ -69,7 +69,7 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
 /// `--hotkeys`
 pub(super) fn hottest(connection: &mut Connection, options: &Options) -> Outcome<()> {
     let question = ["FERRICSTORE.HOTKEYS", "COUNT", &SHOWN.to_string()];
-    // The first one has the server begin to count.
+    // The first call makes the server start counting.
     connection.ask(&question)?;
     std::thread::sleep(options.interval.unwrap_or(Duration::from_secs(3)));
     writeln!(stdout(), "{:>10} {:>3}  key", "per second", "db")?;

@@ -1,4 +1,4 @@
-//! `cli`: a client for the terminal, with the options and the output that people know from redis-cli.
+//! `cli`: a terminal client with the options and the output of redis-cli.
 
 pub(crate) mod format;
 mod hints;
@@ -21,7 +21,7 @@ use crate::input::read_text_file;
 use crate::input::words::Words;
 use crate::{DAMAGED, Outcome, WELL, print};
 
-/// Does it; the exit status.
+/// Runs the command, and returns the exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
     let Some(mut options) = options::parse(words)? else { return Ok(print(HELP, WELL)) };
     if matches!(options.mode, Mode::Version) {
@@ -53,7 +53,7 @@ fn ask_password() -> std::io::Result<String> {
     line.ok_or_else(|| std::io::Error::other("--askpass found no password on the standard input"))
 }
 
-/// Runs the command of the command line, else those that are typed or come through a pipe.
+/// Runs the command given as arguments, or else the commands that are typed or piped in.
 fn commands(connection: Connection, options: &Options) -> Outcome<u8> {
     let mut session = Session::new(connection, options);
     let words = given_command(options)?;
@@ -96,7 +96,7 @@ fn given_command(options: &Options) -> Outcome<Words> {
             .position(|word| word == tag)
             .ok_or_else(|| format!("-X: no argument is {}", format::quoted(tag)))?,
     };
-    // A value is taken byte for byte, whatever it looks like.
+    // The value is read byte for byte, without any decoding.
     words[at].clear();
     stdin().read_to_end(&mut words[at])?;
     Ok(words)

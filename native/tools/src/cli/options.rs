@@ -54,7 +54,7 @@ Other modes:
     -v, --version                 print the version
 ";
 
-/// What to do with the connection.
+/// The client's mode of operation.
 #[derive(Clone, Copy, Default)]
 pub(super) enum Mode {
     #[default]
@@ -94,7 +94,7 @@ pub(super) struct Options {
     pub count: Option<u32>,
 }
 
-/// Understands the words behind `cli`; `None` asks for help.
+/// Parses the arguments after `cli`. `None` means that help was requested.
 pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let format = if stdout().is_terminal() { Format::Human } else { Format::Raw };
     let mut options = Options { format, pipe_timeout: Some(PIPE_TIMEOUT), ..Options::default() };
@@ -153,7 +153,8 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
             "--latency-history" => (options.mode, keeps_history) = (Mode::Latency, true),
             "--pattern" => options.pattern = Some(parser.value()?.into_encoded_bytes()),
             "--count" => options.count = Some(value_of(&option, &mut parser)?),
-            // Scripts for redis-cli have them. There is no warning here, and no node redirects its clients.
+            // Accepted for scripts written for redis-cli. This client prints no such warning, and
+            // no node redirects its clients.
             "--no-auth-warning" | "-c" => {}
             _ => options.endpoint.take(&option, &mut parser)?,
         }
@@ -161,7 +162,7 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     if matches!(options.mode, Mode::Latency) && !keeps_history && options.format != Format::Human {
         options.repeat.get_or_insert(1);
     }
-    // Only RESP3 tells a map from a list.
+    // Only RESP3 distinguishes a map from a list.
     options.endpoint.resp3 = resp3.unwrap_or(options.format == Format::Json);
     options.endpoint.complete()?;
     Ok(Some(options))

@@ -1,4 +1,4 @@
-//! Many commands at once.
+//! Pipelines commands, for `--pipe` and other bulk operations.
 
 use std::io::{self, BufReader, stdin};
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::input::words::{Reader, Words};
 use crate::input::{self, Input, READ_SIZE};
 use crate::{DAMAGED, Outcome, WELL, print};
 
-/// Bytes of commands that are sent together; a longer command goes alone. They fit into the
-/// sockets' buffers, so sending ends even while the server waits for its replies to be read.
+/// Bytes of commands that are sent together; a longer command is sent alone. They fit into the
+/// socket buffers, so a send completes even while the server waits for its replies to be read.
 const WINDOW: usize = 32 << 10;
 
 /// Windows that `--pipe` sends ahead of their replies.
@@ -30,7 +30,7 @@ pub(super) fn standard_input() -> Outcome<Commands> {
     Ok(Reader::new(BufReader::with_capacity(READ_SIZE, input), 0, true))
 }
 
-/// The next command, which has at least one word.
+/// The next command. It is never empty.
 pub(super) fn next_command(input: &mut Commands) -> Outcome<Option<Words>> {
     let words = input
         .command()
@@ -44,10 +44,10 @@ pub(super) fn next_command(input: &mut Commands) -> Outcome<Option<Words>> {
     }
 }
 
-/// What the thread that reads replies has to wait for.
+/// The replies that the reader thread has to wait for.
 enum Expected {
     Replies(u64),
-    /// From here on the number of replies is unknown. The last one is this text.
+    /// From here on the number of replies is unknown. The last reply contains this text.
     Marker(Vec<u8>),
 }
 
@@ -57,7 +57,8 @@ struct Counts {
     errors: AtomicU64,
 }
 
-/// `--pipe`; the exit status. `timeout` limits the wait for each reply after all input is sent.
+/// Runs `--pipe`, and returns the exit status. `timeout` limits the wait for each reply after all
+/// input is sent.
 pub(super) fn run(connection: Connection, timeout: Option<Duration>) -> Outcome<u8> {
     let (mut sender, receiver) = connection.split();
     let (expect, expected) = mpsc::sync_channel(MAX_WINDOWS);
@@ -102,7 +103,7 @@ fn send(sender: &mut Sender, expect: SyncSender<Expected>) -> Outcome<()> {
         window.extend(encode(&words));
         count += 1;
         if window.len() >= WINDOW || input.is_drained() {
-            // Before sending: the server may not read on until its replies are taken.
+            // Announce before sending: the server may stop reading until its replies are read.
             if marker.is_none() {
                 announce(Expected::Replies(std::mem::take(&mut count)));
             }
@@ -160,7 +161,7 @@ fn receive(
     Ok(())
 }
 
-/// Sends encoded commands in pipelines, and gives `take` their replies in order.
+/// Sends encoded commands in pipelines, and passes their replies to `take` in order.
 pub(super) fn exchange(
     connection: &mut Connection,
     commands: impl Iterator<Item = Vec<u8>>,

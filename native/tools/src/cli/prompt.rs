@@ -1,4 +1,4 @@
-//! Commands that somebody types.
+//! The interactive prompt.
 
 use std::borrow::Cow;
 use std::path::PathBuf;
@@ -15,10 +15,10 @@ use super::hints::Manual;
 use super::session::Session;
 use crate::Outcome;
 
-/// Lines that are remembered.
+/// The maximum number of lines in the history.
 const HISTORY: usize = 1000;
 
-/// Asks for commands until there are no more.
+/// Reads and runs commands until the user quits.
 pub(super) fn run(session: &mut Session) -> Outcome<()> {
     let config = Config::builder().max_history_size(HISTORY)?.completion_type(CompletionType::List);
     let mut editor: Editor<Manual, FileHistory> = Editor::with_config(config.build())?;
@@ -39,7 +39,7 @@ pub(super) fn run(session: &mut Session) -> Outcome<()> {
             Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(()),
             line => line?,
         };
-        // Several come at once when they are pasted.
+        // Pasted text can contain several lines.
         for line in line.lines().map(str::trim) {
             let Ok(words) = ferric_resp::words(line.as_bytes()) else {
                 eprintln!("unbalanced quotes");
@@ -78,7 +78,7 @@ fn history_file() -> Option<PathBuf> {
     }
 }
 
-/// A hint that is only to be read: no key puts it on the line.
+/// A display-only hint: no key inserts it into the line.
 pub(super) struct Synopsis(String);
 
 impl Hint for Synopsis {

@@ -1,4 +1,5 @@
-//! Commands one after another, and what they change about the connection, so that a new one can be made like it.
+//! Runs commands one at a time, and tracks the connection's state so that a reconnect can restore
+//! it.
 
 use std::io::{self, Write, stdout};
 
@@ -10,7 +11,7 @@ use crate::Outcome;
 use crate::client::command::encode;
 use crate::client::{Connection, Endpoint};
 
-/// Commands whose reply is a text for people, and is shown without quotes.
+/// Commands whose reply is human-readable text, which is shown without quotes.
 const TEXTS: [&str; 8] = [
     "info",
     "lolwut",
@@ -21,7 +22,7 @@ const TEXTS: [&str; 8] = [
     "latency doctor",
     "latency graph",
 ];
-/// After these the server goes on sending.
+/// Commands after which the server keeps sending.
 const ENDLESS: [&str; 4] = ["subscribe", "psubscribe", "ssubscribe", "monitor"];
 
 pub(super) struct Session {
@@ -57,10 +58,10 @@ impl Session {
         format!("{}{db}{}> ", self.endpoint, if self.in_transaction { "(TX)" } else { "" })
     }
 
-    /// Connects anew if the server has closed the connection. No command is ever sent twice.
+    /// Reconnects if the server has closed the connection. No command is ever sent twice.
     ///
     /// # Errors
-    /// It cannot be reached, or the next command would count on a transaction that is gone.
+    /// The server cannot be reached, or the next command would rely on a transaction that was lost.
     pub(super) fn revive(&mut self) -> Outcome<()> {
         if self.connection.has_ended() {
             self.connection = Connection::open(&self.endpoint)?;
@@ -73,7 +74,7 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a command, which has at least one word, and prints its reply; false if that is an error.
+    /// Runs a non-empty command and prints its reply. Returns false if the reply is an error.
     pub(super) fn run(&mut self, words: &[Vec<u8>]) -> io::Result<bool> {
         let names: Vec<String> =
             words.iter().take(2).map(|word| String::from_utf8_lossy(word).to_lowercase()).collect();
@@ -81,7 +82,7 @@ impl Session {
         let is_text = TEXTS.contains(&name) || TEXTS.contains(&&*names.join(" "));
         self.connection.send(&encode(words))?;
         let is_queued = self.in_transaction;
-        // Each channel that is left has a reply of its own, which in RESP3 is a message.
+        // Each unsubscribed channel has its own reply, which in RESP3 is a push message.
         let leaves = name.ends_with("unsubscribe") && !is_queued;
         let mut awaited = if leaves { (words.len() - 1).max(1) } else { 1 };
         if matches!(name, "exec" | "discard" | "reset") {
@@ -119,7 +120,7 @@ impl Session {
         stdout().flush()
     }
 
-    /// Notes what a command has changed that has succeeded.
+    /// Records how a successful command has changed the connection's state.
     fn follow(&mut self, name: &str, arguments: &[Vec<u8>]) {
         let endpoint = &mut self.endpoint;
         match (name, arguments) {

@@ -1,4 +1,4 @@
-//! A line about the server every second or so.
+//! Prints a line of server statistics or latencies at an interval.
 
 use std::io::{Write, stdout};
 use std::thread::sleep;

@@ -1,13 +1,13 @@
-//! Commands as they are sent.
+//! Encodes commands as RESP.
 
-/// Appends a string with its length.
+/// Appends a bulk string.
 pub(crate) fn put_word(out: &mut Vec<u8>, word: &[u8]) {
     put_number(out, b'$', word.len());
     out.extend_from_slice(word);
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends how many strings a command has.
+/// Appends the array header of a command.
 pub(crate) fn put_count(out: &mut Vec<u8>, words: usize) {
     put_number(out, b'*', words);
 }
@@ -18,7 +18,7 @@ fn put_number(out: &mut Vec<u8>, mark: u8, number: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// A command.
+/// Encodes a command.
 pub(crate) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut out = Vec::new();
     put_count(&mut out, words.len());
@@ -26,8 +26,8 @@ pub(crate) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     out
 }
 
-/// A command but for one of its words, which may be large, so that no copy of it is made: what stands in front
-/// of it, and behind it.
+/// Encodes the bytes before and after the argument at index `large`, which avoids copying that
+/// argument.
 pub(crate) fn encode_around(words: &[&[u8]], large: usize) -> (Vec<u8>, Vec<u8>) {
     let (mut front, mut behind) = (Vec::new(), b"\r\n".to_vec());
     put_count(&mut front, words.len());

@@ -14,7 +14,7 @@ use super::command::encode;
 use super::{Endpoint, tls};
 use crate::Outcome;
 
-/// The longest line that describes a value.
+/// The maximum length in bytes of a RESP line.
 const MAX_LINE: u64 = 1 << 20;
 /// Bytes read from the socket at a time.
 const READ_SIZE: usize = 64 << 10;
@@ -28,7 +28,7 @@ pub(crate) struct Connection {
 /// The half of a connection that sends commands.
 pub(crate) struct Sender {
     stream: Box<dyn Write + Send>,
-    /// The socket below both halves.
+    /// The socket that both halves share.
     socket: Socket,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Receiver(BufReader<Box<dyn Read + Send>>);
 impl Sender {
     /// Sends encoded commands.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        // Not the original kind: a broken pipe would be taken for that of the standard output.
+        // Drop the error kind: a broken pipe would be mistaken for a closed standard output.
         let sent = self.stream.write_all(bytes);
         sent.map_err(|error| io::Error::other(format!("cannot send to the server: {error}")))
     }
@@ -131,7 +131,7 @@ impl Connection {
     /// Runs a command.
     ///
     /// # Errors
-    /// That of the connection, or the one that the server replies.
+    /// The connection fails, or the server replies with an error.
     pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Value> {
         self.send(&encode(words))?;
         match self.reply()? {
@@ -140,7 +140,7 @@ impl Connection {
         }
     }
 
-    /// Whether the server is known to have closed it.
+    /// Whether the server is known to have closed the connection.
     pub(crate) fn has_ended(&mut self) -> bool {
         let socket = &self.sender.socket;
         let looked = socket.set_nonblocking(true).and_then(|()| self.receiver.0.fill_buf());
@@ -149,7 +149,7 @@ impl Connection {
         has_ended || socket.set_nonblocking(false).is_err()
     }
 
-    /// Its socket, if it has no TLS.
+    /// The underlying socket. Only for a connection without TLS.
     pub(crate) fn into_socket(self) -> OwnedFd {
         self.sender.socket.into()
     }
@@ -173,7 +173,8 @@ fn connect(endpoint: &Endpoint) -> io::Result<Socket> {
     Err(failure)
 }
 
-/// Finds the end of a value before it is decoded, so that a long one is not decoded again with each piece that comes.
+/// Finds the end of a value before decoding it, so that a long value is not decoded again after
+/// each read.
 fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
     let closed = || io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection");
     match input.fill_buf() {
@@ -203,7 +204,7 @@ fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
             }
             (b'*' | b'~' | b'>', Some(length)) => awaited += length,
             (b'%', Some(length)) => awaited += 2 * length,
-            // Attributes stand before the value that they are about.
+            // Attributes precede the value that they describe.
             (b'|', Some(length)) => awaited += 2 * length + 1,
             _ => {}
         }
@@ -214,7 +215,7 @@ fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
     Ok(parsed?.ok_or_else(closed)?.0)
 }
 
-/// The text of a value that is one; else nothing.
+/// The text of a string or error value. Empty for other types.
 pub(crate) fn text(value: &Value) -> Cow<'_, str> {
     match value {
         Value::Simple(text)
@@ -225,7 +226,7 @@ pub(crate) fn text(value: &Value) -> Cow<'_, str> {
     }
 }
 
-/// The elements of an array or the like; else none.
+/// The elements of an array, set or push message. Empty for other types.
 pub(crate) fn items(value: &Value) -> &[Value] {
     match value {
         Value::Array(items) | Value::Set(items) | Value::Push(items) => items,

@@ -1,4 +1,4 @@
-//! Where a server is and how to log in, from the options that redis-cli has for it.
+//! A server's address and credentials, from the same options as in redis-cli.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::{Outcome, variables};
 const DEFAULT_PORT: u16 = 6379;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A server, and who to be there.
+/// A server's address, and the credentials and settings for connecting to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     host: Option<String>,
@@ -31,10 +31,10 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Takes an option, written with its dashes, and its value.
+    /// Applies an option, written with its dashes, and reads its value.
     ///
     /// # Errors
-    /// It is none of ours, or its value is wrong.
+    /// The option is unknown, or its value is invalid.
     pub(crate) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<()> {
         match option {
             "-h" | "--host" => self.host = Some(parser.value()?.string()?),
@@ -57,10 +57,11 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Takes `[redis[s]://][[user:]password@]host[:port][/db]`, a port alone, or the path of a socket.
+    /// Applies `[redis[s]://][[user:]password@]host[:port][/db]`, a port alone, or the path of a
+    /// socket.
     ///
     /// # Errors
-    /// Which part is wrong. The text is not repeated, since it may have a password.
+    /// A message that names the invalid part. It omits the address, which may contain a password.
     pub(crate) fn take_address(&mut self, address: &str) -> Outcome<()> {
         let (scheme, rest) = address.split_once("://").unwrap_or(("redis", address));
         match scheme {
@@ -97,7 +98,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Fills in from the environment what was not said. The server's own password goes to no other server.
+    /// Fills in missing settings from the environment. The local server's password is never sent to
+    /// another server.
     pub(crate) fn complete(&mut self) -> Outcome<()> {
         let mut password = std::env::var("REDISCLI_AUTH").ok();
         if self.host.is_none() && self.port.is_none() && self.socket.is_none() {

@@ -1,4 +1,4 @@
-//! What the commands share that are clients of a server: where it is, a connection to it, commands as bytes.
+//! The client that the tools share: endpoints, connections and command encoding.
 
 pub(crate) mod command;
 mod connection;

@@ -12,7 +12,7 @@ use crate::input::read_text_file;
 /// PEM files, and the name that the server's certificate must have if it is not the host's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// Without them the system's are trusted.
+    /// The trusted certificate authorities. By default the system's are trusted.
     pub authorities: Option<PathBuf>,
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! Whether the archive can be reached and restored, and how far the running server's lags.
+//! Checks that the archive can be reached and restored, and the running server's archive lag.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,9 +16,9 @@ use super::finding::Finding;
 use crate::{Outcome, health, restore, variables};
 
 const SUBJECT: &str = "archive";
-/// As the alert rule, in seconds.
+/// The threshold of the alert rule, in seconds.
 const MAX_LAG: f64 = 60.0;
-/// As the alert rule.
+/// The threshold of the alert rule.
 const MAX_VERIFICATION_AGE_MS: u64 = 3 * 86_400_000;
 
 /// `running` is the environment of a server that runs with these settings.
@@ -54,7 +54,7 @@ pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec
     findings
 }
 
-/// Whether a directory's marker was written in another one.
+/// Whether a directory's marker was written in another directory.
 pub(super) fn is_copied(data: &Path, marker: &str) -> bool {
     Marker::new(Arc::new(PosixIo), data, marker)
         .read()
@@ -86,7 +86,7 @@ fn verification(history: &History, now_ms: u64) -> Finding {
 
 fn read(location: &Location, settings: &Settings) -> Outcome<Vec<History>> {
     if let Location::S3(_) = location {
-        // Not in a directory, where this user's files could lock the server out.
+        // Only S3 is probed: in a directory, this user's files could lock the server out.
         ferric_bucket::probe(&*location.open(&settings.s3_options()?)?)?;
     }
     Ok(histories(&restore::open(location, || Ok(settings.clone()))?)?)

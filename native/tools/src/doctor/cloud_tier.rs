@@ -1,4 +1,4 @@
-//! Whether the cloud tier's bucket works, and what the running server has asked of it.
+//! Checks the cloud tier's bucket, and the running server's use of it.
 
 use std::path::Path;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use crate::{health, variables};
 
 const SUBJECT: &str = "cloud tier";
 const PREFIX: &str = "ferricstore_cloud_tier_";
-/// Misses per second from which their requests cost about ten dollars a month on AWS.
+/// The rate of misses per second whose requests cost about ten dollars a month on AWS.
 const COSTLY_MISSES: f64 = 10.0;
 
 pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
@@ -48,7 +48,7 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     [bucket].into_iter().chain(copy).collect()
 }
 
-/// From the metrics of the running server, if it serves them and has a tier.
+/// Reads the metrics of the running server, if it serves them and has a tier.
 pub(super) fn usage(env: &Environment, settings: &Settings) -> Option<Finding> {
     let port = settings.get("health-port").integer().filter(|port| *port > 0)?;
     let host = variables::own_host(env, &["health-bind", "bind"]).ok()?;

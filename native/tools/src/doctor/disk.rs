@@ -1,4 +1,4 @@
-//! Where the data are, and how they get there.
+//! Checks the data directory: I/O back end, file system, free space and sync latency.
 
 use std::io::Result;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::platform::{Os, Platform, kernel};
 use crate::show::size;
 
 const BLOCK: u64 = 4096;
-/// Most syncs that are timed, and for how long.
+/// The maximum number of timed syncs, and the maximum duration of the measurement.
 const SYNCS: u64 = 200;
 const TIMED: Duration = Duration::from_secs(2);
 /// Local NVMe disks are well below this, network disks mostly above.
@@ -21,7 +21,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(2);
 const LITTLE_ROOM: u64 = 1 << 30;
 
 pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec<Finding> {
-    // A start makes the directory if it is not there.
+    // The server creates a missing directory, so check its nearest existing ancestor.
     let dir = data.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
     let mounts = kernel::mounts(&dir).unwrap_or_default();
     let room = ferric_engine::usable_space(&PosixIo, &dir).ok().map(|(usable, reserve)| {
@@ -47,7 +47,8 @@ fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
         let finding = Finding::new("io_uring", "not available on this platform");
         return if is_required { finding.problem("Unset FERRICSTORE_IO.") } else { finding };
     }
-    // Some sandboxes kill the process that asks, which is what that setting is for.
+    // Do not probe: some sandboxes kill a process that tries io_uring, which is why this setting
+    // exists.
     if backend == Some("posix") {
         return Finding::new("io_uring", "not tried")
             .advise("Unset FERRICSTORE_IO to use io_uring where the kernel allows it.");
@@ -67,7 +68,7 @@ fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
     if is_required { finding.problem(remedy) } else { finding.advise(remedy) }
 }
 
-/// `mounts` is in the form of fstab(5); of several at one place the last one counts.
+/// `mounts` has the format of fstab(5). Of several mounts at one mount point the last one counts.
 fn file_system(dir: &Path, mounts: &str) -> Option<Finding> {
     let mounts = mounts.lines().filter_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
         [_, place, kind, options, ..] => Some((place.replace("\\040", " "), kind, options)),
@@ -91,7 +92,7 @@ fn file_system(dir: &Path, mounts: &str) -> Option<Finding> {
 }
 
 fn sync_time(dir: &Path) -> Finding {
-    // A hidden name, which a server that starts meanwhile does not take for somebody else's file.
+    // A hidden name, so that a server that starts meanwhile does not treat the file as foreign.
     let path = dir.join(format!(".doctor-{}", std::process::id()));
     let times = time_syncs(&path);
     let _ = PosixIo.remove(&path);
@@ -103,7 +104,7 @@ fn sync_time(dir: &Path) -> Finding {
     }
 }
 
-/// As the log is written: block after block, into a file that was filled with zeros.
+/// Writes as the log does: block after block, into a file that was filled with zeros.
 fn time_syncs(path: &Path) -> Result<Histogram> {
     let file = PosixIo.open(path, OpenMode::Create)?;
     file.fill_zero(SYNCS * BLOCK)?;

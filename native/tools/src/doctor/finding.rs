@@ -1,4 +1,4 @@
-//! What was found out about one subject.
+//! The result of one check.
 
 use std::fmt;
 use std::path::Path;
@@ -9,7 +9,7 @@ pub(super) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Good,
-    /// It works, and could work better.
+    /// The setup works, but could be improved.
     Advice,
     /// Data may be lost or exposed, or the server would not start.
     Problem,
@@ -24,7 +24,7 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    /// Something that is as it should be, unless more is said.
+    /// A finding that is `Good` until `advise` or `problem` changes it.
     pub(super) fn new(subject: &'static str, found: impl Into<String>) -> Finding {
         Finding { verdict: Verdict::Good, subject, found: found.into(), remedy: String::new() }
     }

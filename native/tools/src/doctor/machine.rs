@@ -1,4 +1,5 @@
-//! What the kernel gives a process: memory, descriptors, processors. What it does not tell is left out.
+//! Checks the memory, file descriptors and processors that the kernel gives a process. A check is
+//! skipped if the kernel does not report its values.
 
 use std::path::Path;
 
@@ -39,7 +40,8 @@ fn huge_pages(read: Read<'_>) -> Option<Finding> {
     Some(Finding::new("huge pages", chosen).advise_if(chosen == "always", &remedy))
 }
 
-/// The start script raises the soft limit to the hard one, of which the store takes an eighth at most.
+/// The start script raises the soft limit to the hard one, of which the store takes an eighth at
+/// most.
 fn open_files(read: Read<'_>, clients: u64) -> Option<Finding> {
     let limits = read(Path::new("/proc/self/limits"))?;
     let limits = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
@@ -68,7 +70,7 @@ mod tests {
     use super::super::finding::Verdict;
     use super::*;
 
-    /// A file, what it says on a good machine and on a bad one, and the subject that this is about.
+    /// A file, its contents on a good machine and on a bad one, and the subject of the finding.
     const FILES: [(&str, &str, &str, &str); 4] = [
         ("/proc/sys/vm/swappiness", "0\n", "60\n", "swap"),
         (

@@ -1,4 +1,4 @@
-//! The migration that the running server is in the middle of, if any.
+//! Reports the running server's live migration, if it has one.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{Outcome, variables};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `env` has the server's own settings. One that they do not let in yields no finding.
+/// `env` has the server's own settings. There is no finding if logging in with them fails.
 pub(super) fn examine(env: &Environment) -> Option<Finding> {
     let status = ask(env).ok()??;
     let found = format!("from {}, {}", status.text("source"), status.line());

@@ -19,7 +19,8 @@ pub(super) fn assume_owner(server: &Server) -> Result<(), Finding> {
     })
 }
 
-/// What is in effect after CONFIG SET and ACL SETUSER. An earlier release does not say.
+/// The access settings in effect after CONFIG SET and ACL SETUSER. An earlier release does not
+/// report them.
 pub(super) fn current(server: &mut Server) -> Option<Effective> {
     let socket = server.socket.take()?;
     socket.set_timeout(TIMEOUT).ok()?;

@@ -15,7 +15,8 @@ pub(super) fn refused(why: String) -> Finding {
     Finding::new("settings", why).problem("The server would not start. Correct the setting.")
 }
 
-/// The settings that a start with these variables would use. `notes` are about its arguments.
+/// The settings that a start with these variables would use. `notes` are warnings about its
+/// arguments.
 pub(super) fn examine(
     env: Environment,
     notes: &[String],

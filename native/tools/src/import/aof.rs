@@ -1,4 +1,4 @@
-//! Append-only files and texts: commands, with remarks in between.
+//! Imports append-only files and text files of commands. Both may contain comments.
 
 use std::io::BufRead;
 
@@ -15,7 +15,7 @@ use crate::input::words::{MALFORMED, Reader, Words};
 const MAX_TRANSACTION: usize = 64 << 20;
 
 /// Imports the commands of a file. The last file may end in the middle of a command or of a
-/// transaction, as Redis may leave it when it is killed: what is incomplete is left out.
+/// transaction, as it does when Redis is killed. The incomplete part is skipped.
 pub(super) fn import<R: BufRead>(
     mut reader: Reader<R>,
     position: &mut u64,
@@ -51,23 +51,23 @@ pub(super) fn import<R: BufRead>(
     result
 }
 
-/// Commands on their way to the server.
+/// Filters commands and forwards them to the server.
 struct Log<'l> {
     target: &'l mut Target,
     report: &'l mut Report,
     /// A server wrote the commands, not a person.
     is_log: bool,
-    /// The commands behind a MULTI, and their bytes.
+    /// The commands after a MULTI, and their size in bytes.
     transaction: Option<Vec<Words>>,
     held: usize,
 }
 
-/// What to do with a command.
+/// How to handle a command.
 enum Use {
-    /// Run it, anywhere or with nothing else under way.
+    /// `Run` may be concurrent with other commands, `RunAlone` may not.
     Run,
     RunAlone,
-    /// Nothing is lost without it.
+    /// Skip the command, which loses no data.
     PassOver,
     LeaveOut(&'static str),
 }
@@ -94,7 +94,7 @@ impl Log<'_> {
         Ok(())
     }
 
-    /// Runs what has been held back.
+    /// Runs the commands of the buffered transaction.
     fn release(&mut self) -> Result<(), Failure> {
         self.held = 0;
         let held = self.transaction.take().ok_or(MALFORMED)?;
@@ -121,7 +121,7 @@ impl Log<'_> {
         }
     }
 
-    /// Sends a command to the server, if it has one of this name that writes.
+    /// Sends a command to the server, if it is a known command that writes.
     fn send(&mut self, words: Words) -> Result<(), Failure> {
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
         let Some(entry) = lookup(&words[0]) else {
@@ -165,7 +165,7 @@ impl Log<'_> {
         }
     }
 
-    /// Commands about one key may overtake those about others.
+    /// A command on a single key may overtake commands on other keys.
     fn place<'w>(&self, words: &'w Words) -> Place<'w> {
         let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let keys = named_by(&slices).and_then(|entry| keys_of(entry, &slices).ok());
@@ -193,7 +193,7 @@ fn use_of(entry: &'static CommandEntry, words: &Words, mapped: bool) -> Use {
     match entry.command.name {
         "swapdb" | "move" if mapped => Use::LeaveOut(OTHER_DATABASES),
         "copy" if mapped && words.len() > 4 => Use::LeaveOut(OTHER_DATABASES),
-        // Scripts write, and PFCOUNT may: it keeps what it has counted.
+        // Scripts write, and PFCOUNT may: it caches the cardinality in the value.
         "eval" | "evalsha" | "fcall" => Use::RunAlone,
         "script" if is_subcommand(&["load", "flush"]) => Use::RunAlone,
         "pfcount" => Use::Run,

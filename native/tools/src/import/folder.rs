@@ -1,4 +1,5 @@
-//! What to import of a directory, or of an archive of one: what Redis would load if it started there.
+//! Chooses the files to import from a directory or a tar archive: those that Redis would load if it
+//! started there.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,10 +7,10 @@ use std::path::{Path, PathBuf};
 use super::Failure;
 use crate::input::read_text_file;
 
-/// How the manifest's name ends, whatever the server calls its append-only files.
+/// The suffix of the manifest's name, which does not depend on the name of the append-only files.
 const MANIFEST: &str = ".manifest";
 
-/// Files that are looked at, and how deep they may lie.
+/// The maximum number of files that are listed, and their maximum depth.
 const MAX_FILES: usize = 100_000;
 const MAX_DEPTH: usize = 3;
 
@@ -21,7 +22,7 @@ pub(super) fn is_configuration(name: &str) -> bool {
     SERVERS.iter().any(|server| stem.ends_with(server))
 }
 
-/// Names of files, below the directory.
+/// File names, relative to the directory.
 pub(super) type Names = Vec<String>;
 
 /// The names of a directory's files, in order.
@@ -47,7 +48,7 @@ pub(super) fn list(directory: &Path) -> Result<Names, Failure> {
     Ok(names)
 }
 
-/// What the settings say of the files.
+/// The Redis settings that determine which files it loads.
 #[derive(Default)]
 pub(super) struct Settings {
     append_only: Option<bool>,
@@ -74,7 +75,8 @@ impl Settings {
         settings
     }
 
-    /// Those of the server that has its data in this directory, if they are where they mostly are.
+    /// The settings of the server whose data directory this is, if its configuration is at a
+    /// standard path.
     pub(super) fn of_system(directory: &Path) -> Settings {
         let paths =
             SERVERS.map(|name| [format!("/etc/{name}/{name}.conf"), format!("/etc/{name}.conf")]);
@@ -91,7 +93,7 @@ impl Settings {
     }
 }
 
-/// What counts of a directory's files.
+/// The files to import from a directory.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     /// The files that this manifest names.
@@ -100,10 +102,10 @@ pub(super) enum Choice {
     Files(Names),
 }
 
-/// Chooses what Redis would load; also a remark if something else is there.
+/// Chooses the files that Redis would load. Also returns a note if other data was ignored.
 ///
 /// # Errors
-/// A sentence about what is missing, or what there is too much of.
+/// A message that there is no candidate, or more than one.
 pub(super) fn choose(
     names: &[String],
     settings: &Settings,
@@ -117,7 +119,7 @@ pub(super) fn choose(
             .collect()
     };
     let manifests = all(&|name| name.ends_with(MANIFEST));
-    // What a manifest names lies beside it.
+    // The files that a manifest names are in its own folder.
     let beside = |name: &String| {
         let folder = |name: &str| name.rsplit_once('/').map(|(folder, _)| folder.to_owned());
         manifests.iter().any(|manifest| folder(manifest) == folder(name))
@@ -134,7 +136,7 @@ pub(super) fn choose(
         snapshots.retain(|name| !beside(name));
     }
     let snapshot = match (&log, settings.append_only) {
-        // Which of several it is does not matter then.
+        // The snapshot is ignored then, so several are not an error.
         (Some(_), Some(true) | None) => snapshots.pop(),
         _ => only(snapshots, "snapshots")?,
     };
@@ -173,7 +175,7 @@ fn only(mut names: Names, what: &str) -> Result<Option<String>, String> {
     Ok(names.pop())
 }
 
-/// The newest snapshot of Dragonfly: a file for each thread, and one that belongs to all.
+/// The newest Dragonfly snapshot: a summary file, and a file for each thread.
 fn dragonfly(names: &[String]) -> Option<(Choice, Option<String>)> {
     let summary = names.iter().rfind(|name| name.ends_with("-summary.dfs"))?;
     let begin = summary.strip_suffix("summary.dfs")?;

@@ -1,5 +1,5 @@
-//! `import --follow`: has the server follow a source, and shows how far it is. The server does all
-//! the work, so the migration goes on when this command ends.
+//! `import --follow`: makes the server follow a source, and shows its progress. The server does all
+//! the work, so the migration continues when this command ends.
 
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -14,15 +14,15 @@ use crate::{DAMAGED, FAILED, Outcome, WELL, print};
 
 const COMMAND: &str = "FERRICSTORE.FOLLOW";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two lines of progress where they do not replace each other.
+/// Time between two progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// For how long the server may be unreachable, as it is during a restart.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
-/// A source that never pauses is caught up with when its writes are applied within this time.
+/// The lag up to which the server counts as caught up. A busy source never lets it reach zero.
 const SYNCED_LAG_MS: u64 = 100;
 
-/// The options that are about the source.
+/// The options that describe the source.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Follow {
     /// `--follow` was given.
@@ -33,7 +33,7 @@ pub(crate) struct Follow {
 }
 
 impl Follow {
-    /// Takes an option and its value. Returns false if it is not one of these.
+    /// Applies an option and reads its value. Returns false if it is not a `--follow` option.
     pub(super) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<bool> {
         match option {
             "--follow" => {
@@ -121,7 +121,7 @@ impl Status {
         self.text("state") == "streaming" && self.number("lag_ms") <= SYNCED_LAG_MS
     }
 
-    /// What the user has to know at the end.
+    /// Warnings for the final summary.
     fn warnings(&self) -> String {
         let mut text = String::new();
         if let skipped @ 1.. = self.number("skipped") {
@@ -203,7 +203,7 @@ fn failure(status: &Status) -> String {
     }
 }
 
-/// Asks until the server answers, over new connections if need be.
+/// Requests the status until the server answers, reconnecting if necessary.
 fn poll(
     options: &Options,
     connection: &mut Connection,
@@ -245,7 +245,7 @@ impl Screen {
             (false, _) => format!("{line}\n"),
         };
         self.shown = Some((state.to_owned(), Instant::now()));
-        // Progress that cannot be shown is no reason to stop.
+        // Ignore errors: the migration does not depend on the progress display.
         let _ = std::io::stderr().write_all(text.as_bytes());
     }
 

@@ -1,30 +1,31 @@
-//! Several new strings in one command: that costs the server a third of as many commands.
+//! Batches new strings into one command, which costs the server a third as much as separate
+//! commands.
 
 use std::ops::Range;
 
 use crate::client::command::{put_count, put_word};
 
-/// Most keys of a command, and bytes.
+/// The number of keys, and of bytes, at which a group is full.
 const MAX_KEYS: usize = 128;
 const MAX_BYTES: usize = 16 << 10;
 
-/// What usual ones take, in bytes.
+/// The initial buffer capacity in bytes, enough for a typical group.
 const USUAL: usize = 8 << 10;
 
-/// Longest string that is worth it, with its key, in bytes.
+/// The maximum length in bytes of a key and its value for which batching pays off.
 pub(super) const MAX_STRING: usize = 1024;
 
 /// Keys with their values.
 #[derive(Default)]
 pub(super) struct Group {
-    /// Both as words of a command.
+    /// Keys and values, encoded as RESP bulk strings.
     words: Vec<u8>,
-    /// Where each pair begins, where its key is, and where it ends.
+    /// For each pair: its start, the range of its key, and its end.
     pairs: Vec<(usize, Range<usize>, usize)>,
 }
 
 impl Group {
-    /// Adds a key; whether the group is full now.
+    /// Adds a key. Returns whether the group is now full.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
         if self.pairs.is_empty() {
             self.words.reserve(USUAL);
@@ -42,15 +43,14 @@ impl Group {
         self.pairs.is_empty()
     }
 
-    /// Writes the command that sets all of them, or none if one is there already and not to be `replaced`.
+    /// Encodes the command that sets all keys. Without `replace` it sets none if any key exists.
     pub(super) fn put_command(&self, out: &mut Vec<u8>, replace: bool) {
         put_count(out, 1 + 2 * self.pairs.len());
         put_word(out, if replace { b"MSET" } else { b"MSETNX" });
         out.extend_from_slice(&self.words);
     }
 
-    /// The keys, and the commands that set one after the other, unless it is there already and not to be
-    /// `replaced`.
+    /// Each key with a command that sets only that key. Without `replace` an existing key is kept.
     pub(super) fn single_commands(&self, replace: bool) -> impl Iterator<Item = (&[u8], Vec<u8>)> {
         self.pairs.iter().map(move |(start, key, end)| {
             let mut out = Vec::new();

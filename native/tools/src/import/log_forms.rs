@@ -1,4 +1,4 @@
-//! Commands in the logs of other versions of Redis and Valkey, in terms of the commands we have.
+//! Translates commands from the logs of other Redis and Valkey versions into supported commands.
 
 use crate::input::words::Words;
 

@@ -1,10 +1,10 @@
 //! The manifest of an append-only directory.
 
-/// The files of a manifest: first the base, then the increments by their numbers. History is what a
-/// rewrite has made superfluous.
+/// The files of a manifest: first the base, then the increments by their numbers. History files,
+/// which a rewrite has made obsolete, are omitted.
 ///
 /// # Errors
-/// The line that is none.
+/// A line is invalid, or the manifest lists no files.
 pub(super) fn files(text: &str) -> Result<Vec<String>, String> {
     let mut files = Vec::new();
     for line in
@@ -26,8 +26,8 @@ pub(super) fn files(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Name, number and kind of a line: `file NAME seq NUMBER type KIND`, and further pairs that say more.
-/// A name with a path does not belong there.
+/// Parses a line `file NAME seq NUMBER type KIND`, ignoring further pairs. A name with a path is
+/// rejected.
 fn entry(line: &str) -> Option<(String, u64, String)> {
     let words = ferric_resp::words(line.as_bytes()).ok()?;
     let (mut name, mut sequence, mut kind) = (None, None, None);

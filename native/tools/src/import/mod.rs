@@ -1,9 +1,9 @@
-//! `import`: takes what Redis has saved over into a running server.
+//! `import`: loads the files that Redis has saved into a running server.
 //!
-//! Values go one by one, as they are read: whole, as they are stored, or those of more than 64 MiB in
-//! pieces by the commands of their type, their expiry last. So memory is bounded by the longest string, or
-//! a few times that. What an append-only file has behind its
-//! snapshot are commands already.
+//! Values are sent one by one as they are read, whole and in their stored form. A value of more
+//! than 64 MiB is sent in chunks, by the commands of its type, with its expiry last. So memory is
+//! bounded by a small multiple of the longest string. The part of an append-only file after its
+//! snapshot consists of commands already.
 
 mod aof;
 mod folder;
@@ -39,15 +39,15 @@ pub(crate) enum Failure {
     /// The file is malformed or cannot be read.
     #[error(transparent)]
     File(#[from] ferric_rdb::Error),
-    /// There is no connection, or no longer.
+    /// The connection failed or was lost.
     #[error("lost the connection to the server: {0}")]
     Connection(std::io::Error),
-    /// The import makes no sense, or the server does not want it.
+    /// The input cannot be imported, or the server refuses it.
     #[error("{0}")]
     Refused(String),
 }
 
-/// Does what the options say; the exit status.
+/// Runs the import, and returns the exit status.
 pub(crate) fn run(options: &Options) -> u8 {
     if options.follow.is_wanted {
         return follow::run(options);
@@ -85,7 +85,7 @@ fn import(options: &Options, report: &mut Report) -> Result<(), Failure> {
             break;
         }
     }
-    // What the server said is worth knowing in any case.
+    // Collect the server's replies even after a failure.
     let finished = target.finish(report);
     if sources[0].in_manifest && report.commands > 0 && !report.is_whole() {
         let note = "to avoid replaying commands, run SAVE on the source and import its dump.rdb";
@@ -107,7 +107,7 @@ fn one(
     let result = match content(&head) {
         Some(Content::Snapshot) => {
             snapshot::import(input, &mut position, target, report).and_then(|mut rest| {
-                // Behind the snapshot there may be commands.
+                // Commands may follow the snapshot.
                 if rest.fill_buf().map_err(ferric_rdb::Error::from)?.is_empty() {
                     return Ok(());
                 }
@@ -139,18 +139,18 @@ fn one(
     })
 }
 
-/// What a file is.
+/// The format of a file.
 #[derive(Debug, PartialEq, Eq)]
 enum Content {
     Snapshot,
-    /// As clients send them, or as people type them.
+    /// RESP, or with `typed` one inline command per line.
     Commands {
         typed: bool,
     },
     Nothing,
 }
 
-/// What a file is that begins so.
+/// Detects the format of a file from its first bytes.
 fn content(head: &[u8]) -> Option<Content> {
     if head.is_empty() {
         return Some(Content::Nothing);
@@ -167,7 +167,7 @@ fn content(head: &[u8]) -> Option<Content> {
     }
     let word = first.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let word: Vec<u8> = word.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect();
-    // Remarks may be longer than what has been looked at.
+    // Comments may be longer than `head`.
     let remarks = first.is_empty() && head.is_ascii();
     (remarks || lookup(&word).is_some()).then_some(Content::Commands { typed: true })
 }

@@ -55,15 +55,15 @@ Exit status: 0 = complete, 1 = something was not imported, 2 = the import failed
 
 const DEFAULT_WHOLE: usize = 64 << 20;
 
-/// What to import, and where to.
+/// The source and the destination of an import.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     pub file: PathBuf,
     pub endpoint: Endpoint,
-    /// Which databases become which; empty for all.
+    /// Maps source databases to target databases. Empty to import all of them.
     pub databases: BTreeMap<u64, u64>,
     pub replace: bool,
-    /// Most bytes of a value that is written whole.
+    /// The maximum size in bytes of a value that is sent in one command.
     pub whole: usize,
     pub check: bool,
     pub json: bool,
@@ -71,10 +71,10 @@ pub(crate) struct Options {
     pub follow: Follow,
 }
 
-/// Understands the words behind `import`; `None` asks for help.
+/// Parses the arguments after `import`. `None` means that help was requested.
 ///
 /// # Errors
-/// A sentence about what is wrong with them.
+/// A message that says which argument is wrong.
 pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         file: PathBuf::new(),

@@ -1,5 +1,5 @@
-//! A connection to the server. Commands go out without waiting for replies, up to a limit; a thread
-//! of its own takes the replies in.
+//! A pipelined connection to the server. Commands are sent without waiting for replies, up to a
+//! limit, and a separate thread reads the replies.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -16,41 +16,41 @@ use super::{Failure, Options};
 use crate::client::command::{encode, encode_around};
 use crate::client::{self, Connection, Sender, text};
 
-/// Bytes gathered before they are sent: as many as the server reads at a time.
+/// Bytes that are buffered before a send: as many as the server reads at a time.
 const WRITE_SIZE: usize = 64 << 10;
 
-/// Times that may be waiting for their replies.
+/// The maximum number of batches that wait for their replies.
 const MAX_WAITING: usize = 8;
 
-/// Time after which a server that says nothing counts as gone. Long: it may be busy with its disk.
+/// Time after which a silent server counts as gone. It is long because the server may be busy with
+/// its disk.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Kinds of errors that are told apart.
+/// The maximum number of distinct errors that are counted separately.
 const MAX_KINDS: usize = 1000;
 
-/// Bytes that are kept of the key of each command.
+/// Bytes of each command's key that are kept for error messages.
 const MAX_KEY: usize = 100;
 
-/// What a command is called that sets a key only if it is not there yet.
+/// The label of a command that sets a key only if it does not exist.
 pub(super) const SET_NEW: &str = "SET NX";
 
-/// What a command is called that sets several keys.
+/// The label of a command that sets several keys.
 const SET_MANY: &str = "MSET";
 
-/// A connection.
 pub(super) struct Pipe {
     sender: Sender,
-    /// Bytes that have not been sent, and what they are.
+    /// The unsent bytes, and the commands that they encode.
     out: Vec<u8>,
     commands: Commands,
     sent: SyncSender<Commands>,
     receiver: JoinHandle<(Replies, io::Result<()>)>,
     /// The database that is selected.
     pub database: u64,
-    /// New strings that have not been sent, and whether they replace what is there.
+    /// New strings that have not been sent, and whether they replace existing keys.
     group: Group,
     replace: bool,
-    /// Groups that the server has refused: their keys have to go one by one. So do all others then.
+    /// Groups that the server has refused. Their keys are resent one by one, as are all later keys.
     refused: Arc<Mutex<Vec<Group>>>,
     one_by_one: bool,
 }
@@ -58,26 +58,26 @@ pub(super) struct Pipe {
 /// Commands that wait for their replies.
 #[derive(Default)]
 struct Commands {
-    /// What each is called, and where its key ends among `keys`.
+    /// Each command's label, and the end of its key in `keys`.
     names: Vec<(&'static str, usize)>,
     keys: Vec<u8>,
-    /// What those have that set several keys.
+    /// The groups of the `SET_MANY` commands, in order.
     groups: Vec<Group>,
-    /// Where the reply to the last one goes, if somebody waits for it.
+    /// The channel for the reply to the last command, if a caller waits for it.
     answer: Option<mpsc::Sender<Value>>,
 }
 
-/// What was in the replies.
+/// A summary of the replies.
 #[derive(Default)]
 pub(super) struct Replies {
-    /// Errors by command and text: how often, and of what key for example.
+    /// Errors by command and text, each with its count and an example key.
     pub errors: BTreeMap<(&'static str, String), (u64, Vec<u8>)>,
-    /// Keys that were there already.
+    /// The number of keys that already existed.
     pub existing: u64,
 }
 
 impl Pipe {
-    /// Connects, and logs in if that is asked for.
+    /// Connects, and logs in if there are credentials.
     pub(super) fn connect(options: &Options) -> Result<Pipe, Failure> {
         let connection = Connection::open(&options.endpoint)
             .map_err(|error| Failure::Refused(error.to_string()))?;
@@ -107,7 +107,7 @@ impl Pipe {
         }
     }
 
-    /// Sends a command in one or several pieces.
+    /// Sends a command that is the concatenation of `bytes`.
     pub(super) fn send(
         &mut self,
         name: &'static str,
@@ -118,7 +118,7 @@ impl Pipe {
         self.commands.names.push((name, self.commands.keys.len()));
         for part in bytes {
             if part.len() > WRITE_SIZE {
-                // It is large: no copy of it is made.
+                // Send a large part directly, to avoid copying it.
                 self.write()?;
                 self.sender.send(part).map_err(Failure::Connection)?;
             } else {
@@ -128,7 +128,8 @@ impl Pipe {
         if self.out.len() >= WRITE_SIZE { self.flush() } else { Ok(()) }
     }
 
-    /// Sets a key that comes once and has no expiry. It may be sent later: see [`Pipe::end_group`].
+    /// Sets a key that occurs only once and has no expiry. It may be sent later: see
+    /// [`Pipe::end_group`].
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         let full = self.group.add(key, value);
         if full || self.one_by_one { self.send_group() } else { Ok(()) }
@@ -161,7 +162,7 @@ impl Pipe {
     /// Sends all keys that have been set, and waits until the server has them.
     pub(super) fn end_group(&mut self) -> Result<(), Failure> {
         self.send_group()?;
-        // Those that it refuses until then go once more.
+        // Groups that the server has refused by the time of this reply are resent.
         self.call("PING", &["PING"])?;
         self.send_group()
     }
@@ -172,7 +173,7 @@ impl Pipe {
         Ok(())
     }
 
-    /// Sends what has been gathered.
+    /// Sends the buffered commands.
     fn flush(&mut self) -> Result<(), Failure> {
         self.write()?;
         let commands = std::mem::take(&mut self.commands);
@@ -183,7 +184,7 @@ impl Pipe {
         }
     }
 
-    /// Sends a command; where its reply will be.
+    /// Sends a command, and returns the channel on which its reply will arrive.
     pub(super) fn ask<W: AsRef<[u8]>>(
         &mut self,
         name: &'static str,
@@ -208,11 +209,11 @@ impl Pipe {
         self.ask(name, words)?.recv().map_err(|_| gone())
     }
 
-    /// Waits for all replies; what was in them, and whether the connection has lasted.
+    /// Waits for all replies. Returns their summary, and the connection's error if it failed.
     pub(super) fn finish(mut self) -> (Replies, Result<(), Failure>) {
         let flushed = self.flush();
         if flushed.is_err() {
-            // Nobody needs to wait for what was not sent.
+            // Wake the receiver, which would wait for replies to unsent commands.
             self.sender.shut_down();
         }
         drop(self.sent);
@@ -235,7 +236,7 @@ impl Output for Pipe {
     }
 
     fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Failure> {
-        // The last word may be a long string.
+        // The last argument may be a long string.
         let last = words.len() - 1;
         let (front, behind) = encode_around(words, last);
         let key = words[if name == "XGROUP" { 2 } else { 1 }];
@@ -243,12 +244,12 @@ impl Output for Pipe {
     }
 }
 
-/// The receiver has ended, and will say why.
+/// The error when the receiver thread has ended. `finish` reports the cause.
 fn gone() -> Failure {
     Failure::Connection(ErrorKind::ConnectionAborted.into())
 }
 
-/// Takes the replies in, until there are no more to wait for.
+/// Reads replies until none is outstanding and the sender has finished.
 fn receive(
     mut input: client::Receiver,
     waiting: &Receiver<Commands>,
@@ -260,7 +261,7 @@ fn receive(
         for (name, end) in names {
             match input.reply() {
                 Err(error) => return (replies, Err(error)),
-                // Who has asked may have given up.
+                // The caller may have stopped waiting.
                 Ok(reply) if answer.is_some() => {
                     drop(answer.as_ref().map(|answer| answer.send(reply)))
                 }

@@ -1,4 +1,4 @@
-//! What was imported, and what was not.
+//! The summary of an import: counts of imported and of skipped data.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Options;
 use crate::progress::Display;
 
-/// Kinds of things left out that are told apart.
+/// The maximum number of distinct reasons for skipping that are counted separately.
 const MAX_KINDS: usize = 100;
 
 /// Bytes of a key that are shown.
@@ -21,36 +21,36 @@ const MAX_SHOWN: usize = 80;
 /// Counts of an import.
 pub(super) struct Report {
     checked: bool,
-    /// Bytes of all files, those that have been read, and seconds it took.
+    /// The total size of the files, the bytes read so far, and the duration.
     pub total: u64,
     pub read: Arc<AtomicU64>,
     pub seconds: f64,
     display: Display,
-    /// Things that were read since somebody was told how far it is.
+    /// Items read since the last progress update.
     unseen: u32,
-    /// Keys of snapshots by what they hold.
+    /// Keys of snapshots, by type.
     shapes: [u64; 6],
-    /// Keys written in pieces.
+    /// Keys written in chunks.
     pub large: u64,
-    /// Libraries of functions.
+    /// Function libraries.
     pub libraries: u64,
-    /// Documents, filters and sketches, which modules of Redis have.
+    /// Values of Redis modules: documents, filters and sketches.
     pub module_values: u64,
-    /// Commands of logs, and those that change nothing.
+    /// Commands from logs that were sent, and read-only commands that were skipped.
     pub commands: u64,
     pub passed_over: u64,
-    /// Keys left out because they have expired, were in databases that were not asked for, or hold
-    /// nothing.
+    /// Keys skipped because they have expired, are in a database that was not selected, or are
+    /// empty.
     pub expired: u64,
     pub elsewhere: u64,
     pub empty: u64,
-    /// Keys left out because the server has them.
+    /// Keys skipped because they already exist on the server.
     pub existing: u64,
     /// Whether the server refused a write, so that the counts exceed what it stored.
     pub refused: bool,
-    /// What else was left out, how often, and of what key for example.
+    /// Other skipped data by description, each with its count and an example key.
     left_out: BTreeMap<String, (u64, String)>,
-    /// Remarks about the files.
+    /// Notes about the files.
     pub notes: Vec<String>,
 }
 
@@ -88,14 +88,14 @@ impl Report {
         }
     }
 
-    /// A key has been read.
+    /// Counts a key that has been read.
     pub(super) fn key(&mut self, shape: Shape) {
         for (count, (known, _)) in self.shapes.iter_mut().zip(SHAPES) {
             *count += u64::from(known == shape);
         }
     }
 
-    /// Something has been read: shows how far it is, now and then.
+    /// Counts an item that has been read, and periodically updates the progress display.
     pub(super) fn progress(&mut self) {
         self.unseen += 1;
         if self.unseen >= 256 {
@@ -105,12 +105,13 @@ impl Report {
         }
     }
 
-    /// Something could not be imported; `example` is a key or another name, maybe none.
+    /// Records an item that could not be imported. `example` is a key or another name, and may be
+    /// empty.
     pub(super) fn leave_out(&mut self, what: &str, example: &[u8]) {
         self.leave_out_many(what, example, 1);
     }
 
-    /// The same for several things of a kind.
+    /// Like `leave_out`, for `times` items of one kind.
     pub(super) fn leave_out_many(&mut self, what: &str, example: &[u8], times: u64) {
         let known = self.left_out.contains_key(what) || self.left_out.len() < MAX_KINDS;
         let entry = self.left_out.entry(if known { what } else { "more" }.to_owned());
@@ -118,12 +119,12 @@ impl Report {
         *count += times;
     }
 
-    /// Whether nothing was left out that should be there.
+    /// Whether the import is complete, with no existing key and no unsupported data skipped.
     pub(super) fn is_whole(&self) -> bool {
         self.existing == 0 && self.left_out.is_empty()
     }
 
-    /// Bytes of the files; those that were read if nobody knew before how many there are.
+    /// The size of the files, or the bytes read if the size was not known in advance.
     fn bytes(&self) -> u64 {
         if self.total > 0 { self.total } else { self.read.load(Ordering::Relaxed) }
     }
@@ -132,7 +133,7 @@ impl Report {
         self.shapes.iter().sum::<u64>() + self.module_values
     }
 
-    /// For people.
+    /// The human-readable summary.
     pub(super) fn text(&self) -> String {
         let mut out = String::new();
         let is_stored = !self.checked && (!self.refused || self.keys() == 0);
@@ -176,7 +177,7 @@ impl Report {
         out
     }
 
-    /// For programs.
+    /// The machine-readable summary.
     pub(super) fn json(&self) -> String {
         let left_out = self.left_out.iter().map(
             |(what, (count, example))| json!({ "what": what, "count": count, "example": example }),

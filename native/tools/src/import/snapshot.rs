@@ -1,4 +1,4 @@
-//! Snapshots: files in Redis's serialization format.
+//! Imports snapshots, which are files in Redis's RDB format.
 
 use std::io::BufRead;
 
@@ -14,10 +14,11 @@ use super::report::Report;
 use super::target::{Place, Target};
 use crate::client::command::{encode, encode_around};
 
-/// Shorter ones may hold nothing at all.
+/// A serialized value of fewer bytes than this may be an empty collection.
 const MAYBE_EMPTY: usize = 32;
 
-/// Imports a snapshot; what is behind it. `position` says how far it was read, also if it fails.
+/// Imports a snapshot, and returns the rest of the input. `position` is set to the offset reached,
+/// also on failure.
 pub(super) fn import<R: BufRead>(
     input: R,
     position: &mut u64,
@@ -26,7 +27,7 @@ pub(super) fn import<R: BufRead>(
 ) -> Result<R, Failure> {
     let mut snapshot = Snapshot { reader: Reader::new(input)?, target, report, last: None };
     let result = snapshot.keys();
-    // What came before a damage is worth having.
+    // The keys before a corrupt part are still imported.
     let result = result.and(snapshot.target.end_groups());
     *position = snapshot.reader.position();
     result.map(|()| snapshot.reader.into_inner())
@@ -36,7 +37,7 @@ struct Snapshot<'s, R> {
     reader: Reader<R>,
     target: &'s mut Target,
     report: &'s mut Report,
-    /// The last key, and what KeyDB says of it: the name of an element.
+    /// The last key and its type, and the element whose expiry KeyDB stores next.
     last: Option<(Vec<u8>, Shape, Vec<u8>)>,
 }
 
@@ -77,7 +78,7 @@ impl<R: BufRead> Snapshot<'_, R> {
         Ok(())
     }
 
-    /// Loads a library of functions. It belongs to no database.
+    /// Loads a function library. It belongs to no database.
     fn functions(&mut self, code: &[u8]) -> Result<(), Failure> {
         if self.target.is_mapped() {
             self.report.elsewhere += 1;
@@ -96,14 +97,14 @@ impl<R: BufRead> Snapshot<'_, R> {
         }
     }
 
-    /// Which server wrote the file is worth a note. Before Redis 7.0, scripts are among the remarks, and
-    /// KeyDB has when elements expire there.
+    /// Handles an auxiliary field. These name the server that wrote the file, and hold scripts
+    /// before Redis 7.0 and the expiry times of elements in KeyDB.
     fn auxiliary(&mut self, name: &[u8], value: &[u8]) -> Result<(), Failure> {
         match name {
             b"lua" if !self.target.is_mapped() => {
                 return self.send("SCRIPT LOAD", value, &[b"SCRIPT", b"LOAD", value]);
             }
-            // Commands follow behind the keys.
+            // Commands follow the keys.
             b"aof-preamble" | b"aof-base" if value == b"1" => {
                 self.target.require_empty()?;
                 self.target.begin_replay()?;
@@ -133,7 +134,7 @@ impl<R: BufRead> Snapshot<'_, R> {
         Ok(())
     }
 
-    /// Counts a key that is not to be imported.
+    /// Returns whether a key is skipped, and counts it if so.
     fn passes_over(&mut self, expiry_ms: Option<i64>) -> bool {
         if let Some(time) = expiry_ms.filter(|_| self.target.is_wanted()) {
             self.target.note_expiry(time);
@@ -183,12 +184,12 @@ impl<R: BufRead> Snapshot<'_, R> {
         Ok(())
     }
 
-    /// Writes a value that is in memory; whether there is nothing in it.
+    /// Writes a value that is in memory. Returns whether it is empty.
     fn whole(&mut self, key: &Key, value: Vec<u8>) -> Result<bool, Failure> {
         let shape = key.value_type.shape();
         let may_be_empty =
             value.len() < MAYBE_EMPTY && !matches!(shape, Shape::String | Shape::Stream);
-        // What the server takes whole, it looks at itself.
+        // The server validates the values that it receives whole.
         if may_be_empty || value.len() > self.target.whole || self.target.is_nowhere() {
             let mut counted = Counted::default();
             decode::value(key.value_type, &mut &value[1..], &mut counted)?;
@@ -214,7 +215,7 @@ impl<R: BufRead> Snapshot<'_, R> {
         self.restore(&key.name, &time, &sealed).map(|()| false)
     }
 
-    /// Writes a value as it is.
+    /// Sends a serialized value unchanged with RESTORE.
     fn restore(&mut self, name: &[u8], time: &str, sealed: &[u8]) -> Result<(), Failure> {
         let mut words: Vec<&[u8]> = vec![b"RESTORE", name, time.as_bytes(), sealed, b"ABSTTL"];
         if self.target.replace {
@@ -223,7 +224,7 @@ impl<R: BufRead> Snapshot<'_, R> {
         send_around(self.target, "RESTORE", &words, 3)
     }
 
-    /// Writes a large value piece by piece; whether there was nothing in it.
+    /// Writes a large value in chunks. Returns whether it is empty.
     fn pieces(&mut self, key: &Key, value: Option<&[u8]>) -> Result<bool, Failure> {
         let Some(pipe) = self.target.pipe(Place::Key(&key.name))? else {
             let mut counted = Counted::default();
@@ -279,7 +280,7 @@ fn set(target: &mut Target, key: &[u8], value: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Sends a command about the key that is its first argument. Of the word at `large` no copy is made.
+/// Sends a command whose first argument is its key, without copying the argument at index `large`.
 fn send_around(
     target: &mut Target,
     name: &'static str,
@@ -291,7 +292,7 @@ fn send_around(
     pipe.send(name, words[1], &[&front, words[large], &behind])
 }
 
-/// The name that a library of functions gives itself in its first line.
+/// The name in the first line of a function library's code.
 fn library(code: &[u8]) -> Vec<u8> {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let mut words = first.split(|byte| *byte == b' ');

@@ -1,5 +1,5 @@
-//! Where the data come from: files, the standard input, and members of archives, packed or not. What
-//! they are is told by their content.
+//! The inputs of an import: files, the standard input, and members of tar archives, compressed or
+//! not. The format is detected from the content.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::{Failure, folder, manifest};
 use crate::input::{self, Input};
 
-/// Bytes at the beginning that tell what something is: those in front of a tar's first member.
+/// The number of leading bytes that identify a format: the size of a tar header.
 const HEAD: usize = 512;
 
-/// Where they say that it is a tar.
+/// The offset and the bytes of the tar magic.
 const TAR: (usize, &[u8]) = (257, b"ustar");
 
-/// A part of what is to be imported.
+/// One input of an import.
 pub(super) struct Source {
     place: Place,
-    /// Bytes, as far as they are known before.
+    /// The size in bytes, if it is known in advance.
     pub len: u64,
     /// A manifest names it, so it is part of a log.
     pub in_manifest: bool,
@@ -29,8 +29,8 @@ pub(super) struct Source {
 enum Place {
     File(PathBuf),
     Standard,
-    /// A member of an archive: its name, and where it begins in what is unpacked. The archive is read
-    /// from its beginning for each.
+    /// A member of an archive: its name, and its offset in the decompressed archive. The archive is
+    /// read from its beginning for each member.
     Member(PathBuf, String, u64),
 }
 
@@ -44,7 +44,7 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// What somebody has named, in the order in which it is to be read, and remarks about the choice.
+/// The sources for the path that the user gave, in reading order, and notes about the choice.
 pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
     if path == Path::new("-") {
         if io::stdin().is_terminal() {
@@ -74,7 +74,7 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
         let part = |name| Source { in_manifest: true, ..file(directory.join(name)) };
         return Ok((files.iter().map(part).collect(), Vec::new()));
     }
-    // Of a pipe nothing may be read twice.
+    // A pipe cannot be read twice, so only a regular file is checked for being a tar.
     let whole = file(path.to_owned());
     if about.is_file() && is_tar(&whole.unpacked(&Arc::default())?.1) {
         let members = members(&whole).map_err(|error| named(&error))?;
@@ -135,7 +135,7 @@ fn file(path: PathBuf) -> Source {
     Source { place: Place::File(path), len, in_manifest: false }
 }
 
-/// A short text.
+/// Reads a short text file.
 fn text(source: &Source) -> Result<String, Failure> {
     let text = input::read_text(source.raw(&Arc::default())?);
     let text = text.map_err(|error| source.failure(&error))?;
@@ -162,12 +162,12 @@ impl Source {
         Ok(Box::new(Counted { input, read: read.clone() }))
     }
 
-    /// The content, unpacked, and its beginning.
+    /// The decompressed content, and its first bytes.
     fn unpacked(&self, read: &Arc<AtomicU64>) -> Result<(Input, Vec<u8>), Failure> {
         unpack(self.raw(read)?).map_err(|error| self.failure(&error))
     }
 
-    /// The content, unpacked, and its beginning.
+    /// Like `unpacked`, but refuses a tar archive.
     pub(super) fn open(&self, read: &Arc<AtomicU64>) -> Result<(Input, Vec<u8>), Failure> {
         let (input, head) = self.unpacked(read)?;
         if is_tar(&head) {
@@ -178,7 +178,7 @@ impl Source {
     }
 }
 
-/// The decoded content, and its beginning.
+/// The decoded content, and its first bytes.
 fn unpack(input: Input) -> io::Result<(Input, Vec<u8>)> {
     let (mut input, mut head) = (input::decode(input)?, Vec::new());
     (&mut input).take(HEAD as u64).read_to_end(&mut head)?;

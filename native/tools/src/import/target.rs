@@ -1,7 +1,7 @@
-//! Where the data go: which database of the server, or nowhere.
+//! The destination of an import: the server's databases, or nothing with `--check`.
 //!
-//! Several connections share the work, since the server syncs what it reads from one before it reads
-//! on. What belongs to one key goes over one of them, so it stays in order.
+//! Several connections share the work, since the server syncs what it has read from a connection
+//! before it reads more. All commands for one key use the same connection, so they stay in order.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,19 +15,20 @@ use super::{Failure, Options};
 use crate::client::command::encode;
 use crate::client::text;
 
-/// Connections. Each has the keys of as many neighbouring slots: so those of a command belong to one shard of the
-/// server, mostly, and do not keep what comes over another connection waiting for the others.
+/// The number of connections. Each takes an equal range of hash slots, so the keys of a command
+/// mostly belong to one shard of the server, and do not block the other connections.
 const PIPES: u16 = 8;
 
-/// Commands that go over one connection after one that could not go beside others. Waiting for all of
-/// them costs a round trip, so it is not done for every second command.
+/// After a command that must run alone, this many commands use a single connection. Waiting for all
+/// connections costs a round trip, which must not be paid for every second command.
 const ALONE: u32 = 4096;
 
-/// What a command is about.
+/// A command's ordering requirement, which decides its connection.
 pub(super) enum Place<'k> {
-    /// This key only.
+    /// The command affects only this key.
     Key(&'k [u8]),
-    /// More than that: whatever came before has to be done, and what follows may not overtake it.
+    /// The command is a barrier: all earlier commands must have finished, and later ones must not
+    /// overtake it.
     Alone,
 }
 
@@ -48,10 +49,9 @@ pub(super) struct Target {
     pipes: Vec<Pipe>,
     databases: BTreeMap<u64, u64>,
     pub replace: bool,
-    /// Most bytes of a value that is written whole.
+    /// The maximum size in bytes of a value that is sent in one command.
     pub whole: usize,
-    /// Whether the database of the file that is being read is one to import, and which of the server's
-    /// it becomes.
+    /// Whether the file's current database is imported, and its number on the server.
     wanted: bool,
     number: u64,
     /// Which databases the server has.
@@ -93,7 +93,7 @@ impl Target {
         info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok())
     }
 
-    /// The connection for what comes next, if it is to be written.
+    /// The connection for the next command. `None` if the command is not to be sent.
     pub(super) fn pipe(&mut self, place: Place<'_>) -> Result<Option<&mut Pipe>, Failure> {
         if !self.wanted || self.pipes.is_empty() {
             return Ok(None);
@@ -124,16 +124,16 @@ impl Target {
     /// Waits until the server has all strings that were set.
     pub(super) fn end_groups(&mut self) -> Result<(), Failure> {
         self.pipes.iter_mut().try_for_each(Pipe::send_group)?;
-        // Groups that it refuses until then go once more.
+        // Groups that the server has refused by the time of these replies are resent.
         self.settle()?;
         self.pipes.iter_mut().try_for_each(Pipe::send_group)
     }
 
-    /// Waits until all that was sent is done.
+    /// Waits until the server has run all commands sent so far.
     fn settle(&mut self) -> Result<(), Failure> {
         let asked = self.pipes.iter_mut().map(|pipe| pipe.ask("PING", &["PING"]));
         let asked = asked.collect::<Result<Vec<_>, _>>()?;
-        // A connection that has ended says so at the end.
+        // A lost connection is reported by `finish`.
         asked.into_iter().for_each(|reply| drop(reply.recv()));
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Target {
         !self.databases.is_empty()
     }
 
-    /// What follows belongs to this database of the file.
+    /// Selects the file's database that the following data belongs to.
     pub(super) fn select(&mut self, database: u64, report: &mut Report) -> Result<(), Failure> {
         let number = match self.databases.get(&database) {
             Some(number) => *number,
@@ -187,7 +187,8 @@ impl Target {
         Ok(has)
     }
 
-    /// Commands are to run on what they ran on before: nothing. Unless the user wants otherwise.
+    /// Fails if a target database is not empty, because a log must be replayed from an empty state.
+    /// `--replace` skips the check.
     pub(super) fn require_empty(&mut self) -> Result<(), Failure> {
         let Some(pipe) = self.pipes.first_mut().filter(|_| !self.replace) else { return Ok(()) };
         let reply = pipe.call("INFO", &["INFO", "keyspace"])?;
@@ -211,8 +212,8 @@ impl Target {
         Ok(())
     }
 
-    /// What follows is a log: its keys must not expire before its end. The server leaves replay
-    /// mode when the connections close.
+    /// Enters replay mode for a log, whose keys must not expire before its end. The server leaves
+    /// replay mode when the connections close.
     pub(super) fn begin_replay(&mut self) -> Result<(), Failure> {
         if !matches!(self.replay, Replay::Off) {
             return Ok(());
@@ -242,7 +243,7 @@ impl Target {
         !matches!(self.replay, Replay::On) && at_ms <= now_ms()
     }
 
-    /// Empties all databases that data go to.
+    /// Empties all target databases.
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let (wanted, number) = (self.wanted, self.number);
         self.wanted = true;

@@ -1,4 +1,4 @@
-//! UTF-16, as Windows saves text.
+//! Decodes UTF-16, in which Windows saves text.
 
 use std::io::{self, Read};
 
@@ -39,7 +39,7 @@ impl Utf16 {
         Utf16 { input, unit, pending: Vec::new(), text: io::Cursor::default() }
     }
 
-    /// What has been read, as text. Unless the input `ends`, half a character waits for its other half.
+    /// Decodes the pending bytes. Unless the input `ends`, an incomplete character stays pending.
     fn decode(&mut self, ends: bool) -> String {
         let (pairs, odd) = self.pending.as_chunks::<2>();
         let mut units: Vec<u16> = pairs.iter().map(|pair| (self.unit)(*pair)).collect();

@@ -21,7 +21,7 @@ const MAX_LAYERS: usize = 4;
 /// The longest script, password file, manifest or configuration file, in bytes.
 const MAX_TEXT: u64 = 512 << 20;
 
-/// Something to read.
+/// A source of bytes.
 pub(crate) type Input = Box<dyn Read + Send>;
 
 #[derive(Clone, Copy)]
@@ -34,13 +34,13 @@ enum Format {
     /// A byte order mark, or Valkey's envelope around a compressed snapshot.
     Prefix,
     Utf16(fn([u8; 2]) -> u16),
-    /// What to do instead.
+    /// An unsupported format, with the error message and remedy.
     Unsupported(&'static str),
 }
 
 const UTF_32: Format = Format::Unsupported("UTF-32 is not supported: save the file as UTF-8");
 
-/// How formats begin. The first match counts.
+/// The magic bytes of formats. The first match counts.
 type Signatures = &'static [(&'static [u8], Format)];
 
 const COMPRESSIONS: Signatures = &[
@@ -122,7 +122,7 @@ pub(crate) fn read_text(input: Input) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// The same for a file. The error names it.
+/// Like `read_text`, for a file. The error names the file.
 pub(crate) fn read_text_file(path: &Path) -> Result<Vec<u8>, String> {
     let text = File::open(path).and_then(|file| read_text(Box::new(file)));
     text.map_err(|error| format!("cannot read {}: {error}", path.display()))
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn text_in_any_encoding_becomes_utf_8() {
-        // The surrogate pair lies across the end of the first block that is read.
+        // The surrogate pair spans the end of the first block that is read.
         let text = format!("{}€𝄞\r\n", "a".repeat(encoding::BLOCK / 2 - 2));
         for saved in [text.clone(), format!("\u{feff}{text}")] {
             let little = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -1,13 +1,13 @@
-//! Commands as they are stored: as clients send them, or as people type them, one a line.
+//! Reads stored commands: RESP, or one inline command per line.
 
 use std::io::{BufRead, BufReader, Read};
 
 use ferric_rdb::{Error, MAX_STRING};
 
-/// Bytes that a word gets before any of its own have been read.
+/// Bytes that are allocated for an argument before any of its data has been read.
 const FIRST_PART: usize = 64 << 10;
 
-/// Longest line of an append-only file: a remark, or a number. And of a text: a command.
+/// The longest line of an append-only file (a comment or a length), and the longest inline command.
 const MAX_LINE: usize = 1024;
 const MAX_TYPED: usize = 64 << 20;
 
@@ -15,18 +15,18 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 pub(crate) const MALFORMED: Error = Error::Malformed("expected a command in RESP format");
 
-/// A command.
+/// A command's name and arguments.
 pub(crate) type Words = Vec<Vec<u8>>;
 
 /// Reads commands.
 pub(crate) struct Reader<R> {
     input: R,
-    /// Bytes read so far, and lines if they are typed.
+    /// Bytes read so far, and the number of inline lines.
     pub position: u64,
     pub lines: u64,
-    /// Whether people have typed them.
+    /// Whether inline commands are accepted.
     typed: bool,
-    /// What ends a typed line; known after the first one.
+    /// The byte that ends an inline command. Known after the first line.
     line_end: Option<u8>,
 }
 
@@ -59,11 +59,11 @@ impl<R: BufRead> Reader<R> {
                 if line.is_empty() || line.starts_with(b"#") {
                     continue;
                 }
-                // Of quotes that do not match nothing can be made.
+                // A line with unbalanced quotes yields an empty command.
                 return Ok(Some(ferric_resp::words(&line).unwrap_or_default()));
             }
             let head = self.line()?;
-            // A remark, for instance a time.
+            // A comment, such as a timestamp.
             if head.starts_with(b"#") {
                 continue;
             }
@@ -74,7 +74,7 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// A line without the blanks around it. The last one needs no end.
+    /// Reads an inline line and trims it. The last line needs no terminator.
     fn typed_line(&mut self) -> Result<Vec<u8>, Error> {
         let mut line = Vec::new();
         let used = match self.line_end {
@@ -109,7 +109,7 @@ impl<R: BufRead> Reader<R> {
         Ok(line.len())
     }
 
-    /// A line without its end.
+    /// Reads a RESP line, without its CRLF.
     fn line(&mut self) -> Result<Vec<u8>, Error> {
         let mut line = Vec::new();
         loop {
@@ -132,8 +132,8 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// A string with its length in front. Room is made as its bytes arrive, since the length may be
-    /// a lie.
+    /// Reads a bulk string. The buffer grows as the bytes arrive, since the declared length is
+    /// untrusted.
     fn word(&mut self) -> Result<Vec<u8>, Error> {
         let head = self.line()?;
         let mut left = number(&head, b'$', MAX_STRING)? as usize;
@@ -152,7 +152,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// The number behind a mark.
+/// Parses the number after the type byte `mark`.
 fn number(line: &[u8], mark: u8, limit: u64) -> Result<u64, Error> {
     let digits = line.strip_prefix(&[mark]).and_then(|digits| str::from_utf8(digits).ok());
     let number = digits.and_then(|digits| digits.parse().ok());
@@ -187,7 +187,7 @@ mod tests {
         for len in 1..bytes.len() {
             let (found, error) = commands(&bytes[..len], false);
             assert!(found.len() <= 1);
-            // An end between two commands, or behind a remark, is an end like any other.
+            // Input that ends between two commands, or after a comment, is not truncated.
             assert!(matches!(error, Some(Error::Truncated)) || [16, 39].contains(&len), "{len}");
         }
     }

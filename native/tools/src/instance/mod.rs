@@ -1,6 +1,6 @@
 //! Finds the running server that a command is meant for.
 //!
-//! A server listens on a control socket that is named after its node. The kernel tells which
+//! A server listens on a control socket that is named after its node. The kernel reports which
 //! process that is, and the process's environment holds its real settings and its access token.
 
 pub(crate) mod owner;
@@ -24,7 +24,7 @@ pub(crate) const TOKEN: &str = "RELEASE_CONTROL_TOKEN";
 /// Holds, as a JSON object, the previous values of the variables that the start has replaced.
 pub(crate) const REPLACED: &str = "RELEASE_REPLACED_VARIABLES";
 
-/// What tells the servers of one machine apart.
+/// The name and port that distinguish the servers of one machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// `name@host`. Without a node name, a server is named after its port.
@@ -67,7 +67,7 @@ impl Identity {
     }
 }
 
-/// The addresses that `bind` is set to, unless one of them stands for all.
+/// The addresses that `bind` is set to, unless one of them is a wildcard.
 pub(crate) fn specific_addresses(env: &Environment) -> Option<Vec<IpAddr>> {
     let addresses = env.value(table::get("bind")).ok()?.addresses().to_vec();
     (is_set(env, "bind") && !addresses.iter().any(IpAddr::is_unspecified)).then_some(addresses)
@@ -104,7 +104,7 @@ impl Server {
         let is_elsewhere = |it: &Server| !identity.is_named && it.is_on_other_addresses(env);
         let named = (identity.with_address(env).and_then(|it| Server::named(&it.node)))
             .or_else(|| Server::named(&identity.node).filter(|it| !is_elsewhere(it)));
-        // Without a port or a name, a data directory says more than the default port does.
+        // Without a port or a name, a data directory takes precedence over the default port.
         let uses_data_dir = |server: &Server| server.uses_data_dir(env) == Some(true);
         if is_addressed_by_data_dir(env)
             && !named.as_ref().is_some_and(uses_data_dir)
@@ -186,7 +186,7 @@ impl Server {
         Some(Environment::new(settings.chain(env.absolute_paths(Path::new(env.raw("PWD"))))))
     }
 
-    /// The settings in `env` whose values it neither was given nor uses.
+    /// The settings in `env` whose values the server neither was given nor uses.
     pub(crate) fn differences(&self, env: &Environment) -> Vec<String> {
         let known = [self.env.clone(), self.given()].map(Option::unwrap_or_default);
         let differs = |name: &str, value: &str| known.iter().all(|env| env.raw(name) != value);
@@ -195,7 +195,7 @@ impl Server {
     }
 }
 
-/// Whether the setting `name` has a value other than by default.
+/// Whether a variable sets the setting `name` explicitly.
 pub(crate) fn is_set(env: &Environment, name: &str) -> bool {
     table::get(name).variables().any(|variable| !env.raw(&variable).is_empty())
 }

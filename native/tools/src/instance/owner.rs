@@ -1,5 +1,6 @@
-//! A process can claim to be a server, and name any file or address in its settings. So whatever
-//! follows from those settings is done with the rights of that process's user, never with root's.
+//! Drops privileges to those of a server's user. Any process can claim to be a server, and name any
+//! file or address in its settings. So every action that follows from those settings runs with the
+//! rights of that process's user, never with root's.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -19,14 +20,14 @@ impl Owner {
     /// The owner of a process, unless that is this command's user or root.
     ///
     /// # Errors
-    /// The process has ended, so nothing that it has said can be attributed.
+    /// The process has ended, so its settings cannot be attributed to a user.
     pub(crate) fn if_other(pid: u32) -> io::Result<Option<Owner>> {
         let gone = || io::Error::other(format!("process {pid} has ended"));
         let owner = kernel::owner(pid).ok_or_else(gone)?;
         Ok(Some(owner).filter(|owner| owner.user != own_user() && owner.user != 0))
     }
 
-    /// Makes this process the owner's for good.
+    /// Permanently switches this process to the owner's user and groups.
     pub(crate) fn assume(&self) -> io::Result<()> {
         let check = |status| if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
         // SAFETY: the pointer and the length describe `groups`; the other calls take only numbers.
@@ -37,7 +38,7 @@ impl Owner {
         }
     }
 
-    /// Has a program run as the owner.
+    /// Makes a program run as the owner.
     pub(crate) fn apply_to(&self, command: &mut Command) {
         command.uid(self.user).gid(self.group);
     }

@@ -1,4 +1,4 @@
-//! What the kernel says about other processes.
+//! Finds other processes and reads their environments.
 
 use std::fs;
 

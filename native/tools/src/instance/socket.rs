@@ -25,7 +25,7 @@ pub(crate) fn name(node: &str) -> String {
     }
 }
 
-/// How a command has ended in the server.
+/// The result of a command that the server has run.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Exit {
     pub status: u8,

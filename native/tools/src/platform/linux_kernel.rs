@@ -1,4 +1,4 @@
-//! What Linux says about other processes and about mounts, mostly through /proc.
+//! Information about other processes and about mounts on Linux, mostly from /proc.
 
 use std::fs;
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -32,7 +32,7 @@ pub(crate) fn environment(pid: u32) -> Option<Vec<u8>> {
     })
 }
 
-/// Whose process it is.
+/// The real user and the groups of a process.
 pub(crate) fn owner(pid: u32) -> Option<Owner> {
     let status = fs::read(format!("/proc/{pid}/status")).ok()?;
     let status = String::from_utf8_lossy(&status);
@@ -60,7 +60,7 @@ pub(crate) fn shares_network(pid: u32) -> bool {
     network(&pid.to_string()).zip(network("self")).is_none_or(|(its, own)| its == own)
 }
 
-/// A path to what the process calls `path`, which may be another file in a container.
+/// The path at which this process reaches `path` of process `pid`, which may be in a container.
 pub(crate) fn path_in(pid: u32, path: &Path) -> PathBuf {
     format!("/proc/{pid}/root{}", path.display()).into()
 }

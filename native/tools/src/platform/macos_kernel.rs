@@ -1,4 +1,5 @@
-//! What macOS says about other processes and about mounts. `linux_kernel.rs` has the same functions.
+//! Information about other processes and about mounts on macOS. `linux_kernel.rs` has the same
+//! functions.
 
 use std::ffi::{CStr, CString};
 use std::mem::MaybeUninit;

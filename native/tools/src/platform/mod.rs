@@ -1,4 +1,4 @@
-//! What differs between operating systems.
+//! The code that differs between operating systems.
 //!
 //! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
 //! `Portable`. Test builds compile both. POSIX cannot ask the kernel about other processes or about
@@ -24,7 +24,7 @@ pub(crate) use portable::Portable as Os;
 pub(crate) trait Platform {
     /// Whether this build has the io_uring back end.
     const HAS_IO_URING: bool;
-    /// The most bytes in the name of a control socket.
+    /// The maximum length in bytes of a control socket's name.
     const MAX_SOCKET_NAME_LEN: usize;
 
     /// Prepares for a server to listen under `name`. Returns the `:name` of `FerricStore.Control`.

@@ -1,4 +1,4 @@
-//! What `restore --list` and `restore --verify` print.
+//! The output of `restore --list` and `restore --verify`.
 
 use ferric_archive::restore::{History, Ownership, Verification};
 use ferric_archive::time;

@@ -73,7 +73,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     })
 }
 
-/// `None` asks for help.
+/// `None` means that help was requested.
 fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
     let (mut options, mut others) = (Options::default(), Vec::new());
     let mut parser = Parser::from_args(words);
@@ -126,7 +126,7 @@ fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
     Ok(Some(options))
 }
 
-/// Accepts what the server's setting does, except no limit.
+/// Accepts the same values as the server's setting, except for "no limit".
 fn local_limit(text: &str) -> Outcome<u64> {
     let limit = parse_size(text).filter(|bytes| *bytes >= MIN_LOCAL_LIMIT);
     Ok(limit.ok_or_else(|| format!("--local-limit takes a size of at least 16mb, not {text:?}"))?)
@@ -141,7 +141,7 @@ fn open_tier(options: &Options, dir: &Path) -> Outcome<Option<(Arc<CloudTier>, L
     if matches!(&location, Location::Directory(path) if path.starts_with(dir)) {
         return Err("the cloud tier cannot be inside the data directory".into());
     }
-    // Now, and not hours later or in the restored server.
+    // Probe now, so that a bad bucket does not fail hours later or in the restored server.
     ferric_bucket::probe(&*location.open(&s3_settings()?.s3_options()?)?)?;
     Ok(Some((crate::cloud_tier::open(&location, dir, limit)?, location)))
 }
@@ -202,7 +202,7 @@ fn execute(options: &Options) -> Outcome<u8> {
         progress: &mut progress,
     };
     let summary = restore(&archive, request, MEMORY).inspect_err(|_| {
-        // The first error says more. A directory that is not empty stays.
+        // Ignore a failure in favor of the restore's error. A directory that is not empty stays.
         drop(is_new.then(|| std::fs::remove_dir(dir)));
     })?;
     let mut text = format!("{summary}\n");

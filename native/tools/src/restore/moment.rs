@@ -1,4 +1,5 @@
-//! Times as people write them. What could mean two moments is refused, and both are named.
+//! Parses times in common human formats. An ambiguous time is refused, and the error names both
+//! meanings.
 
 use ferric_archive::time::{date_of_days, days_of_date, show};
 
@@ -19,7 +20,8 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] =
     ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
-/// Abbreviations that have one meaning, with their hours east of UTC. CST, IST and BST have several.
+/// Abbreviations that have one meaning, with their hours east of UTC. CST, IST and BST have
+/// several.
 const ZONES: [(&str, i64); 16] = [
     ("z", 0),
     ("utc", 0),
@@ -114,7 +116,7 @@ fn relative(text: &str) -> Option<i64> {
     total
 }
 
-/// What the words of a date and time have said.
+/// The fields that have been parsed from a date and time.
 #[derive(Default)]
 struct Fields {
     year: Option<i64>,

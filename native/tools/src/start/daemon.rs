@@ -14,7 +14,7 @@ use crate::{DAMAGED, Outcome, WELL};
 const START_MARK: &str = "===== LOGGING STARTED";
 const READY: &str = "is ready: listening on ";
 const REFUSAL: &str = "FerricStore cannot start: ";
-/// Recovery may take longer; the command then returns and leaves the server to it.
+/// Recovery may take longer; the command then returns while the server continues to start.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A scan of /proc can miss `run_erl` while it forks.
@@ -56,7 +56,8 @@ pub(crate) fn run() -> Outcome<u8> {
     let (deadline, mut misses) = (Instant::now() + TIMEOUT, 0);
     while Instant::now() < deadline {
         sleep(POLL_INTERVAL);
-        // Before the log is read, so that the last lines of a server that has exited are in it.
+        // Check before reading the log, so that the log has the last lines of a server that has
+        // exited.
         let runs = process::with_arguments(|it| it.contains(&&*pipe)).next().is_some();
         let text = read_log(&log);
         let text = since(&earlier, &text);
@@ -90,7 +91,7 @@ fn read_log(dir: &Path) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// What a start has logged that came after the `earlier` state of the log.
+/// The log of the last start, if that began after the log had the contents `earlier`.
 fn since<'t>(earlier: &str, text: &'t str) -> &'t str {
     // After a rotation the log no longer begins as it did.
     let added = text.strip_prefix(earlier).unwrap_or(text);

@@ -58,7 +58,8 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     }
 }
 
-/// Prints a line with one write: container logs record each write apart, and not always in order.
+/// Prints a line with one write: container logs record each write separately, and not always in
+/// order.
 fn report(line: &str) {
     let line = format!("{line}\n");
     eprint!("{line}");
@@ -80,7 +81,7 @@ pub(crate) fn apply(arguments: &[String], env: &mut Environment) -> Result<Overr
     Ok(overrides)
 }
 
-/// The start script, told that its variables are prepared already.
+/// The start script, with a flag that its variables are already prepared.
 pub(crate) fn prepared_script() -> std::io::Result<Command> {
     let mut script = Command::new(std::env::current_exe()?.with_file_name("ferricstore"));
     script.env("RELEASE_PREPARED", "yes");
@@ -123,7 +124,7 @@ fn script(command: &str, arguments: &[String], mut env: Environment) -> Result<S
     Ok(exports.chain(must_move.then(|| "cd /\n".to_owned())).collect())
 }
 
-/// What the virtual machine of a server needs besides its settings.
+/// The variables that a server's virtual machine needs besides its settings.
 fn server_variables(
     command: &str,
     settings: &Settings,
@@ -195,7 +196,7 @@ fn choose_identity(env: &Environment) -> Result<Identity, String> {
     Ok(if needs_address { with_address } else { identity })
 }
 
-/// Erlang would report a second node of one name in a hundred lines.
+/// Refuses to start a second node with the same name, which Erlang would report in a hundred lines.
 fn refuse_second(identity: &Identity) -> Result<(), String> {
     let Some(server) = Server::named(&identity.node) else { return Ok(()) };
     let taken = match identity {

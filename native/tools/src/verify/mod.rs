@@ -23,12 +23,12 @@ use recheck::{Comparer, Databases};
 use report::Report;
 use side::{Keys, Side};
 
-/// Each has a connection to both servers, so that neither waits for the other.
+/// Each worker has its own connections to both servers, so that neither server waits for the other.
 const WORKERS: usize = 4;
 /// Redis 6 neither reports nor replicates exact expiry times.
 const REDIS_6_TOLERANCE_MS: u64 = 1000;
 
-/// Names that a scan has found.
+/// Key names from a scan.
 struct Batch {
     databases: Databases,
     keys: Keys,

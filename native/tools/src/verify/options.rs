@@ -57,7 +57,7 @@ pub(super) struct Options {
     pub progress: bool,
 }
 
-/// `None` asks for help.
+/// `None` means that help was requested.
 pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         endpoints: Default::default(),
@@ -125,7 +125,7 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     Ok(Some(options))
 }
 
-/// Takes `--a-NAME` or `--b-NAME`.
+/// Applies an option `--a-NAME` or `--b-NAME`.
 fn take_for_one([a, b]: &mut [Endpoint; 2], option: &str, parser: &mut Parser) -> Outcome<()> {
     let unknown = || format!("unknown option {option}; see --help").into();
     let (endpoint, name) = match option.split_at_checked(4) {

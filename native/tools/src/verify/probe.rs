@@ -1,7 +1,8 @@
 //! Reads one key from one server, a page at a time, into a [`Summary`].
 //!
-//! A probe only says what to send and takes the reply, so that many can share a pipeline. The
-//! hashes do not depend on where pages end, nor on the order in which a server keeps a set or hash.
+//! A probe does no I/O: it encodes requests and consumes replies, so that many can share a
+//! pipeline. The hashes do not depend on where pages end, nor on the order in which a server keeps
+//! a set or hash.
 
 use ferric_commands::families::dump::comparable;
 use ferric_values::hyperloglog;
@@ -14,7 +15,7 @@ use crate::client::command::{put_count, put_word};
 /// Elements in the first page of a collection, and in any page.
 const FIRST_PAGE: u64 = 128;
 const MAX_PAGE: u64 = 8192;
-/// Bytes in the first page of a string, and about as many in any later page of any value.
+/// Bytes in the first page of a string, and the approximate size of any later page of any value.
 const FIRST_BYTES: u64 = 64 << 10;
 const PAGE_BYTES: u64 = 1 << 20;
 /// The longest HyperLogLog: a header, and a byte for each register in the sparse encoding.
@@ -22,7 +23,7 @@ const MAX_HYPERLOGLOG: u64 = 16 + hyperloglog::REGISTERS as u64;
 /// Longer JSON documents are compared as text, without parsing them.
 const MAX_PARSED: u64 = 8 << 20;
 
-/// What depends on the versions of the servers.
+/// Capabilities that depend on the versions of the servers.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Features {
     /// This server has PEXPIRETIME.
@@ -60,7 +61,7 @@ enum Step {
         from: String,
     },
     Groups,
-    /// Of the last of these groups.
+    /// Reads the pending entries of the last of these groups.
     Pending {
         groups: Vec<Vec<u8>>,
         from: String,
@@ -88,7 +89,7 @@ impl<'k> Probe<'k> {
         matches!(self.step, Step::Done)
     }
 
-    /// About how many bytes the next reply may have, which the server has to buffer.
+    /// The approximate maximum size of the next reply, which the server has to buffer.
     pub(super) fn expected_bytes(&self) -> u64 {
         match self.step {
             Step::Type | Step::ExpiryTime | Step::Clock | Step::Ttl { .. } => 0,
@@ -151,10 +152,10 @@ impl<'k> Probe<'k> {
         }
     }
 
-    /// Takes the reply to the last request.
+    /// Consumes the reply to the last request.
     ///
     /// # Errors
-    /// The server has refused the command, or its reply makes no sense.
+    /// The server has refused the command, or its reply has an unexpected form.
     pub(super) fn take(&mut self, reply: &Reply) -> Result<(), String> {
         let step = std::mem::replace(&mut self.step, Step::Done);
         match reply {
@@ -313,7 +314,7 @@ impl<'k> Probe<'k> {
         is_last
     }
 
-    /// A scan repeats elements only if the value is resized meanwhile, which a recheck outlasts.
+    /// A scan repeats elements only if the value is resized meanwhile, which a recheck corrects.
     fn add_scanned(&mut self, page: &Reply, width: usize) {
         for element in page.items().chunks_exact(width) {
             self.add(Part::Contents, element.iter().map(Reply::hash).fold(0, chain));
@@ -349,7 +350,7 @@ fn unless_over(cursor: Vec<u8>, next: impl FnOnce(Vec<u8>) -> Step) -> Step {
     if cursor == b"0" { Step::Done } else { next(cursor) }
 }
 
-/// Whether an error says that the key is no longer what TYPE has found.
+/// Whether an error means that the key was deleted or replaced after TYPE.
 fn means_replaced(error: &str) -> bool {
     ["WRONGTYPE", "NOGROUP", "ERR no such key", "Existing key has wrong"]
         .iter()

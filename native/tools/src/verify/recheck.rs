@@ -1,4 +1,4 @@
-//! Tells lasting differences from keys that were changing when they were read.
+//! Distinguishes persistent differences from keys that were changing when they were read.
 //!
 //! A key that differs is read again after a pause. It is equal as soon as both servers agree, and
 //! different once neither has changed it through two pauses.
@@ -14,7 +14,7 @@ use super::summary::Summary;
 const STABLE_ROUNDS: u32 = 2;
 /// Rechecks after which a key that keeps changing is given up.
 const MAX_ROUNDS: u32 = 8;
-/// Memory that keys may take before they have to be rechecked.
+/// Memory that suspect keys may take before they have to be rechecked.
 const MAX_BYTES: usize = 16 << 20;
 /// Keys that are read together.
 const BATCH: usize = 500;
@@ -67,7 +67,7 @@ impl<'c> Comparer<'c> {
         if self.bytes > MAX_BYTES { self.settle() } else { Ok(()) }
     }
 
-    /// Decides about all keys that have differed.
+    /// Rechecks all suspect keys until each is equal, different or given up.
     pub(super) fn settle(&mut self) -> Result<(), String> {
         for round in 1..=MAX_ROUNDS {
             if self.suspects.is_empty() {

@@ -1,4 +1,4 @@
-//! What `verify` has found.
+//! The results of `verify`.
 
 use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -36,7 +36,7 @@ struct Totals {
 
 /// Shared by all threads.
 pub(super) struct Report {
-    /// The most findings of each kind that are listed.
+    /// The maximum number of findings of each kind that are listed.
     limit: usize,
     totals: Mutex<Totals>,
 }

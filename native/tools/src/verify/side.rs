@@ -1,4 +1,4 @@
-//! A connection to one of the two servers, and the questions that `verify` asks it.
+//! A connection to one of the two servers, and the queries that `verify` sends to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -13,25 +13,25 @@ use crate::client::{Connection, Endpoint};
 
 /// A server that is silent for this long has failed.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// About the most bytes of replies that one pipeline asks for.
+/// The approximate limit on the bytes of replies that one pipeline requests.
 const PIPELINE_BYTES: u64 = 32 << 20;
 const SCAN_COUNT: &[u8] = b"500";
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Errors that end by themselves, as in a restart or a failover.
+/// Prefixes of transient errors, as during a restart or a failover.
 const TEMPORARY: [&str; 5] = ["BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "TRYAGAIN "];
 
 pub(super) type Keys = Vec<Vec<u8>>;
 
-/// Its text names the server.
+/// An error whose text names the server.
 struct Error {
     text: String,
-    /// The question may be answered later, over a new connection.
+    /// A retry over a new connection may succeed.
     is_temporary: bool,
 }
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Who answers, as far as the user may ask INFO.
+/// The server's identity. It is empty if the user may not run INFO.
 #[derive(Clone, Default)]
 struct Identity {
     run_id: Option<String>,
@@ -59,7 +59,7 @@ pub(super) struct Side<'e> {
 }
 
 impl<'e> Side<'e> {
-    /// Later, a lost server is tried for as long as `retry`.
+    /// Connects once. If the connection is lost later, reconnection is attempted for `retry`.
     pub(super) fn open(endpoint: &'e Endpoint, retry: Duration) -> Result<Side<'e>, String> {
         let connection = Connection::open(endpoint).map_err(|error| error.to_string())?;
         connection.set_timeout(Some(TIMEOUT)).map_err(|error| error.to_string())?;
@@ -102,11 +102,12 @@ impl<'e> Side<'e> {
         Ok(())
     }
 
-    /// Repeats a question from its beginning until it is answered, or the server is given up.
+    /// Retries a query from its beginning until it succeeds, fails permanently or `retry` has
+    /// passed.
     fn retrying<T>(&mut self, mut ask: impl FnMut(&mut Self) -> Result<T>) -> Result<T, String> {
         let mut failed_at = None;
         loop {
-            // Its idle timeout may have passed while the other server was read.
+            // The server's idle timeout may have passed while the other server was read.
             let is_lost = failed_at.is_some() || self.connection.has_ended();
             let connected = if is_lost { self.reconnect() } else { Ok(()) };
             let error = match connected.and_then(|()| ask(self)) {

@@ -1,4 +1,5 @@
-//! What is compared of a key: its type, its expiry time and hashes of the parts of its value.
+//! The compared properties of a key: its type, its expiry time and hashes of the parts of its
+//! value.
 
 /// The type of a key that does not exist.
 pub(super) const MISSING: &str = "none";
@@ -12,7 +13,7 @@ pub(super) enum Part {
     Pending,
 }
 
-/// By [`Part`].
+/// The description of a difference, indexed by [`Part`].
 const DIFFERENCES: [&str; 5] = [
     "contents differ",
     "expiry times of fields differ",

@@ -1,4 +1,4 @@
-//! `import` between two redis-servers: what arrives is what was saved.
+//! `import` between two redis-servers: the target must end up with the data that was saved.
 
 use std::path::{Path, PathBuf};
 
@@ -59,8 +59,8 @@ fn fill_large(redis: &Redis, dice: &mut Dice) -> Vec<&'static str> {
     ]
 }
 
-/// Everything a stream has; the groups are not part of the digest. Redis does not take over when a
-/// consumer was seen.
+/// The full state of a stream, because the digest omits groups. Without `seen` it omits the
+/// consumers' times, which commands cannot set in Redis.
 fn stream(redis: &Redis, key: &str, seen: bool) -> common::value::Value {
     let mut value = redis.value(key);
     if let common::value::Value::Stream(stream) = &mut value {
@@ -108,7 +108,7 @@ fn a_snapshot_arrives_whole() {
         assert_eq!(target.redis.run(&question), redis.run(&question));
     }
 
-    // What is there stays, unless it is to be replaced.
+    // Existing keys are kept unless `--replace` is given.
     target.redis.run("RPUSH large:list more");
     target.redis.run("SET string:0 other");
     let changed = digest(&target.redis);
@@ -166,7 +166,7 @@ fn what_is_in_a_file_is_named() {
     redis.run("SET b 1");
     let file = saved(&redis);
     std::thread::sleep(std::time::Duration::from_millis(5));
-    // Port 1: nobody is asked.
+    // Port 1 shows that no server is contacted.
     let (status, out, error) = tool(&file, "--check --port 1");
     assert_eq!((status, error.as_str()), (0, ""), "{out}");
     assert!(out.starts_with("read 2 keys, 0 commands\n    2 strings\n"), "{out}");
@@ -219,7 +219,7 @@ fn append_only_files_arrive_whole() {
     assert_eq!(status, 2);
     assert!(error.contains("is not empty"), "{error}");
 
-    // As Redis before 7.0 kept it: all in one file. The last command is cut.
+    // The format before Redis 7.0: a single file. The last command is truncated.
     let read = |name: &str| std::fs::read(folder.join(name)).expect("a file of the log");
     let mut whole = read("appendonly.aof.2.base.rdb");
     whole.extend(read("appendonly.aof.2.incr.aof"));

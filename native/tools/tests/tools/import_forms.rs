@@ -1,5 +1,5 @@
-//! What people bring besides a file of their own redis-server 7.0: packed, piped, typed, a whole
-//! directory, or written by its kin.
+//! Inputs other than a plain file of redis-server 7.0: compressed, piped, inline commands, a whole
+//! directory, or written by a compatible server.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -98,7 +98,7 @@ fn commands_that_people_have_typed() {
     }
 }
 
-/// Redis writes more than writing commands into its log.
+/// Redis's log also contains commands that are not flagged as writes.
 #[test]
 fn scripts_and_counts_of_a_log() {
     let target = Target::start();
@@ -176,12 +176,11 @@ fn without_replay_mode_a_possible_loss_is_reported() {
     }
 }
 
-/// A value that makes no sense is left out, and named; the rest comes.
+/// A malformed value is skipped and named, and the rest is imported.
 #[test]
 fn one_value_does_not_end_an_import() {
     let target = Target::start();
-    // A hash whose listpack is none, a stream that has miscounted, a value of an unknown module, and a
-    // string.
+    // A hash with an invalid listpack, a value of an unknown module, and a string.
     let module = [&b"\x07\x03mod\x81"[..], &[0; 8], b"\x02\x05\x00"].concat();
     let parts = [&b"REDIS0009\x10\x01h\x03abc"[..], &module, b"\0\x05after\x011\xff", &[0; 8]];
     let file = write(&target, "odd.rdb", &parts.concat());

@@ -1,4 +1,5 @@
-//! `cli`, `bench` and `doctor` as people call them. What `cli` prints is held against redis-cli.
+//! `cli`, `bench` and `doctor`, run as users run them. The output of `cli` is compared with
+//! redis-cli's.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -58,7 +59,7 @@ fn replies_look_as_those_of_redis_cli() {
     for options in ["", "--no-raw", "-3", "-3 --no-raw"] {
         let mut theirs = Command::new("redis-cli");
         theirs.args(["-p", &server.port.to_string()]).args(options.split_whitespace());
-        // On a slow machine it says how long a command took.
+        // On a slow machine redis-cli prints how long a command took.
         let is_time = |line: &&str| line.starts_with('(') && line.ends_with("s)\n");
         let expected: String = run(&mut theirs, commands)
             .1

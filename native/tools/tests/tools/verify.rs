@@ -41,7 +41,7 @@ fn fill(redis: &Redis) {
 #[test]
 fn every_kind_of_difference_is_found() {
     let (a, b) = (Target::start(), Target::start());
-    // Another encoding, and so another order, is no difference.
+    // A different encoding, and so a different order, does not count as a difference.
     run(&b.redis, "CONFIG SET hash-max-listpack-entries 9999 zset-max-listpack-entries 9999");
     fill(&a.redis);
     fill(&b.redis);
@@ -108,8 +108,9 @@ fn a_server_without_absolute_expiry_times_is_compared_by_its_clock() {
     assert!(status == 1 && text.contains("2 differ"), "{text}");
 }
 
-/// A server with the string `k`, unless `answer` says otherwise. It gets each command and how often
-/// one of that name has come before. A reply without a line end closes the connection.
+/// A mock server with the string `k`, unless `answer` overrides a reply. `answer` gets each command
+/// and the number of earlier commands of that name. A reply without a line end closes the
+/// connection.
 fn scripted(answer: impl Fn(&[String], u32) -> Option<String> + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (port, counts) = (listener.local_addr().expect("bound").port(), Mutex::new(HashMap::new()));

@@ -28,7 +28,7 @@ impl Target {
     }
 }
 
-/// A command as an append-only file has it.
+/// A command in the format of an append-only file.
 pub fn command(words: &[&str]) -> String {
     String::from_utf8(ferric_test_support::client::request(words)).expect("text")
 }
