@@ -1,7 +1,7 @@
-//! What an auditor wants to know: who was denied what, and what administrators did.
+//! Audit events: ACL denials and administrative commands.
 //!
-//! Events wait here until somebody takes them, who writes them where the operator wants them. Passwords are never in
-//! them.
+//! Events are queued here until the host takes them and writes them to the configured destination.
+//! They never contain passwords.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
@@ -15,12 +15,13 @@ use crate::clients::Client;
 use crate::clock::wall_clock_us;
 use crate::redaction::secrets;
 
-/// Events that can wait; what comes on top is only counted, so that nobody can fill a disk with them.
+/// Maximum number of queued events. Further ones are only counted, so that a client cannot fill a
+/// disk with them.
 const MOST: usize = 1_000;
-/// What is shown of a command's words, in bytes.
+/// Maximum bytes shown of a command's arguments.
 const SHOWN: usize = 200;
 
-/// Events that nobody has taken yet.
+/// The queue of audit events.
 #[derive(Default)]
 pub struct Audit {
     on: AtomicBool,
@@ -33,7 +34,7 @@ struct Waiting {
     dropped: u64,
 }
 
-/// Something that happened.
+/// An audit event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// Unix time in milliseconds.
@@ -43,13 +44,13 @@ pub struct Event {
 }
 
 impl Audit {
-    /// Whether events are wanted.
+    /// Whether auditing is enabled.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.on.load(Relaxed)
     }
 
-    /// Has events noted from now on.
+    /// Starts recording events.
     pub fn turn_on(&self) {
         self.on.store(true, Relaxed);
     }
@@ -66,14 +67,14 @@ impl Audit {
         events
     }
 
-    /// Notes that somebody was denied something.
+    /// Records an ACL denial.
     #[cold]
     pub(crate) fn denied(&self, what: &str, object: &[u8], user: &[u8], client: &Client) {
         let object = object[..object.len().min(SHOWN)].escape_ascii();
         self.note(format!("denied {what} \"{object}\""), user, client);
     }
 
-    /// Notes a command if it is an administrator's.
+    /// Records a command if it is administrative or wipes data.
     #[cold]
     pub(crate) fn ran(&self, entry: &CommandEntry, args: Args<'_>, client: &Client) {
         let (entry, args) = ferric_commands::table::wrapped(entry, args).unwrap_or((entry, args));
@@ -96,14 +97,14 @@ impl Audit {
     }
 }
 
-/// A command with those of its words that are no secrets.
+/// Formats a command with its secret arguments omitted.
 fn shown(entry: &CommandEntry, args: Args<'_>) -> String {
     let name = &entry.full_name;
     let words = args.get(1 + usize::from(name.contains('|'))..).unwrap_or_default();
     let secrets = secrets(entry, args);
     let (shown, hidden): (Vec<&[u8]>, bool) = match name.as_str() {
         "acl|setuser" => (words[..1].to_vec(), words.len() > 1),
-        // The names of the parameters.
+        // Only the parameter names.
         "config|set" => (words.iter().copied().step_by(2).collect(), true),
         _ => {
             let first = args.len() - words.len();

@@ -1,11 +1,11 @@
-//! What time it is, and for how long something has been going on.
+//! The wall clock and the monotonic clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ferric_engine::{Clock, SystemClock};
 
-/// Milliseconds by which clients' idle time, the ends of waits and pauses, and rates are told. They go on evenly whatever
-/// somebody sets the clock to; only what is told as a date, or stored, has the wall clock's time.
+/// Monotonic milliseconds, for idle times, timeouts, pauses and rates. Setting the system clock
+/// does not affect them. Only times that are stored or shown as dates use the wall clock.
 #[inline]
 pub fn steady_ms() -> u64 {
     SystemClock.steady_ms()

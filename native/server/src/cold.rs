@@ -1,8 +1,8 @@
-//! What commands need from disk, and when a transaction waits for it.
+//! Determines what commands need from disk, and when a transaction waits for it.
 //!
-//! A script or transaction that meets a cold key is rolled back and run again once the key is in
-//! memory, which holds up nobody. Doing so for every key would take quadratic time, so after a few
-//! restarts it moves to a thread that may block and waits for each cold key where it is, with its
+//! A script or transaction that hits a cold key is rolled back and run again once the key is in
+//! memory, so it blocks no other client. Doing so for every key would take quadratic time, so after
+//! a few restarts it moves to a thread that may block and waits there for each cold key, with its
 //! shards reserved.
 
 use ferric_commands::table::{self, CommandEntry, Trait};
@@ -19,18 +19,18 @@ pub(crate) const MAX_COMMANDS: usize = 128;
 /// Keys that are fetched ahead for a command that has not run yet.
 pub(crate) const MAX_KEYS: usize = 256;
 
-/// Where keys are looked for.
+/// The database and shard count that locate a key.
 #[derive(Clone, Copy)]
 pub(crate) struct Keyspace {
     pub(crate) db: u16,
     pub(crate) shards: u16,
 }
 
-/// To be called when a script or EXEC has opened its transaction: lets it wait for cold keys if it
-/// has been restarted often enough.
+/// Called when a script or EXEC has opened its transaction. After `MAX_RESTARTS`, lets it wait for
+/// cold keys.
 ///
 /// # Errors
-/// [`Rerun::Long`] if it is to wait and this thread must not.
+/// [`Rerun::Long`] if it should wait but this thread must not block.
 pub(crate) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     if ctx.caller.session.cold_stops() < MAX_RESTARTS {
         return Ok(());
@@ -42,7 +42,7 @@ pub(crate) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     Ok(())
 }
 
-/// Notes what a command needs from disk, for at most `most` of its keys.
+/// Records what a command needs from disk, for at most `most` of its keys.
 pub(crate) fn note_command(
     access: &mut Access<'_>,
     keyspace: Keyspace,
@@ -51,8 +51,8 @@ pub(crate) fn note_command(
 ) {
     let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
     let names_only = entry.is(Trait::ReadsNoValue) || is_plain_set(entry, args);
-    // What a script does with its keys is unknown. One that has stopped for a value probably
-    // reads more, but a wrong guess must stay cheap.
+    // A script's use of its keys is unknown. One that has stopped for a value probably reads more,
+    // but a wrong guess must stay cheap.
     let guesses = entry.is(Trait::RunsScript).then(|| access.misses_values());
     let mut end = end_read(entry, args);
     // Without keys, or with wrong arguments, there is nothing to fetch.
@@ -81,7 +81,8 @@ pub(crate) fn note_command(
     }
 }
 
-/// Whether a command that reads an end of a list reads the right one; `None` for other commands.
+/// For a command that reads an end of a list, true for the right end and false for the left. `None`
+/// for other commands.
 fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
     let word = |at: usize| args.get(at).copied();
     match entry.full_name.as_str() {
@@ -98,12 +99,12 @@ fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
     }
 }
 
-/// Whether it is a SET that does not return the old value.
+/// Whether the command is a SET without GET.
 fn is_plain_set(entry: &CommandEntry, args: Args<'_>) -> bool {
     entry.full_name == "set" && !args.iter().skip(3).any(|word| is_option(word, "GET"))
 }
 
-/// Whether the commands after the one of this name may use another database.
+/// Whether the command of this name may change the selected database.
 pub(crate) fn selects(name: &[u8]) -> bool {
     is_option(name, "SELECT") || is_option(name, "RESET")
 }

@@ -1,4 +1,4 @@
-//! What a command function of the server gets beside the data.
+//! The execution context of the server's command handlers.
 
 use std::ops::Range;
 
@@ -19,24 +19,24 @@ use crate::statistics::Others;
 pub use ferric_commands::context::{Args, BlockRequest, Caller, InVain};
 pub use ferric_commands::fault::{Fault, Outcome, Rerun, WRONG_TYPE};
 
-/// Runs a command that is about the server, or about its client.
+/// The handler of a server or client command.
 pub(crate) type Handler = for<'c, 'e, 'a> fn(&mut Context<'c, 'e>, Args<'a>) -> Outcome;
 
-/// What runs such commands, by their full names.
+/// Handlers by full command name.
 pub(crate) type Functions = &'static [(&'static str, Handler)];
 
-/// What a command of the server may use.
+/// The context of a server command.
 pub type Context<'c, 'e> = ferric_commands::Context<'c, 'e, Invocation<'c>>;
 
-/// A command that runs, as the server sees it: which, and for whom.
+/// The server's view of a running command: the command and its caller.
 pub struct Invocation<'c> {
-    /// The store and what belongs to it.
+    /// The server and its store.
     pub server: &'c Server,
     /// The caller.
     pub session: &'c mut Session,
     /// The command (the subcommand for a container).
     pub entry: &'static CommandEntry,
-    /// What runs commands about the server, by [`CommandEntry::index`].
+    /// The handlers of server commands, by [`CommandEntry::index`].
     pub(crate) functions: &'static [Option<Handler>],
 }
 
@@ -81,11 +81,11 @@ impl Caller for Invocation<'_> {
 }
 
 impl Invocation<'_> {
-    /// Does `start`'s work on a thread of the engine: the first run of the command starts it, and the
-    /// one after its end goes on from here.
+    /// Runs a background job. The command's first run calls `start`, and its rerun after the job
+    /// has finished continues from here.
     ///
     /// # Errors
-    /// [`Rerun::Waiting`] until the job is done, then what it says went wrong.
+    /// [`Rerun::Waiting`] until the job is done, then the job's error, if any.
     pub fn job(&mut self, start: impl FnOnce(&Engine, Done)) -> Outcome {
         if let Some(job) = self.session.job() {
             return job
@@ -100,21 +100,21 @@ impl Invocation<'_> {
     }
 }
 
-/// The engine's figures. Measuring takes the lock of every shard, so within a transaction, which holds
-/// some, they are those that were measured before it began.
+/// The engine's statistics. Collecting them locks every shard, so inside a transaction, which holds
+/// some locks, this returns those collected before it began.
 pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
     let engine = ctx.caller.server.engine();
     if ctx.access.is_in_transaction() { engine.last_stats() } else { engine.stats() }
 }
 
-/// What is counted elsewhere and shown with the counters of commands.
+/// Counters that other components keep and that are reported with the command counters.
 pub(crate) fn counted_by_others(ctx: &Context<'_, '_>) -> Others {
     let stats = engine_stats(ctx);
     let evicted = ctx.limits.eviction.evicted();
     Others { expired: stats.expired, evicted, freed: stats.objects_freed }
 }
 
-/// What a command gets that has nothing to do with its caller.
+/// The part of a command's context that is independent of its caller.
 pub(crate) struct Surroundings<'c, 'e> {
     pub(crate) access: &'c mut Access<'e>,
     pub(crate) reply: &'c mut Encoder,
@@ -125,7 +125,7 @@ pub(crate) struct Surroundings<'c, 'e> {
     pub(crate) in_script: bool,
 }
 
-/// Runs a command's function: the one place that does.
+/// The only place that calls a command's handler.
 #[inline]
 pub(crate) fn run<'c>(
     around: Surroundings<'c, '_>,
@@ -148,12 +148,12 @@ pub(crate) fn run<'c>(
     }
     match caller.functions.get(caller.entry.index).copied().flatten() {
         Some(handler) => handler(&mut around.of(caller), args),
-        // A container is not called by itself: whoever admits commands sees to that.
+        // A container has no handler. Admission rejects calls of it.
         None => Ok(()),
     }
 }
 
-/// What a command gets of its caller's.
+/// The part of a command's context that comes from its caller.
 struct About<'c> {
     name: &'static str,
     limits: &'c Limits,
@@ -181,7 +181,7 @@ impl<'c> About<'c> {
 }
 
 impl<'c, 'e> Surroundings<'c, 'e> {
-    /// What a command gets that is about the server.
+    /// Builds the context of a server command.
     #[inline]
     pub(crate) fn of(self, caller: &'c mut Invocation<'c>) -> Context<'c, 'e> {
         let about = About::of(caller);

@@ -1,9 +1,9 @@
-//! Runs commands: the one way from a client's bytes to the engine and back.
+//! The executor: the only path from a client's bytes to the engine and back.
 //!
-//! One call takes a piece of input and runs every command in it that it can, with one access to the
-//! engine. It stops early when its time slice or the size of its replies is used up, when a command
-//! must wait or has to run elsewhere, and when whoever serves the connection has to act; what is left
-//! stays in the session.
+//! One call takes a chunk of input and runs as many of its commands as it can, with one access to
+//! the engine. It stops early when its time slice or reply size is used up, when a command must
+//! wait or run elsewhere, and when the transport has to act. The remaining input stays in the
+//! session.
 
 use std::time::Duration;
 
@@ -55,42 +55,44 @@ pub use meter::Exclusive;
 
 /// Time slice on a normal scheduler: less than the 1 ms after which Erlang wants to switch.
 const SLICE: Duration = Duration::from_micros(400);
-/// The same on a thread that serves clients and nothing else. It is what a pipeline of some scripts takes: in pieces, their
-/// replies would cost the client, and the system, more than what others wait.
+/// Time slice on a dedicated client thread. It fits a pipeline of several scripts: sending their
+/// replies in parts would cost the client and the system more than other clients lose by waiting.
 const OWN_SLICE: Duration = Duration::from_millis(2);
-/// How long a normal scheduler waits for a lock, which is a few runs of quick commands on the same key; then the command
-/// moves to a dirty one.
+/// How long a normal scheduler waits for a lock: enough for a few runs of quick commands on the
+/// same key. Then the command moves to a dirty scheduler.
 const PATIENCE: Duration = Duration::from_micros(300);
-/// The same there; then it looks whether a script is in the way.
+/// How long a dirty scheduler waits for a lock before it checks for a busy script.
 const LONG_PATIENCE: Duration = Duration::from_secs(1);
 /// Time slice on a dirty scheduler.
 pub(crate) const LONG_SLICE: Duration = Duration::from_millis(50);
-/// Replies of one call, in bytes, after which it stops.
+/// Reply bytes after which a call stops.
 const MAX_REPLY: usize = 1 << 20;
-/// Keys of a command times subscriptions up to which keyspace events are published on a normal scheduler.
+/// Maximum product of a command's keys and the subscriptions for which keyspace events are
+/// published on a normal scheduler.
 const MAX_TOLD: usize = 5_000;
-/// Room for replies made at the start of a call, in bytes.
+/// Bytes reserved for replies at the start of a call.
 const FIRST_REPLY: usize = 512;
-/// Words of a quick command that may leave its shard locked for the next one: with many it is not quick.
+/// Maximum arguments of a quick command that may leave its shard locked for the next one. With more
+/// it is not quick.
 const QUICK_WORDS: usize = 8;
-/// Bytes taken in and written after which the clock is read, however few commands they were.
+/// Bytes of input and output after which the clock is read, however few commands have run.
 const CLOCK_BYTES: usize = 64 << 10;
 
-/// Bytes of input up to which reads are repeated if this node turns out not to have led.
+/// Maximum input bytes kept to repeat reads if this node turns out not to have been the leader.
 const MAX_REPEATED: usize = 256 << 10;
 
-/// What came of a call.
+/// The result of a call.
 #[derive(Debug)]
 pub struct Progress {
     /// The replies must not be sent before the log is durable up to here; 0: at once.
     pub wait: Lsn,
-    /// What to do after sending them.
+    /// The caller's next step after sending the replies.
     pub next: Next,
-    /// With [`Next::Cold`], what is to be fetched before the next call; otherwise empty.
+    /// With [`Next::Cold`], the data to fetch before the next call; otherwise empty.
     pub missing: Missing,
     /// How long the commands took, as far as it was measured.
     pub took: Duration,
-    /// The part of it in which no other thread could have done the like.
+    /// The part of `took` during which the commands held one shard's lock.
     pub exclusive: Exclusive,
 }
 
@@ -111,23 +113,24 @@ impl Progress {
 /// Why a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// All input is consumed but for an incomplete command: give more.
+    /// All complete commands are consumed: supply more input.
     Read,
     /// The time slice or the reply size is used up: call again.
     Again,
     /// The next command is long: call again on a dirty scheduler.
     Long,
-    /// Too much data waits for the disk: call again when there is room.
+    /// Too much data is waiting for the disk: call again when the backlog has shrunk.
     Busy,
-    /// A key has to be fetched from disk: call again when what [`Progress::missing`] says is there.
+    /// A key is only on disk: call again once [`Progress::missing`] has been fetched.
     Cold,
-    /// The command waits for a job or another node: call again when [`Session::wait_for_job`] says so.
+    /// The command waits for a job or another node: call again when [`Session::wait_for_job`]
+    /// signals.
     Waiting,
-    /// Whoever serves the connection has to act, then call again (except after closing).
+    /// The transport has to act, then call again (except after closing).
     Control(Control),
 }
 
-/// A value that belongs into the replies, and that their sender inserts.
+/// A pinned value that the transport inserts into the replies when it sends them.
 pub struct Lent<'s> {
     /// Its offset in the replies.
     pub at: usize,
@@ -135,19 +138,19 @@ pub struct Lent<'s> {
     pub value: Loan<'s>,
 }
 
-/// What came of one command.
+/// The result of one command.
 enum Ran {
-    /// It is done; its reply is written.
+    /// The command has finished and its reply is written.
     Done,
-    /// It is done, and whoever serves the connection has to act.
+    /// The command has finished, and the transport has to act.
     Control(Control),
-    /// It was not run and has to be given again.
+    /// The command did not run and has to be submitted again.
     Stopped(Next),
 }
 
 impl Server {
-    /// Runs the commands in `bytes` and in what the session kept from earlier, appending replies to
-    /// `out`. `long` says that the caller may take long (a dirty scheduler).
+    /// Runs the commands in the session's buffered input and in `bytes`, appending replies to
+    /// `out`. `long` means that the calling thread may block (a dirty scheduler).
     pub fn execute(
         &self,
         session: &mut Session,
@@ -158,7 +161,7 @@ impl Server {
         self.execute_at(session, bytes, out, long, wall_clock_us())
     }
 
-    /// The same at a given time, in microseconds since 1970.
+    /// Like `execute`, at a given Unix time in microseconds.
     pub fn execute_at(
         &self,
         session: &mut Session,
@@ -170,8 +173,8 @@ impl Server {
         self.execute_with(session, bytes, (out, None), long, now_us)
     }
 
-    /// [`Server::execute`] for a caller that sends the replies at once, and may not take long. The
-    /// last value that they contain may be left where it lies.
+    /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
+    /// value in the replies may be returned pinned instead of copied.
     pub fn execute_lending(
         &self,
         session: &mut Session,
@@ -226,10 +229,11 @@ impl Server {
         {
             return progress;
         }
-        // The session lends its input to the decoder while commands change the session.
+        // Take the input out of the session, so that the decoder can borrow it while commands
+        // change the session.
         let mut input = std::mem::take(&mut session.input);
         let limits = self.limits(session);
-        // Input that continues a command cannot be looked at without that command's beginning.
+        // The lookahead cannot decode input that starts in the middle of a command.
         let mut ahead = Decoder::new();
         let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
@@ -238,8 +242,8 @@ impl Server {
         if lent.is_some() && !batch.measures {
             batch.reply.allow_gap();
         }
-        // Before anything else, so that no reply gets ahead of a message that came before it.
-        // But the reply to a command that has waited may be followed by what that has led to.
+        // Deliver messages first, so that no reply overtakes an earlier message. The exception is
+        // the reply to a blocked command, which may precede the messages that it caused.
         let waited = batch.session.blocked().is_some();
         let flooded = !waited && !batch.take_mail(MAX_REPLY);
         let stopped = if flooded { Some(Next::Again) } else { batch.go_on() };
@@ -274,7 +278,7 @@ impl Server {
             session.touch(now_ms);
         }
         let has_lapsed = needs_lease && !self.serves();
-        // A read that has stopped is still in the input, behind those that are given back.
+        // A stopped read is still in the input, behind the reads that are kept for repetition.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
             && matches!(next, Next::Read | Next::Again | Next::Cold | Next::Long)
             && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
@@ -285,8 +289,8 @@ impl Server {
             session.forward.reads = Some(reads);
         }
         if has_lapsed {
-            // Another node may lead by now, and know better than what was read here. What was written may stay or not: an error
-            // would say that it was not done.
+            // Another node may be the leader by now, so these reads may be stale. Writes may or may
+            // not survive, and an error reply would claim that they failed.
             out.truncate(start);
             return if session.repeat_reads() {
                 Progress::of(Next::Again)
@@ -297,8 +301,8 @@ impl Server {
         Progress { wait, next, missing, took, exclusive }
     }
 
-    /// Runs one command given as words. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
-    /// [`Next::Cold`] or [`Next::Waiting`] it is not done, and has to be given again.
+    /// Runs one command given as arguments. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
+    /// [`Next::Cold`] or [`Next::Waiting`] it has not finished and has to be submitted again.
     pub fn call(
         &self,
         session: &mut Session,
@@ -378,11 +382,12 @@ impl Server {
             out.truncate(start);
             return (Progress::of(Next::Again), true);
         }
-        // What has stopped has no reply that could depend on anything.
+        // A stopped command has no reply that could depend on the log.
         (Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }, stopped)
     }
 
-    /// Whether a command has to run on a dirty scheduler: by its nature, or because it tells so many of so many keys.
+    /// Whether a command has to run on a dirty scheduler: by its nature, or because it would
+    /// publish too many keyspace events.
     #[inline]
     pub(crate) fn may_take_long(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         entry.command.long
@@ -390,7 +395,7 @@ impl Server {
                 && args.len().saturating_mul(self.pubsub().total()) > MAX_TOLD
     }
 
-    /// Most bytes of replies that may wait for a client.
+    /// Maximum bytes of pending replies for a client.
     fn largest_reply(&self, session: &Session) -> usize {
         match session.client().peer.transport {
             Transport::Embedded => usize::MAX,
@@ -413,13 +418,13 @@ impl Server {
     }
 }
 
-/// Whether the slow log is to have commands that take no longer than a time slice.
+/// Whether the slow log threshold is below a time slice.
 fn wants_quick(server: &Server) -> bool {
     let slower_than = server.config().tunables().slowlog_slower_than.get();
     (0..SLICE.as_micros() as i64).contains(&slower_than)
 }
 
-/// Finds the command or subcommand that the words name.
+/// Finds the command or subcommand that the arguments name.
 #[inline]
 fn find(args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
     let name = args.first().copied().unwrap_or_default();

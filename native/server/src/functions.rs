@@ -1,4 +1,4 @@
-//! What runs the commands about the server and its clients: each subject has its own.
+//! Collects the handlers of server and client commands from their modules.
 
 use std::sync::LazyLock;
 
@@ -44,13 +44,13 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     functions.into()
 });
 
-/// The functions by the index of their commands.
+/// The handlers by command index.
 #[inline]
 pub(crate) fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
 }
 
-/// The functions that a session's commands run.
+/// The handlers available to a session.
 #[inline]
 pub(crate) fn of(session: &Session) -> &'static [Option<Handler>] {
     if session.service.is_sentinel() { discovery::sentinel::by_index() } else { by_index() }

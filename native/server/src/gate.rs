@@ -1,4 +1,4 @@
-//! Which node serves clients, where several have the same data.
+//! Decides which node of a cluster serves clients.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -9,15 +9,15 @@ use crate::discovery::Members;
 use crate::executor::{Next, Progress};
 use crate::server::Server;
 
-/// The reply of a node that does not lead. Redis's word for a cluster that cannot serve.
+/// The reply of a node that is not the leader, with Redis's code for an unavailable cluster.
 const NOT_LEADING: &[u8] = b"-CLUSTERDOWN This node is not the leader\r\n";
-/// That of one that has ceased to lead while it ran a command.
+/// The reply of a node that lost leadership while it ran a command.
 pub(crate) const UNKNOWN: &str =
     "ERR another node leads now; the command may or may not have been applied";
 
-/// Who leads.
+/// The server's view of cluster leadership and membership.
 pub trait Gate: Send + Sync {
-    /// Whether this node does, and a majority has responded to it recently.
+    /// Whether this node is the leader, and a majority has responded to it recently.
     fn serves(&self) -> bool;
 
     /// Whether no other node can lead, so that a read that begins now is current.
@@ -25,25 +25,25 @@ pub trait Gate: Send + Sync {
         self.serves()
     }
 
-    /// Where clients reach the node that does, `host:port`.
+    /// The leader's client address, `host:port`.
     fn leader(&self) -> Option<String>;
 
-    /// A word that only nodes of this cluster can derive from `claim`; `None` without a secret.
+    /// A signature of `claim` that only nodes of this cluster can compute; `None` without a secret.
     fn sign(&self, _claim: &str) -> Option<String> {
         None
     }
 
-    /// Whether every node runs a version that replicates users and settings, for good.
+    /// Whether the cluster is permanently committed to versions that replicate users and settings.
     fn is_finalized(&self) -> bool {
         false
     }
 
-    /// Whether this node has the only copy of the data, although the cluster is to have more.
+    /// Whether this node has the only copy of the data, although the cluster should have more.
     fn awaits_second_voter(&self) -> bool {
         false
     }
 
-    /// The nodes that Cluster and Sentinel clients are told about.
+    /// The nodes reported to Cluster and Sentinel clients.
     fn members(&self) -> Option<Members> {
         None
     }
@@ -53,7 +53,7 @@ pub trait Gate: Send + Sync {
         Vec::new()
     }
 
-    /// The number of connected followers that have been silent for at most so many milliseconds.
+    /// The number of connected followers whose last contact was within this many milliseconds.
     fn replicas_within(&self, _max_idle_ms: u64) -> usize {
         0
     }
@@ -62,7 +62,8 @@ pub trait Gate: Send + Sync {
     fn watch_replicas(&self, _position: Lsn, _watcher: ReplicaWatcher) {}
 }
 
-/// Is told how many replicas have synced the log up to a position, until it returns true.
+/// Called with the number of replicas that have synced the log up to a position, until it returns
+/// true.
 pub type ReplicaWatcher = Box<dyn FnMut(usize) -> bool + Send>;
 
 /// A follower, as its leader sees it.
@@ -91,9 +92,9 @@ impl Replica {
 pub enum Place {
     /// By this node.
     Here,
-    /// By the one at this address.
+    /// By the node at this address.
     There(String),
-    /// By none at the moment.
+    /// By no node at the moment.
     Nowhere,
 }
 
@@ -108,7 +109,8 @@ impl Gates {
 }
 
 impl Server {
-    /// Has clients served only while this node leads. Only the first gate that is set counts.
+    /// Makes the server serve clients only while this node is the leader. Later calls keep the
+    /// first gate.
     pub fn set_gate(&self, gate: Arc<dyn Gate>) {
         self.mesh().enable();
         let _ = self.gates().0.set(gate);
@@ -202,10 +204,10 @@ impl Server {
         self.gates().0.get().is_some()
     }
 
-    /// Loads what belongs to no database anew: another node may have changed it.
+    /// Reloads the state outside the databases, which another leader may have changed.
     ///
     /// # Errors
-    /// The libraries of functions, or the users and settings, cannot be loaded.
+    /// The function libraries, or the users and settings, cannot be loaded.
     pub fn begin_leading(&self) -> Result<(), String> {
         self.opening().has_led.store(true, Ordering::SeqCst);
         let catalog = self.lead_catalog();
@@ -213,14 +215,15 @@ impl Server {
     }
 }
 
-/// The answer to a client that another node has to serve, in the place of what stands in `out` from `start` on.
+/// Replaces `out` from `start` on with the reply that this node is not the leader.
 pub(crate) fn not_here(out: &mut Vec<u8>, start: usize, next: Next) -> Progress {
     out.truncate(start);
     out.extend_from_slice(NOT_LEADING);
     Progress { next, ..Progress::closed() }
 }
 
-/// The answer to an application within this node whose command was run when another node may have led already.
+/// Replaces `out` from `start` on with the reply to an embedded call that ran when another node may
+/// already have been the leader.
 pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
     out.truncate(start);
     out.extend_from_slice(format!("-{UNKNOWN}\r\n").as_bytes());

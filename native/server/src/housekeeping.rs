@@ -1,5 +1,5 @@
-//! Clients that have to go: idle ones (`timeout`), those that read too slowly (`client-output-buffer-limit`), and the
-//! largest when all take too much memory (`maxmemory-clients`).
+//! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), and the
+//! largest when all together use too much memory (`maxmemory-clients`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,14 +8,16 @@ use crate::clients::{Client, Transport};
 use crate::control::Control;
 use crate::server::Server;
 
-/// `maxmemory-clients` never is less, as in Redis, so that somebody can still change it.
+/// The minimum of `maxmemory-clients`, as in Redis, so that an operator can still connect and
+/// change it.
 const LEAST_FOR_CLIENTS: usize = 128 << 10;
-/// A client that takes more than one in so many parts of what all may take is not let wait for the next round.
+/// A client that uses more than this fraction (1/n) of the limit triggers a check before the next
+/// round.
 const LARGE_PART: usize = 8;
 
 impl Server {
-    /// What the process of a client has to do after its commands, since it has come to take much memory: others, or its
-    /// own connection, may have to go.
+    /// Enforces `maxmemory-clients` after a client's commands if that client has grown large.
+    /// Returns the action for its own connection.
     #[inline]
     pub(crate) fn after_growth(&self, client: &Client, now_ms: u64) -> Option<Control> {
         if self.config().tunables().clients_memory.get() == 0 {
@@ -26,8 +28,8 @@ impl Server {
         if is_large { self.dismiss_now(client, now_ms) } else { None }
     }
 
-    /// Enforces `maxmemory-clients` whenever the buffers of all clients together have grown by a
-    /// part of it, so that many small clients cannot overshoot it between two rounds.
+    /// Enforces `maxmemory-clients` whenever all client buffers together have grown by a fraction
+    /// of it, so that many small clients cannot overshoot it between two rounds.
     pub(crate) fn after_buffer_growth(&self, bytes: usize, now_ms: u64) {
         let (limit, growth) = (self.clients_memory_limit(), &self.clients().growth);
         if limit > 0 && growth.fetch_add(bytes, Relaxed) + bytes > limit / LARGE_PART {
@@ -36,14 +38,15 @@ impl Server {
         }
     }
 
-    /// Has clients go that are too many or too large, asked by one of them: what is to be done with its own connection.
+    /// Runs `dismiss` on behalf of a client, and returns the action for that client's own
+    /// connection.
     pub(crate) fn dismiss_now(&self, asking: &Client, now_ms: u64) -> Option<Control> {
         self.dismiss(now_ms);
         asking.is_killed().then_some(Control::Close)
     }
 
-    /// Disconnects clients that have to go at this time, by [`steady_ms`](crate::clock::steady_ms), and returns their ids. To be called
-    /// about once a second.
+    /// Disconnects the clients that exceed a limit at this time, by
+    /// [`steady_ms`](crate::clock::steady_ms), and returns their ids. Call it about once a second.
     pub fn dismiss(&self, now_ms: u64) -> Vec<u64> {
         ferric_resp::pool::release_unused();
         let config = self.config();
@@ -85,8 +88,8 @@ impl Server {
         dismissed.map(|client| (client.dismiss(), client.id).1).collect()
     }
 
-    /// What all clients may take together, in bytes; 0 = no limit. A percentage is one of `maxmemory`, or without that of
-    /// the memory budget.
+    /// The memory limit of all clients together, in bytes; 0 = no limit. A percentage refers to
+    /// `maxmemory`, or else to the memory budget.
     fn clients_memory_limit(&self) -> usize {
         let limit = self.config().tunables().clients_memory.get();
         let bytes = match (u64::try_from(limit), self.config().eviction().limit()) {
@@ -99,7 +102,8 @@ impl Server {
     }
 }
 
-/// Whether a client has sent nothing for so long. Those that wait for something are not idle.
+/// Whether a client has sent nothing for `timeout_s`. Blocked clients, subscribers and monitors are
+/// never idle.
 fn is_idle(client: &Arc<Client>, timeout_s: i64, now_ms: u64) -> bool {
     let idle_s = now_ms.saturating_sub(client.last_ms.load(Relaxed)) / 1000;
     timeout_s > 0

@@ -1,20 +1,20 @@
-//! Work that a thread of the engine does while the connection that asked for it waits.
+//! Work that an engine thread does while the requesting connection waits.
 //!
-//! The first run of a command starts the job and stops; when the job is done the connection's
-//! process is told, runs the command again, and that run takes the outcome. So a command that takes
-//! minutes occupies no scheduler.
+//! The first run of a command starts the job and stops. When the job is done, the connection's
+//! process is woken and runs the command again, and that run takes the outcome. So a command that
+//! takes minutes occupies no scheduler.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// What came of a job: nothing, or what went wrong, in words.
+/// The result of a job, with an error message on failure.
 pub type Outcome = Result<(), String>;
 
-/// Tells whoever waits that a job is done.
+/// Wakes the waiter of a job.
 pub type Waker = Box<dyn FnOnce() + Send>;
 
-/// Takes a job's outcome, once; what the engine is given to call.
+/// The callback through which the engine reports a job's outcome.
 pub type Done = Box<dyn FnOnce(Outcome) + Send>;
 
 /// A job that has been started.
@@ -28,7 +28,7 @@ enum State {
     Done(Outcome),
 }
 
-/// Ends the job when it is dropped, too: whoever waits must hear of a store that was closed.
+/// Also ends the job when dropped, so that the waiter learns that the store was closed.
 struct Completion(Arc<Mutex<State>>);
 
 impl Completion {
@@ -52,7 +52,7 @@ impl Drop for Completion {
 }
 
 impl Job {
-    /// A job, and what is to be called when it is done.
+    /// Creates a job and its completion callback.
     pub fn new() -> (Job, Done) {
         let state = Arc::new(Mutex::new(State::Running(None)));
         let completion = Completion(Arc::clone(&state));
@@ -67,8 +67,8 @@ impl Job {
         }
     }
 
-    /// Has `waker` called when the job is done, from the thread that does it. Gives it back,
-    /// uncalled, when it is done already.
+    /// Registers `waker` to be called on the job's thread when the job is done. Returns it uncalled
+    /// if the job is already done.
     pub fn wait(&self, waker: Waker) -> Option<Waker> {
         match &mut *self.state.lock() {
             State::Running(slot) => {

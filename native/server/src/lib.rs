@@ -1,7 +1,8 @@
-//! A server over a store: everything that runs commands, and what they are told of those who call.
+//! The server on top of a store: command execution, sessions and clients.
 //!
-//! One executor ([`executor`]) runs all commands, whoever asks: a socket, the embedded API, a test. The commands on data
-//! are those of `ferric_commands`; the ones here are about the server, its clients and its users, each beside its subject.
+//! One executor ([`executor`]) runs all commands, whether they come from a socket, the embedded API
+//! or a test. The data commands are in `ferric_commands`. The commands here concern the server, its
+//! clients and its users, and each lives in the module of its subject.
 
 pub mod acl;
 mod administration;

@@ -1,5 +1,5 @@
-//! Parameters that only those know who listen for clients: of TLS. They are asked when CONFIG SET is to change one, and
-//! say whether they have.
+//! The TLS parameters, which the listeners own. CONFIG SET sends them a change request and waits
+//! for their answer.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,10 +11,10 @@ use crate::job::{Done, Outcome};
 /// A request for the listeners: its number, and the names and new values of parameters.
 pub type Request = (u64, Vec<(String, String)>);
 
-/// Passes a request on. Called on a scheduler, so it must not wait.
+/// Sends a request to the listeners. Called on a scheduler, so it must not block.
 pub type Ask = Box<dyn Fn(Request) + Send>;
 
-/// Who listens, and what they have been asked.
+/// The connection to the listeners, and their pending requests.
 #[derive(Default)]
 pub struct Listeners {
     ask: Mutex<Option<Ask>>,
@@ -23,7 +23,8 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// From now on these are asked. Those before them will not answer any more.
+    /// Sets the receiver of requests. Pending requests fail, because the previous listeners will
+    /// not answer.
     pub fn set(&self, ask: Ask) {
         *self.ask.lock() = Some(ask);
         let unanswered: Vec<u64> = self.asked.lock().keys().copied().collect();
@@ -32,7 +33,7 @@ impl Listeners {
         }
     }
 
-    /// Asks them for changes.
+    /// Asks the listeners to change parameters.
     pub(crate) fn change(&self, parameters: Vec<(String, String)>, done: Done) {
         let ask = self.ask.lock();
         let Some(ask) = &*ask else {
@@ -43,7 +44,7 @@ impl Listeners {
         ask((number, parameters));
     }
 
-    /// They have done what they were asked for, or say why not.
+    /// Completes a request with the listeners' outcome.
     pub fn answer(&self, number: u64, outcome: Outcome) {
         let done = self.asked.lock().remove(&number);
         if let Some(done) = done {
@@ -83,7 +84,7 @@ mod tests {
                 assert!(reply.ends_with(&format!("$1\r\n{value}\r\n")), "{reply}");
             }
         }
-        // What is wrong with others is found before.
+        // Errors in other parameters are found before the listeners are asked.
         assert!(fixture.run("CONFIG SET tls-port 8 timeout x").starts_with("-ERR CONFIG SET"));
         assert!(asked.try_recv().is_err());
         for line in ["MULTI", "CONFIG SET tls-port 8"] {

@@ -1,4 +1,5 @@
-//! Commands that run within another one: those of a transaction, a script, or a client that has waited.
+//! Commands that run within another one: in a transaction, in a script, or on behalf of a blocked
+//! client.
 
 use std::time::{Duration, Instant};
 
@@ -10,11 +11,11 @@ use crate::statistics::key_profile::Cost;
 use crate::statistics::monitors::{self, Origin};
 use crate::statistics::observation::request_len;
 
-/// Runs a command whose words have been checked. What is wrong with it is its reply, as for every
-/// command.
+/// Runs a command that has been admitted. As for every command, its error becomes its reply.
 ///
 /// # Errors
-/// It has to be run again, and with it the one that runs it: its reply may have begun.
+/// The command has to be run again, together with the outer command. Its reply may be partly
+/// written.
 pub(crate) fn nested(
     ctx: &mut Context<'_, '_>,
     entry: &'static CommandEntry,
@@ -25,7 +26,7 @@ pub(crate) fn nested(
         return Err(Fault::Rerun(Rerun::Long));
     }
     let of_script = outer.is(Trait::RunsScript);
-    // Of a script's commands, who runs it takes care.
+    // The script host tracks the keys of a script's commands.
     if session.client().tracking().is_on() && !of_script {
         let transaction = ctx.access.is_in_transaction().then_some(ctx.events);
         server.track(session.client(), (entry, args), transaction);
@@ -79,7 +80,7 @@ pub(crate) fn nested(
             server.stats().error(text);
         }
     }
-    // A command that has waited was counted when it began to.
+    // A blocked command was counted when it blocked.
     let calls = u64::from(!session.acts_for_waiter());
     let (failed, run) = (u64::from(text.is_some()), started.elapsed());
     server.stats().executed(entry.index, calls, failed, run);
@@ -94,8 +95,8 @@ pub(crate) fn refuse(ctx: &mut Context<'_, '_>, entry: &CommandEntry, text: &[u8
     ctx.reply.error_bytes(text);
 }
 
-/// Has others get to know of a command that took so long; those who watch once the whole is done, before what it
-/// has run itself.
+/// Reports a finished command to the slow log, the latency monitor, HOTKEYS and MONITOR. Monitors
+/// see it once the outer command is done, before the commands that it ran itself.
 fn notice(
     ctx: &mut Context<'_, '_>,
     entry: &CommandEntry,

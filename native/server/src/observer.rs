@@ -1,4 +1,4 @@
-//! What the engine tells of changed keys, and who hears of it.
+//! Receives the engine's key changes and passes them on to clients.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::pubsub::PubSub;
 use crate::tracking::{Sending, Tracking, Written};
 use crate::transactions::watches::Watches;
 
-/// Tells watching, waiting, tracking and subscribed clients of what the engine changes.
+/// Notifies watching, blocked, tracking and subscribed clients of the engine's changes.
 #[derive(Clone)]
 pub(crate) struct KeyspaceObserver {
     pub(crate) config: Arc<Config>,
@@ -48,7 +48,7 @@ impl KeyspaceObserver {
         }
     }
 
-    /// Has keys go in the background if the data have come to take too much.
+    /// Evicts keys in the background if the data exceeds `maxmemory`.
     pub(crate) fn make_room(&self, access: &mut Access<'_>) {
         let events = Events::new(self.config.events());
         self.config.eviction().in_background(access, &events);
@@ -58,9 +58,9 @@ impl KeyspaceObserver {
         }
     }
 
-    /// Tells of what has happened to keys without a client.
+    /// Notifies clients of key changes that no client caused.
     fn tell(&self, events: &Events<'_>, changed: &[Changed]) {
-        // Every replica drops expired keys, but clients are told once, by the leader.
+        // Every replica drops expired keys, but only the leader notifies clients.
         if !self.gates.serves() {
             return;
         }
@@ -82,7 +82,7 @@ impl Observer for KeyspaceObserver {
         if change == Change::Tended {
             return self.blocked.waits_for(space, key);
         }
-        // Who watches a key knows when it goes by itself.
+        // A watch detects the expiry of its key by itself.
         if !matches!(change, Change::Expired | Change::Emptied) {
             self.watches.changed(space, key);
         }
@@ -111,7 +111,7 @@ impl Observer for KeyspaceObserver {
     }
 }
 
-/// Whether subscribers want to hear of a change that the engine tells.
+/// Whether keyspace events are enabled for a kind of change that the engine reports.
 #[inline]
 fn is_told(events: &Wanted, change: Change) -> bool {
     match change {

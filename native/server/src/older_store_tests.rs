@@ -1,4 +1,4 @@
-//! Stores that earlier versions have written, in `tests/data`: files without the zeros at their ends.
+//! Tests with stores written by earlier versions. The stored files lack their trailing zeros.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use ferric_engine::io::{Io, OpenMode};
 use crate::options::ServerOptions;
 use crate::testing::Fixture;
 
-/// The length of its segment's file.
+/// The full length of the store's segment file.
 const SEGMENT: u64 = 64 << 20;
 
 macro_rules! stored {
@@ -67,7 +67,7 @@ fn a_store_of_format_2_opens_and_is_one_of_this_version_then() {
     check(&mut fixture);
     let mut fixture = fixture.reopened(ServerOptions::default());
     check(&mut fixture);
-    // Where the manifest says which format it is.
+    // The manifest's format version field.
     let manifest = fixture.disk.open(Path::new("store/STORE"), OpenMode::Read).expect("there");
     let mut version = [0; 4];
     manifest.read_exact_at(&mut version, 12).expect("whole");

@@ -18,10 +18,10 @@ use crate::executor::{Next, Progress};
 use crate::server::Server;
 use crate::statistics::Others;
 
-/// For so many earlier generations it is known what they have committed.
+/// Number of earlier generations whose committed positions are remembered.
 const MAX_ENDS: usize = 256;
 
-/// What belongs to one opening of the store.
+/// The state of one opening of the store.
 #[derive(Default)]
 pub(crate) struct Opening {
     generation: u64,
@@ -29,9 +29,9 @@ pub(crate) struct Opening {
     leadership: u64,
     is_placeholder: bool,
     is_replaced: AtomicBool,
-    /// It has begun to lead. A store that has led is reopened before it follows.
+    /// This opening has begun to lead. A store that has led is reopened before it follows.
     pub has_led: AtomicBool,
-    /// It takes no commands, and everything that it has acknowledged is committed.
+    /// This opening accepts no commands, and everything that it has acknowledged is committed.
     pub is_drained: AtomicBool,
     /// The last position or ticket that a drain has seen released.
     pub released: AtomicU64,
@@ -44,7 +44,7 @@ impl Opening {
     }
 }
 
-/// How far an earlier generation had come when it was closed.
+/// The log positions of an earlier generation when it was closed.
 struct End {
     generation: u64,
     durable: Lsn,
@@ -52,7 +52,7 @@ struct End {
     released: Lsn,
 }
 
-/// Is called when a server has been replaced, until it returns false.
+/// Called whenever a server has been replaced, until it returns false.
 pub type Watcher = Box<dyn Fn() -> bool + Send>;
 
 /// A node's openings.
@@ -68,7 +68,7 @@ pub(crate) struct Openings {
 pub struct Current(Arc<RwLock<Weak<Server>>>);
 
 impl Current {
-    /// `None` when the node is gone.
+    /// The latest server, or `None` if the node has stopped.
     pub fn get(&self) -> Option<Arc<Server>> {
         self.0.read().upgrade()
     }
@@ -86,18 +86,19 @@ impl Server {
         self.opening().leadership
     }
 
-    /// False between [`Server::retire`] and [`Server::reopen`], when the engine is empty and closed.
+    /// False between [`Server::retire`] and [`Server::reopen`], when the engine is empty and
+    /// closed.
     pub fn is_open(&self) -> bool {
         !self.opening().is_placeholder
     }
 
-    /// Whether [`Server::current`] leads to a later one.
+    /// Whether a later server has replaced this one; see [`Server::current`].
     #[inline]
     pub fn is_replaced(&self) -> bool {
         self.opening().is_replaced.load(Acquire)
     }
 
-    /// The way to this server's successors.
+    /// A handle that finds this server's successors.
     pub fn current(self: &Arc<Server>) -> Current {
         let current = &self.openings().current;
         let mut latest = current.0.write();
@@ -107,29 +108,29 @@ impl Server {
         current.clone()
     }
 
-    /// Has `watcher` called after each replacement, so that idle threads let go of the old engine.
+    /// Calls `watcher` after each replacement, so that idle threads release the old engine.
     pub fn on_replaced(&self, watcher: Watcher) {
         self.openings().watchers.lock().push(watcher);
     }
 
-    /// Replaces a server whose engine has been closed by one without a store, so that the old
+    /// Replaces a server whose engine has been closed with one that has no store, so that the old
     /// engine's memory is free before the new one needs it.
     ///
     /// # Errors
-    /// The system has no thread or memory to give.
+    /// The system cannot provide a thread or memory.
     pub fn retire(&self) -> Result<Arc<Server>, OpenError> {
         let mut options = Options::new("closed", Arc::new(SimIo::new()));
         (options.shards, options.segment_size) = (self.shards(), 1 << 20);
         let engine = Engine::open(Server::for_values(options, self.databases()))?;
-        // It has nothing to lose.
+        // The placeholder has no data to lose.
         let _ = engine.close();
         Ok(self.replace(engine, true))
     }
 
-    /// Opens the store again, and replaces this server by one over it.
+    /// Reopens the store, and replaces this server with one that uses it.
     ///
     /// # Errors
-    /// See [`OpenError`]. This server stays in place then.
+    /// See [`OpenError`]. This server then stays in place.
     pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
         self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
         let engine = Server::open_engine(options, self.observer())?;
@@ -163,8 +164,8 @@ impl Server {
         next
     }
 
-    /// What a reply has to wait for in this generation, if it had to wait for `wait` in that one.
-    /// `None` if its outcome will never be known.
+    /// Translates the position `wait` of `generation` into the position that a reply has to wait
+    /// for now. `None` if its outcome will never be known.
     #[inline]
     pub fn rebase(&self, generation: u64, wait: Lsn) -> Option<Lsn> {
         if wait == 0 || generation == self.generation() {
@@ -176,7 +177,7 @@ impl Server {
         (wait <= end.durable || wait > end.written && wait <= end.released).then_some(0)
     }
 
-    /// The same for the result of a call to `earlier`, which may be this server.
+    /// Like `rebase`, for the result of a call to `earlier`, which may be this server.
     pub fn take_over(&self, earlier: &Server, progress: Progress) -> Option<Progress> {
         if earlier.generation() == self.generation() {
             return Some(progress);

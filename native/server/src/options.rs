@@ -1,25 +1,26 @@
-//! What a server is started with.
+//! A server's startup options.
 
 use std::path::PathBuf;
 
 use ferric_bucket::S3Options;
 use ferric_engine::Durability;
 
-/// The Redis version whose command set this is; what clients look at to know what they may use.
+/// The Redis version whose command set is implemented. Clients use it to detect features.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// What the store was opened with, as far as commands show or need it.
+/// The startup options that commands show or need.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
     /// Number of databases, at least 1; not more than the engine has spaces.
     pub databases: u16,
     /// The password clients must give, if any.
     pub password: Option<Vec<u8>>,
-    /// The file of users, which must be there; without one `users.acl` in the data directory, if that exists.
+    /// The ACL file, which must exist. The default is `users.acl` in the data directory, if that
+    /// exists.
     pub acl_file: Option<PathBuf>,
-    /// Commands and subcommands (`config|set`) that nobody can run.
+    /// Disabled commands and subcommands (`config|set`).
     pub disabled_commands: Vec<String>,
-    /// Most connections at a time.
+    /// Maximum number of connections.
     pub max_clients: u32,
     /// Whether clients from other machines are refused while there is no password.
     pub protected_mode: bool,
@@ -29,9 +30,9 @@ pub struct ServerOptions {
     pub port: u16,
     /// Path of the Unix socket, if there is one.
     pub unix_socket: Option<String>,
-    /// Names and values of parameters as CONFIG SET takes them, and of those that only the listeners know
-    /// more of, for CONFIG GET: the ones of TLS. Each `user` is a line as in the file of users, without that word: it
-    /// holds whatever the file says.
+    /// Names and values of parameters as CONFIG SET takes them. Includes the listeners' TLS
+    /// parameters, for CONFIG GET. The value of each `user` is a line of the ACL file without that
+    /// keyword, and overrides the file.
     pub parameters: Vec<(String, String)>,
     /// The name of this cluster node; `None` on a single server.
     pub node: Option<String>,
@@ -39,7 +40,7 @@ pub struct ServerOptions {
     pub s3: S3Options,
     /// The data directory.
     pub data_dir: String,
-    /// When replies are sent; [`crate::Server::open`] takes it from the engine, whatever is given here.
+    /// When replies are sent. [`crate::Server::open`] overwrites it with the engine's setting.
     pub durability: Durability,
     /// FerricStore's version.
     pub version: String,

@@ -1,17 +1,18 @@
-//! Words that neither the slow log nor MONITOR nor an auditor is shown: passwords, and what says who has them.
+//! Arguments that are hidden from the slow log, MONITOR and the audit log: passwords and user
+//! names.
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, WRAPPED_AT, named_by, wrapped};
 use ferric_values::pattern::is_option;
 
-/// What is shown in their place.
+/// The replacement for a secret argument.
 pub(crate) const HIDDEN: &[u8] = b"(redacted)";
 
 /// Parameters whose values are secret.
 const SECRET_PARAMETERS: [&str; 5] =
     ["requirepass", "masterauth", "masteruser", "tls-key-file-pass", "tls-client-key-file-pass"];
 
-/// The positions of a command's secret words.
+/// The positions of a command's secret arguments.
 pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
     if let Some((inner, args)) = wrapped(entry, args) {
         return secrets(inner, args).into_iter().map(|at| at + WRAPPED_AT).collect();
@@ -33,7 +34,7 @@ pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
     }
 }
 
-/// Whether a command, right or wrong, has words that are not to be written down.
+/// Whether a command, valid or not, has arguments that must not be logged.
 pub fn has_secrets(args: Args<'_>) -> bool {
     named_by(args).is_some_and(|entry| !secrets(entry, args).is_empty())
 }
@@ -42,7 +43,7 @@ fn is_secret(parameter: &[u8]) -> bool {
     SECRET_PARAMETERS.iter().any(|name| is_option(parameter, name))
 }
 
-/// The password, and the user, that MIGRATE is given.
+/// The positions of MIGRATE's user and password.
 fn after_options(args: Args<'_>) -> Vec<usize> {
     let (mut secrets, mut at) = (Vec::new(), 6);
     while let Some(word) = args.get(at).filter(|word| !is_option(word, "keys")) {
@@ -57,7 +58,7 @@ fn after_options(args: Args<'_>) -> Vec<usize> {
     secrets
 }
 
-/// The user and the password that HELLO is given.
+/// The positions of HELLO's user and password.
 fn after_auth(args: Args<'_>) -> Vec<usize> {
     let option = args.iter().skip(2).position(|word| is_option(word, "auth"));
     option.map_or_else(Vec::new, |at| (at + 3..args.len().min(at + 5)).collect())

@@ -5,10 +5,10 @@ use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 
 use crate::acl::CommandSet;
 
-/// Bytes of a client's words that an error text quotes at most, of the name and of the rest.
+/// Maximum bytes that an error quotes of a command's name, and again of its arguments.
 const QUOTED: usize = 128;
 
-/// What a full disk is called in error replies: the system's text for ENOSPC.
+/// The description of a full disk in error replies: the system's text for ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left on device";
 
 /// The reply to a write at the ceiling that the archive has set.
@@ -66,24 +66,24 @@ pub(crate) fn subscribed(entry: &CommandEntry) -> Refusal {
     Refusal { index: Some(entry.index), text: text.into_bytes() }
 }
 
-/// The reply to a client that is shown all commands.
+/// The reply to a monitor that sends a keyspace command.
 #[cold]
 pub(crate) fn monitoring(entry: &CommandEntry) -> Refusal {
     let text = b"ERR Replica can't interact with the keyspace".to_vec();
     Refusal { index: Some(entry.index), text }
 }
 
-/// Whether the command is none for such a client.
+/// Whether the command accesses the keyspace, which a monitor must not.
 pub(crate) fn is_about_keys(entry: &CommandEntry) -> bool {
     [Flag::Write, Flag::Readonly, Flag::MayReplicate].iter().any(|&flag| entry.has(flag))
 }
 
-/// Whether such a client may run the command.
+/// Whether a RESP2 subscriber may run the command.
 pub(crate) fn is_for_subscribers(entry: &CommandEntry) -> bool {
     entry.is(Trait::ForSubscribers)
 }
 
-/// The reply to a command that would add data where there may not be more.
+/// The reply to a command that would add data beyond `maxmemory`.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 #[cold]
@@ -109,15 +109,16 @@ pub(crate) fn misconf(reason: &str) -> Vec<u8> {
     format!("MISCONF Errors writing to the AOF file: {reason}").into_bytes()
 }
 
-/// Whether the words begin a line of an HTTP request. A browser that was tricked into sending one
-/// to this port must not get to the commands in its body, so the connection is closed, unanswered.
+/// Whether the arguments begin a line of an HTTP request. A browser that was tricked into sending
+/// one to this port must not reach the commands in its body, so the connection is closed without a
+/// reply.
 #[cold]
 pub(crate) fn is_http(args: Args<'_>) -> bool {
     let name = args.first().copied().unwrap_or_default();
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
-/// The error line about a command that is one of the disabled ones: there is no such command.
+/// The error line for a disabled command, which is the same as for an unknown one.
 #[cold]
 pub(crate) fn disabled(disabled: &CommandSet, args: Args<'_>) -> Vec<u8> {
     let container = args.first().and_then(|name| table::lookup(name));
@@ -158,7 +159,7 @@ pub(crate) fn unknown_subcommand(container: &CommandEntry, given: &[u8]) -> Refu
     Refusal { index: None, text }
 }
 
-/// What Redis quotes of a word: it ends at a NUL byte, and after `room` bytes.
+/// The part of an argument that Redis quotes: up to a NUL byte, and at most `room` bytes.
 fn quoted(word: &[u8], room: usize) -> &[u8] {
     let end = word.iter().position(|&b| b == 0).unwrap_or(word.len());
     &word[..end.min(room)]

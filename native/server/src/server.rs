@@ -1,4 +1,4 @@
-//! An open store and what belongs to it: configuration, counters, clients.
+//! An open store with its configuration, statistics and clients.
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ use crate::transactions::watches::Watches;
 use crate::uncommitted::Uncommitted;
 use crate::{catalog, refusal, replicaof, sidecars};
 
-/// An open store and what belongs to it. Shared by all sessions.
+/// An open store with its server state. Shared by all sessions.
 pub struct Server {
     node: Arc<Node>,
     engine: Arc<Engine>,
@@ -54,7 +54,8 @@ pub struct Server {
     pub(crate) long_slice: Duration,
 }
 
-/// What outlives the engine when a cluster node reopens its store; see [`crate::opening`].
+/// The state that outlives the engine when a cluster node reopens its store; see
+/// [`crate::opening`].
 struct Node {
     observer: Arc<KeyspaceObserver>,
     openings: Openings,
@@ -152,8 +153,8 @@ impl Node {
 }
 
 impl Server {
-    /// Opens a store, and a server over it. What the engine has to know of values and keys it is told
-    /// here, whatever `engine` says.
+    /// Opens a store and a server on it. Overrides the options in `engine` that describe values and
+    /// keys.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -188,7 +189,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Tells the engine what it has to know of values and keys.
+    /// Sets the engine options that describe values and keys.
     pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
         options.spaces = databases;
         options.route = slot::shard_of;
@@ -277,7 +278,7 @@ impl Server {
         &self.node.settings
     }
 
-    /// Loads the libraries of functions that the store has.
+    /// Loads the function libraries from the store.
     pub(crate) fn restore_functions(&self) -> Result<(), OpenError> {
         let restored = self.node.scripts.restore(&self.engine, wall_clock_us() / 1000, self.shards);
         restored.map_err(|why| {
@@ -291,7 +292,7 @@ impl Server {
         self.node.settings.path()
     }
 
-    /// Keeps what has been changed of the configuration for the next start.
+    /// Saves the configuration changes for the next start.
     pub(crate) fn save_settings(&self) -> std::io::Result<()> {
         self.node.settings.write(self.node.config.changes().as_bytes())
     }
@@ -370,7 +371,7 @@ impl Server {
         &self.engine
     }
 
-    /// What an auditor is to be told.
+    /// The audit event queue.
     pub fn audit(&self) -> &Audit {
         self.node.acl.audit()
     }
@@ -380,7 +381,7 @@ impl Server {
         self.node.acl.is_closed()
     }
 
-    /// The newest entries of the slow log, at most so many.
+    /// The newest `count` entries of the slow log.
     pub fn slow_commands(&self, count: usize) -> Vec<Arc<Slow>> {
         self.observation().slowlog.newest(count)
     }
@@ -390,13 +391,13 @@ impl Server {
         &self.node.acl
     }
 
-    /// Whether there is such a command: a disabled one counts as none.
+    /// Whether a command is available, that is, not disabled.
     #[inline]
     pub(crate) fn has(&self, entry: &CommandEntry) -> bool {
         self.node.disabled.as_ref().is_none_or(|disabled| !disabled.contains(entry))
     }
 
-    /// The error line, without its `-`, if these words name a command that is disabled.
+    /// The error line, without its `-`, if the arguments name a disabled command.
     #[inline]
     pub(crate) fn missing(&self, args: Args<'_>) -> Option<Vec<u8>> {
         let disabled = self.node.disabled.as_ref()?;
@@ -406,8 +407,8 @@ impl Server {
             .map(|_| refusal::disabled(disabled, args))
     }
 
-    /// Whether the session's user may run a command with these words; notes it if not. Asked by whoever runs
-    /// commands.
+    /// Checks that the session's user may run a command with these arguments, and records a denial.
+    /// Every path that runs commands calls this.
     ///
     /// # Errors
     /// The error line, without its `-`.
@@ -494,38 +495,38 @@ impl Server {
         &self.field_expiry
     }
 
-    /// Who is subscribed to what.
+    /// The Pub/Sub subscriptions.
     pub fn pubsub(&self) -> &Arc<PubSub> {
         &self.node.pubsub
     }
 
-    /// What is noticed of commands as they run.
+    /// The slow log, latency monitor, hot keys and monitors.
     pub(crate) fn observation(&self) -> &Arc<Observation> {
         &self.node.observation
     }
 
-    /// Who listens for clients.
+    /// The connection to the listeners, for changing TLS parameters.
     pub fn listeners(&self) -> &Listeners {
         &self.node.listeners
     }
 
-    /// What Cluster and Sentinel clients are told.
+    /// The state of the Cluster and Sentinel ports.
     pub(crate) fn discovery(&self) -> &crate::discovery::Discovery {
         &self.node.discovery
     }
 
-    /// What CLIENT PAUSE holds up.
+    /// The state of CLIENT PAUSE.
     #[inline]
     pub(crate) fn pause(&self) -> &Arc<Pause> {
         &self.node.pause
     }
 
-    /// The scripts it knows.
+    /// The cached scripts and function libraries.
     pub(crate) fn scripts(&self) -> &Scripts {
         &self.node.scripts
     }
 
-    /// Who tracks which keys.
+    /// The keys that clients track for client-side caching.
     pub fn tracking(&self) -> &Arc<Tracking> {
         &self.node.tracking
     }
@@ -559,7 +560,7 @@ impl Server {
         self.node.started
     }
 
-    /// The same by the wall clock, in microseconds since 1970.
+    /// The start time as Unix time in microseconds.
     pub fn started_us(&self) -> u64 {
         self.node.started_us
     }
@@ -575,7 +576,7 @@ pub(crate) fn disabled(names: &[String]) -> Result<Option<CommandSet>, String> {
     Ok((!names.is_empty()).then_some(commands))
 }
 
-/// Where a file of the server is: beside the store, or in the data directory that the store is a part of.
+/// The path of a server file: beside the store, or in the data directory that contains the store.
 fn sidecar(engine: &Options, options: &ServerOptions, name: &str) -> PathBuf {
     let data_dir = Path::new(&options.data_dir);
     if data_dir.as_os_str().is_empty() { engine.dir.join(name) } else { data_dir.join(name) }

@@ -30,27 +30,27 @@ use crate::transactions::watches::{Watch, Watches};
 
 /// The step of SplitMix64 from one state to the next.
 const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-/// Bytes of an unfinished command that are much for a client that has not logged in.
+/// Size from which an unauthenticated client's partial command counts as large, in bytes.
 const MUCH_OF_A_STRANGER: usize = 16 << 10;
 
 /// Whether replies are sent (CLIENT REPLY).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReplyMode {
-    /// All of them.
+    /// All replies are sent.
     #[default]
     On,
-    /// None.
+    /// No replies are sent.
     Off,
-    /// Not the one of the command that is running, and not the next one.
+    /// Skip the replies of the running command and of the next one.
     SkipNext,
-    /// Not the one of the command that is running.
+    /// Skip the reply of the running command.
     Skip,
 }
 
-/// One client's connection: who it is, where it is, and its input that has not been executed yet.
+/// One client's connection: its user, its state, and its input that has not been executed yet.
 ///
-/// It belongs to one process, which executes its commands one after another; what others may see of
-/// it is in its [`Client`]. Dropping it removes it from the registry.
+/// A session belongs to one process, which executes its commands one after another. The part that
+/// other threads may read is in its [`Client`]. Dropping a session removes it from the registry.
 pub struct Session {
     client: Arc<Client>,
     registry: Arc<Clients>,
@@ -67,30 +67,31 @@ pub struct Session {
     /// See [`Session::set_http`].
     pub(crate) max_exec_reply: usize,
     random: u64,
-    /// What belongs to the command that runs.
+    /// The state of the running command.
     pub(crate) running: Running,
     /// The commands since MULTI.
     multi: Option<Multi>,
     watch: Option<Watch>,
     subscriptions: Option<Box<Subscriptions>>,
-    /// The libraries of functions that the open transaction leaves behind, if it has changed them.
+    /// The function libraries as the open transaction has changed them, if it has.
     libraries: Option<Arc<Libraries>>,
     /// Set once the open transaction has changed the users or settings of a cluster.
     pub(crate) catalog_undo: Option<crate::catalog::commands::Undo>,
-    /// The client is shown all commands.
+    /// Set while the client is a monitor.
     monitoring: Option<Watching>,
     tracking: Option<Enabled>,
-    /// The client waits for a key.
+    /// Set while the client is blocked on a key.
     blocked: Option<Arc<Waiter>>,
-    /// A wait that has to be begun again: its command, and its place and end.
+    /// The wait whose command has to be run again, with its queue position and deadline.
     resumed: Option<Arc<Waiter>>,
-    /// Of what runs a waiting client's command in its place: the key that has changed.
+    /// In a session that runs a command on behalf of a blocked client: the key that changed.
     changed_key: Option<Box<[u8]>>,
     /// The client replays a log; see [`crate::replay`].
     pub(crate) replay: Option<ExpiryHold>,
-    /// It applies a migration's commands, which are in `source_work`; see [`crate::replicaof`].
+    /// The session applies a migration's commands, which are in `source_work`; see
+    /// [`crate::replicaof`].
     pub(crate) is_source: bool,
-    /// The version of that server's RedisJSON.
+    /// The RedisJSON version of the migration's source.
     pub(crate) source_json_version: Option<u32>,
     pub(crate) source_work: Option<Box<crate::replicaof::Work>>,
     /// The client asked for the script debugger, so its scripts must not take effect.
@@ -103,40 +104,40 @@ pub struct Session {
     pub(crate) freshness: Freshness,
 }
 
-/// What belongs to the command that runs, with all its runs.
+/// The state of the running command, kept across its reruns.
 #[derive(Default)]
 pub(crate) struct Running {
-    /// Since when it has its connection sleep.
+    /// When the command put its connection to sleep.
     asleep: Option<Instant>,
-    /// How often it has stopped for keys on disk.
+    /// How often the command has stopped for keys on disk.
     cold: u32,
-    /// When the script that runs was begun for the first time, in microseconds since 1970.
+    /// The time of the running script's first run, as Unix time in microseconds.
     begun_us: Option<u64>,
-    /// What it has started and waits for.
+    /// The job that the command has started and waits for.
     job: Option<Job>,
     /// The frames that the change feed has asked the archive for.
     pub(crate) fetch: Option<crate::feed::Fetch>,
     /// The keys that MIGRATE has sent away.
     pub(crate) migration: Option<Box<Migration>>,
-    /// The export to a file that it waits for.
+    /// The export to a file that the command waits for.
     pub(crate) export: Option<crate::export::transfer::Transfer>,
     /// Set by ONCE around a blocking command.
     pub(crate) once: crate::once::Wait,
-    /// What those who watch are to see of the commands within it.
+    /// The MONITOR lines of nested commands.
     shown: Vec<Arc<[u8]>>,
-    /// When it first stopped, to be run again.
+    /// When the command first stopped to be run again.
     stopped: Option<Instant>,
-    /// How long a command within it has slept.
+    /// How long the command, or a nested one, has slept.
     slept: Duration,
-    /// It waits for the end of a pause.
+    /// The command's queue position during CLIENT PAUSE.
     turn: Option<Turn>,
-    /// What the leader has answered, if the command has asked it something.
+    /// The leader's answer, if the command has queried it.
     pub(crate) answer: Option<Box<Answer>>,
-    /// When its wait ends, if it has begun to wait under another leader.
+    /// The deadline of a wait that began under another leader.
     pub(crate) deadline_ms: Option<u64>,
-    /// When it began to, which is its place among those that wait; else 0.
+    /// When that wait began, which determines its queue position; otherwise 0.
     pub(crate) since_us: u64,
-    /// Set by a command that needs whoever serves the connection to act.
+    /// Set by a command that needs the transport to act.
     pub(crate) control: Option<Control>,
     /// Set by a command whose reply waits for the disk even when replies usually do not.
     pub(crate) sync: bool,
@@ -208,7 +209,8 @@ impl Session {
         }
     }
 
-    /// What runs the command of a waiting client in its place, now that a key has changed.
+    /// A session that runs a blocked client's command on its behalf, after the key `changed` has
+    /// changed.
     pub(crate) fn on_behalf_of(
         (clients, waiters): (&Arc<Clients>, &Arc<Blocked>),
         waiter: &Waiter,
@@ -224,25 +226,25 @@ impl Session {
         session
     }
 
-    /// Whether it is such a one.
+    /// Whether the session was created by `on_behalf_of`.
     pub(crate) fn acts_for_waiter(&self) -> bool {
         self.changed_key.is_some()
     }
 
-    /// Whether the command that runs has waited for a key.
+    /// Whether the running command has been blocked before.
     pub(crate) fn has_waited(&self) -> bool {
         self.acts_for_waiter() || self.resumed.is_some()
     }
 
-    /// Which of the keys that a command tries in turn are to be tried: all; but for a client that has
-    /// waited, as in Redis, only the one that has changed.
+    /// Which of a command's keys to try: all of them, except that, as in Redis, a blocked client
+    /// tries only the key that changed.
     pub(crate) fn to_try(&self, names: Args<'_>) -> Range<usize> {
         let Some(changed) = &self.changed_key else { return 0..names.len() };
         let at = names.iter().position(|name| **name == **changed).unwrap_or(0);
         at..names.len().min(at + 1)
     }
 
-    /// Has the client wait. To be called while the keys' shards are locked; the command returns the fault.
+    /// Blocks the client. Call it while the keys' shards are locked; the command returns the fault.
     pub(crate) fn wait(
         &mut self,
         entry: &'static CommandEntry,
@@ -272,17 +274,18 @@ impl Session {
         Fault::Blocked(wait_ms)
     }
 
-    /// The wait that goes on, or has ended and is to be taken with [`Session::take_blocked`].
+    /// The current wait, which may have ended and not yet been taken with
+    /// [`Session::take_blocked`].
     pub(crate) fn blocked(&self) -> Option<&Arc<Waiter>> {
         self.blocked.as_ref()
     }
 
-    /// The client waits no more.
+    /// Takes the wait, so that the client is no longer blocked.
     pub(crate) fn take_blocked(&mut self) -> Option<Arc<Waiter>> {
         self.blocked.take()
     }
 
-    /// The wait whose command has to be run again.
+    /// Sets the wait whose command has to be run again.
     pub(crate) fn resume(&mut self, waiter: Option<Arc<Waiter>>) {
         self.resumed = waiter;
     }
@@ -291,13 +294,13 @@ impl Session {
         self.resumed.clone()
     }
 
-    /// Place and end of the wait that is begun again.
+    /// The ticket and deadline of the resumed wait.
     pub(crate) fn resumed(&self) -> Option<(Ticket, Option<u64>)> {
         self.resumed.as_ref().map(|waiter| (waiter.ticket, waiter.deadline_ms))
     }
 
-    /// Has `waker` called when the client waits for a key no more, from whichever thread ends that. Gives it
-    /// back, uncalled, when that has happened already.
+    /// Registers `waker` to be called by whichever thread unblocks the client. Returns it uncalled
+    /// if the client is not blocked any more.
     pub fn on_unblocked(&self, waker: Waker) -> Option<Waker> {
         if let Some(slot) = self.forward.awaited() {
             return slot.wait(waker);
@@ -309,7 +312,7 @@ impl Session {
         }
     }
 
-    /// The time for which the client was to wait is over.
+    /// Called when the timeout of `Control::Block` has passed.
     pub fn end_wait(&self) {
         if let Some(waiter) = &self.blocked {
             self.waiters.time_has_passed(waiter);
@@ -318,7 +321,7 @@ impl Session {
         }
     }
 
-    /// Ends the wait before its time, as CLIENT UNBLOCK does. A reply that is ready is kept.
+    /// Ends the wait early, as CLIENT UNBLOCK does. A reply that is ready is kept.
     pub fn cancel_wait(&self) {
         self.forward.cancel_wait();
         if !self.waiters.end(self.id(), WakeReason::Timeout) {
@@ -326,7 +329,7 @@ impl Session {
         }
     }
 
-    /// The command that had waited for the end of a pause is done with.
+    /// Gives up the command's queue position for CLIENT PAUSE.
     #[inline]
     pub(crate) fn end_turn(&mut self) {
         self.running.turn = None;
@@ -342,13 +345,14 @@ impl Session {
         pause.admit(&mut self.running.turn, &self.client, changes, now_ms)
     }
 
-    /// Says that the client is served by a thread that does nothing else. It has the log synced for the replies that wait
-    /// for it, see [`ferric_engine::Access::set_commits`], and scripts may take some milliseconds there.
+    /// Declares that the client is served by a dedicated thread. That thread syncs the log for the
+    /// replies that wait for it (see [`ferric_engine::Access::set_commits`]), and scripts may take
+    /// a few milliseconds on it.
     pub fn set_own_thread(&mut self, own_thread: bool) {
         self.own_thread = own_thread;
     }
 
-    /// Whether it is.
+    /// See `set_own_thread`.
     pub(crate) fn has_own_thread(&self) -> bool {
         self.own_thread
     }
@@ -360,18 +364,19 @@ impl Session {
         self.client.no_timeout.store(true, Relaxed);
     }
 
-    /// Whom to tell of messages to the client. Only the first call counts.
+    /// Sets the callback for the client's mailbox events. Only the first call has an effect.
     pub fn on_mail(&self, notice: MailNotice) {
         self.client.mailbox().set_notice(notice);
     }
 
-    /// What the client is subscribed to, to be changed.
+    /// The client's subscriptions, created on first use.
     pub(crate) fn subscriptions(&mut self, registry: &Arc<PubSub>) -> &mut Subscriptions {
         let client = &self.client;
         self.subscriptions.get_or_insert_with(|| Subscriptions::new(registry, client).into())
     }
 
-    /// Ends a subscription, if there is one; within a transaction until that is committed.
+    /// Ends a subscription, if there is one. Within a transaction the removal is tentative until
+    /// the commit.
     pub(crate) fn unsubscribe(&mut self, topic: Topic, name: &[u8], transaction: bool) {
         if let Some(subscriptions) = &mut self.subscriptions {
             subscriptions.remove(topic, name, transaction);
@@ -388,51 +393,52 @@ impl Session {
         self.subscriptions.iter().flat_map(|all| all.names(topic).cloned()).collect()
     }
 
-    /// How many they are.
+    /// Number of subscriptions of this kind.
     pub(crate) fn subscription_count(&self, topic: Topic) -> usize {
         self.subscriptions.as_ref().map_or(0, |all| all.len(topic))
     }
 
-    /// Whether there are any of any kind.
+    /// Whether the client has any subscription.
     #[inline]
     pub(crate) fn is_subscriber(&self) -> bool {
         self.subscriptions.as_ref().is_some_and(|all| !all.is_empty())
     }
 
-    /// That the client tracks keys, or is about to.
+    /// The client's tracking registration, created on first use.
     pub(crate) fn track(&mut self, registry: &Arc<Tracking>) -> &Enabled {
         self.tracking.get_or_insert_with(|| Enabled::new(registry, &self.client))
     }
 
-    /// It tracks no more.
+    /// Turns tracking off.
     pub(crate) fn end_tracking(&mut self) {
         self.tracking = None;
     }
 
-    /// A command is done: what CLIENT CACHING said was for it, unless it was another CLIENT or is part of a
-    /// transaction.
+    /// Ends the effect of CLIENT CACHING after a command, unless that is another CLIENT command or
+    /// part of a transaction.
     pub(crate) fn end_caching_choice(&self, entry: &CommandEntry) {
         if self.multi.is_none() && !entry.full_name.starts_with("client|") {
             self.client.tracking().end_choice();
         }
     }
 
-    /// The prefixes of the keys of which it is told.
+    /// The key prefixes that the client tracks.
     pub(crate) fn tracked_prefixes(&self) -> Vec<Box<[u8]>> {
         self.tracking.as_ref().map(Enabled::prefixes).unwrap_or_default()
     }
 
-    /// The libraries of functions as the open transaction has left them; `None` if it has not changed them.
+    /// The function libraries as the open transaction has changed them; `None` if it has not.
     pub(crate) fn changed_libraries(&self) -> Option<&Arc<Libraries>> {
         self.libraries.as_ref()
     }
 
-    /// The open transaction has changed the libraries of functions.
+    /// Records the open transaction's change of the function libraries.
     pub(crate) fn change_libraries(&mut self, libraries: Arc<Libraries>) {
         self.libraries = Some(libraries);
     }
 
-    /// The transaction is committed: others see its libraries, and its subscriptions stay.
+    /// Commits the transaction's libraries, which become visible to other clients, and its
+    /// subscriptions.
     pub(crate) fn commit(&mut self, scripts: &Scripts, access: &Access<'_>) {
         self.catalog_undo = None;
         if let Some(libraries) = self.libraries.take() {
@@ -443,7 +449,7 @@ impl Session {
         }
     }
 
-    /// The transaction is rolled back, and its libraries and subscriptions with it.
+    /// Rolls back the transaction's libraries and subscriptions.
     pub(crate) fn roll_back(&mut self) {
         self.libraries = None;
         self.catalog_undo = None;
@@ -453,67 +459,67 @@ impl Session {
         }
     }
 
-    /// Shows the client all commands, or none any more.
+    /// Turns MONITOR on or off.
     pub(crate) fn set_monitoring(&mut self, monitoring: Option<Watching>) {
         self.monitoring = monitoring;
     }
 
-    /// Whether it is shown them.
+    /// Whether the client is a monitor.
     #[inline]
     pub(crate) fn is_monitor(&self) -> bool {
         self.monitoring.is_some()
     }
 
-    /// Where what is to be shown of a command belongs that begins within the running one.
+    /// The position for the MONITOR line of a nested command that begins now.
     pub(crate) fn place_to_show(&self) -> usize {
         self.running.shown.len()
     }
 
-    /// Keeps it there until the running command is done.
+    /// Buffers a MONITOR line at that position until the running command is done.
     pub(crate) fn show_later(&mut self, line: Option<Arc<[u8]>>, place: usize) {
         let place = place.min(self.running.shown.len());
         self.running.shown.splice(place..place, line);
     }
 
-    /// Takes what has been kept.
+    /// Takes the buffered MONITOR lines.
     pub(crate) fn take_shown(&mut self) -> Vec<Arc<[u8]>> {
         std::mem::take(&mut self.running.shown)
     }
 
-    /// The command that runs has stopped, and will be run again.
+    /// Records that the running command has stopped and will be run again.
     pub(crate) fn note_stop(&mut self) {
         self.running.stopped.get_or_insert_with(Instant::now);
     }
 
-    /// When the command that is run again first stopped.
+    /// When the running command first stopped, if it has.
     #[inline]
     pub(crate) fn stopped(&self) -> Option<Instant> {
         self.running.stopped
     }
 
-    /// How long a command has taken that was measured to run for `run`. Of one that had stopped, that counts what it
-    /// has slept.
+    /// A command's total duration: its measured `run` plus its sleep. If the command had stopped,
+    /// `run` already includes the sleep.
     pub(crate) fn took(&mut self, run: Duration) -> Duration {
         let slept = self.take_slept();
         if self.running.stopped.take().is_some() { run } else { run + slept }
     }
 
-    /// How long a command has slept that is done.
+    /// Takes the time that a finished command has slept.
     pub(crate) fn take_slept(&mut self) -> Duration {
         std::mem::take(&mut self.running.slept)
     }
 
-    /// The client's id, unique and growing, from 1.
+    /// The client's id, unique and increasing, from 1.
     pub fn id(&self) -> u64 {
         self.client.id
     }
 
-    /// The part others may see.
+    /// The part of the session that other threads may read.
     pub fn client(&self) -> &Arc<Client> {
         &self.client
     }
 
-    /// Where the client comes from.
+    /// The connection's addresses and transport.
     pub fn peer(&self) -> &Peer {
         &self.client.peer
     }
@@ -536,7 +542,7 @@ impl Session {
         self.protocol
     }
 
-    /// Changes it, for the replies after the running command's.
+    /// Sets the protocol for the replies after the running command's.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         self.client.protocol.store(protocol_number(protocol), Relaxed);
@@ -548,13 +554,13 @@ impl Session {
         self.authenticated
     }
 
-    /// The user that the client is.
+    /// The user that the client is logged in as.
     #[inline]
     pub(crate) fn account(&self) -> &Arc<Account> {
         &self.account
     }
 
-    /// The client has logged in as this user.
+    /// Logs the client in as this user.
     pub(crate) fn log_in(&mut self, account: Arc<Account>) {
         self.client.account.store(Arc::clone(&account));
         self.account = account;
@@ -562,12 +568,13 @@ impl Session {
         self.authenticated = true;
     }
 
-    /// For a session that stands for a client of another node.
+    /// For a session that represents a client of another node.
     pub(crate) fn set_authenticated(&mut self, authenticated: bool) {
         self.authenticated = authenticated;
     }
 
-    /// The client is who it was at first: the application itself, or the default user, who may have to log in.
+    /// Returns the client to its initial user: the trusted one for the embedded API, otherwise the
+    /// default user, which may need a login.
     pub(crate) fn log_out(&mut self, acl: &Acl) {
         let embedded = self.client.peer.transport == Transport::Embedded;
         self.log_in(Arc::clone(if embedded { acl.trusted() } else { acl.default() }));
@@ -579,7 +586,7 @@ impl Session {
         self.client.identity.lock().clone()
     }
 
-    /// Changes them.
+    /// Changes the client's name or library.
     pub fn identify(&mut self, change: impl FnOnce(&mut Identity)) {
         change(&mut self.client.identity.lock());
         self.forward.outdate();
@@ -597,7 +604,7 @@ impl Session {
         self.client.no_touch.store(on, Relaxed);
     }
 
-    /// Whether a follower may answer its reads (READONLY).
+    /// Whether a follower may answer the client's reads (READONLY).
     pub fn is_readonly(&self) -> bool {
         self.is_readonly
     }
@@ -607,12 +614,12 @@ impl Session {
         self.client.is_readonly.store(on, Relaxed);
     }
 
-    /// Whether it waits for the leader's reply to a command that may have had an effect.
+    /// Whether the session waits for the leader's reply to a command that may have had an effect.
     pub fn is_in_doubt(&self) -> bool {
         self.forward.is_in_doubt()
     }
 
-    /// Sets CLIENT NO-EVICT. Clients are not evicted, so it only shows in CLIENT LIST.
+    /// Sets CLIENT NO-EVICT, which exempts the client from eviction by `maxmemory-clients`.
     pub fn set_no_evict(&mut self, on: bool) {
         self.client.no_evict.store(on, Relaxed);
     }
@@ -622,13 +629,13 @@ impl Session {
         self.reply_mode = mode;
     }
 
-    /// The mode that was set.
+    /// The CLIENT REPLY mode.
     pub fn reply_mode(&self) -> ReplyMode {
         self.reply_mode
     }
 
-    /// Back to the state in which the connection began (RESET): RESP2, database 0, no name, not
-    /// authenticated when there is a password. The embedded API keeps its protocol and its trust.
+    /// Restores the connection's initial state (RESET): RESP2, database 0, no name, and not
+    /// authenticated if there is a password. The embedded API keeps its protocol and its trust.
     pub(crate) fn reset(&mut self, acl: &Acl) {
         self.select(0);
         self.set_protocol(initial_protocol(self.client.peer.transport));
@@ -645,8 +652,8 @@ impl Session {
         self.set_monitoring(None);
     }
 
-    /// Notes that the command that runs waits, or ends the wait of one: a command that pauses its
-    /// connection replies when it is run again. True when it had been waiting.
+    /// Starts or ends the running command's sleep: a command that pauses its connection replies
+    /// when it is run again. Returns true if it was sleeping.
     pub fn toggle_pause(&mut self) -> bool {
         let Some(since) = self.running.asleep.take() else {
             self.running.asleep = Some(Instant::now());
@@ -656,39 +663,38 @@ impl Session {
         true
     }
 
-    /// Whether the command that runs has been waiting.
+    /// Whether the running command has been sleeping.
     pub(crate) fn is_paused(&self) -> bool {
         self.running.asleep.is_some()
     }
 
-    /// The transaction that has begun.
+    /// The open MULTI transaction.
     pub(crate) fn multi(&self) -> Option<&Multi> {
         self.multi.as_ref()
     }
 
-    /// The same, to be changed.
     pub(crate) fn multi_mut(&mut self) -> Option<&mut Multi> {
         self.multi.as_mut()
     }
 
-    /// Begins a transaction, or goes on with one; or there is none any more.
+    /// Sets or clears the open transaction.
     pub(crate) fn set_multi(&mut self, multi: Option<Multi>) {
         self.multi = multi;
         self.note_multi();
     }
 
-    /// The transaction, to be run.
+    /// Takes the transaction in order to run it.
     pub(crate) fn take_multi(&mut self) -> Option<Multi> {
         self.multi.take()
     }
 
-    /// Ends the transaction, and what was watched for it.
+    /// Ends the transaction and unwatches all keys.
     pub(crate) fn leave_multi(&mut self) {
         self.set_multi(None);
         self.unwatch();
     }
 
-    /// Shows CLIENT LIST how many commands wait.
+    /// Publishes the number and size of the queued commands, for CLIENT LIST.
     pub(crate) fn note_multi(&self) {
         let (len, bytes) = match &self.multi {
             Some(multi) => (multi.len() as i64, multi.bytes()),
@@ -698,18 +704,18 @@ impl Session {
         self.client.multi_bytes.store(bytes, Relaxed);
     }
 
-    /// What is watched for the next transaction.
+    /// The watch for the next transaction, created on first use.
     pub(crate) fn watch(&mut self, registry: &Arc<Watches>) -> &mut Watch {
         let strict = self.client.peer.transport == Transport::Embedded;
         self.watch.get_or_insert_with(|| Watch::new(registry, strict))
     }
 
-    /// The keys that it watches, if any.
+    /// The watch, if the client watches any keys.
     pub(crate) fn watching(&self) -> Option<&Watch> {
         self.watch.as_ref()
     }
 
-    /// Watches nothing any more.
+    /// Unwatches all keys.
     pub(crate) fn unwatch(&mut self) {
         self.watch = None;
         self.forward.watch = RemoteWatch::None;
@@ -720,24 +726,24 @@ impl Session {
         self.watch.iter().flat_map(Watch::keys)
     }
 
-    /// Whether the transaction must not run. Whoever asks holds the locks of the watched keys.
+    /// Whether the transaction must abort. The caller holds the locks of the watched keys.
     pub(crate) fn is_watch_broken(&self, now_ms: u64) -> bool {
         self.forward.watch == RemoteWatch::Lost
             || self.watch.as_ref().is_some_and(|watch| watch.is_broken(now_ms))
     }
 
-    /// What the commands of a transaction may change of the session and a new run of it must find as it
-    /// was.
+    /// Saves the session state that a transaction's commands may change, and that its rerun must
+    /// start from.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         Checkpoint { db: self.db, protocol: self.protocol, random: self.random }
     }
 
-    /// Whether much of an unfinished command waits of a client that has not said who it is.
+    /// Whether an unauthenticated client has a large partial command buffered.
     pub fn holds_for_stranger(&self) -> bool {
         !self.authenticated && self.input.decoder.buffered() >= MUCH_OF_A_STRANGER
     }
 
-    /// Undoes such changes.
+    /// Restores the state saved by `checkpoint`.
     pub(crate) fn restore_checkpoint(&mut self, before: Checkpoint) {
         self.select(before.db);
         self.set_protocol(before.protocol);
@@ -745,7 +751,7 @@ impl Session {
         self.roll_back();
     }
 
-    /// Executes nothing more: the next call answers that the connection is to be closed.
+    /// Stops executing commands. The next call asks for the connection to be closed.
     pub fn close(&mut self) {
         self.closing = true;
         self.client.kill();
@@ -756,13 +762,13 @@ impl Session {
         self.closing || self.client.is_killed()
     }
 
-    /// Notes the command that runs, for CLIENT LIST.
+    /// Records the running command, for CLIENT LIST.
     #[inline]
     pub(crate) fn note_command(&self, index: usize) {
         self.client.command.store(index + 1, Relaxed);
     }
 
-    /// Notes an interaction, for CLIENT LIST.
+    /// Records client activity, for CLIENT LIST.
     pub(crate) fn touch(&self, now_ms: u64) {
         self.client.last_ms.store(now_ms, Relaxed);
     }
@@ -775,15 +781,15 @@ impl Session {
         self.input = input;
     }
 
-    /// Bytes that what the client is to be told of takes.
+    /// Memory of the client's watches, subscriptions and tracking prefixes, in bytes.
     fn interests(&self) -> usize {
         let watched = self.watch.as_ref().map_or(0, Watch::bytes);
         let subscribed = self.subscriptions.as_ref().map_or(0, |all| all.bytes());
         watched + subscribed + self.tracking.as_ref().map_or(0, Enabled::bytes)
     }
 
-    /// The random number of the command that runs (SplitMix64). A command that is run again sees
-    /// the same dice: with others it might need another key from disk each time, for ever.
+    /// The random seed of the running command (SplitMix64). A rerun gets the same seed: with a new
+    /// one it might need a different key from disk each time, forever.
     pub(crate) fn seed(&self) -> u64 {
         let mut mixed = self.random.wrapping_add(GOLDEN_GAMMA);
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -791,7 +797,7 @@ impl Session {
         mixed ^ (mixed >> 31)
     }
 
-    /// The command stops for keys on disk. Returns how often it had done so before.
+    /// Counts a stop for keys on disk, and returns the previous count.
     pub(crate) fn stopped_cold(&mut self) -> u32 {
         let before = self.running.cold;
         self.running.cold = before.saturating_add(1);
@@ -804,8 +810,8 @@ impl Session {
         self.running.cold
     }
 
-    /// The time that a script sees: of its first run, however often it is run again. Its commands might need
-    /// other keys from disk each time otherwise.
+    /// The time that a script sees: that of its first run. Otherwise its commands might need
+    /// different keys from disk on each rerun.
     pub(crate) fn first_run_at(&mut self, now_us: u64) -> u64 {
         *self.running.begun_us.get_or_insert(now_us)
     }
@@ -815,13 +821,13 @@ impl Session {
         self.running.job.as_ref()
     }
 
-    /// Notes the job that the command has started.
+    /// Records the job that the command has started.
     pub(crate) fn set_job(&mut self, job: Job) {
         self.running.job = Some(job);
     }
 
-    /// Has `waker` called when the job or the node that the command waits for is done, from another
-    /// thread. Gives it back, uncalled, when there is nothing to wait for.
+    /// Registers `waker` to be called on another thread when the job or node that the command waits
+    /// for is done. Returns it uncalled if there is nothing to wait for.
     pub fn wait_for_job(&self, waker: Waker) -> Option<Waker> {
         if let Some(slot) = self.forward.awaited() {
             return slot.wait(waker);
@@ -832,14 +838,14 @@ impl Session {
         }
     }
 
-    /// A command is done: the next one sees other dice.
+    /// Clears the state of the finished command, and advances the seed.
     #[inline]
     pub(crate) fn command_done(&mut self) {
         self.running = Running::default();
         self.next_seed();
     }
 
-    /// The next command, within this one too, sees other dice.
+    /// Advances the seed for the next command, which may be a nested one.
     #[inline]
     pub(crate) fn next_seed(&mut self) {
         self.random = self.random.wrapping_add(GOLDEN_GAMMA);
@@ -858,8 +864,8 @@ impl Drop for Session {
     }
 }
 
-/// The version a connection begins with. The application's own calls are decoded into terms, for
-/// which RESP3 says more.
+/// A connection's initial protocol. Embedded replies are decoded into terms, for which RESP3 has
+/// richer types.
 pub(crate) fn initial_protocol(transport: Transport) -> Protocol {
     match transport {
         Transport::Tcp | Transport::Unix => Protocol::Resp2,
@@ -867,7 +873,7 @@ pub(crate) fn initial_protocol(transport: Transport) -> Protocol {
     }
 }
 
-/// The number by which HELLO and CLIENT LIST call a version.
+/// The version number that HELLO and CLIENT LIST show.
 pub(crate) fn protocol_number(protocol: Protocol) -> u8 {
     match protocol {
         Protocol::Resp2 => 2,

@@ -1,23 +1,23 @@
-//! The files of a server that are no part of its store, and yet have to be there when the store is opened again.
+//! The server's files that are not part of the store, but are needed when it is opened again.
 
 use std::path::Path;
 
 use crate::acl;
 use crate::config::Config;
 
-/// The users, unless another file is named for them.
+/// The default ACL file.
 pub const USERS: &str = "users.acl";
-/// What CONFIG REWRITE has kept.
+/// The settings saved by CONFIG REWRITE.
 pub const SETTINGS: &str = "settings.conf";
-/// What a cluster node was last started with.
+/// The configuration of a cluster node's last start.
 pub const STARTUP: &str = "STARTUP";
-/// All of them.
+/// All of these file names.
 pub const NAMES: &[&str] = &[USERS, SETTINGS, STARTUP];
 
-/// Whether a server starts with this text in the file called `name`.
+/// Checks that a server would start with this text in the file called `name`.
 ///
 /// # Errors
-/// Why it does not.
+/// The reason why it would not.
 pub fn verify(name: &str, path: &Path, text: &[u8]) -> Result<(), String> {
     if name == USERS {
         return acl::verify(path, text);
@@ -34,7 +34,8 @@ mod tests {
         verify(name, Path::new(name), text.as_bytes()).is_ok()
     }
 
-    /// As people save it: marked, for Windows, in UTF-16, with a comment, without an end.
+    /// The text as editors save it: with a byte order mark, in UTF-16, with other line ends, with a
+    /// comment, without a final newline.
     fn saved(text: &str) -> Vec<Vec<u8>> {
         let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let marked = format!("\u{feff}{text}");
@@ -69,7 +70,7 @@ mod tests {
             let why = verify(USERS, Path::new(USERS), text).expect_err("refused");
             assert!(why.starts_with(cause), "{why}");
         }
-        // What ACL SAVE writes of names and patterns of any bytes.
+        // ACL SAVE writes names and patterns with arbitrary bytes.
         assert_eq!(verify(USERS, Path::new(USERS), "user a\u{a0}b on ~k\u{ff}".as_bytes()), Ok(()));
     }
 

@@ -20,7 +20,7 @@ pub struct Fixture {
     pub session: Session,
     /// The server.
     pub server: Server,
-    /// What holds its files.
+    /// The simulated disk.
     pub disk: SimIo,
 }
 
@@ -51,12 +51,12 @@ impl Fixture {
         Fixture::open(SimIo::new(), server, change)
     }
 
-    /// A server over what is on a disk already.
+    /// A server on an existing disk.
     pub fn over(disk: SimIo, server: ServerOptions) -> Fixture {
         Fixture::open(disk, server, |_| {})
     }
 
-    /// The same with other settings of the engine.
+    /// Like `over`, with other engine options.
     pub fn over_with(
         disk: SimIo,
         server: ServerOptions,
@@ -65,7 +65,7 @@ impl Fixture {
         Fixture::open(disk, server, change)
     }
 
-    /// Ends the server, and has another one with these settings take over.
+    /// Closes the store and reopens it with these settings.
     pub fn reopened(self, server: ServerOptions) -> Fixture {
         self.server.engine().close().expect("it closes");
         Fixture::over(self.disk, server)
@@ -89,22 +89,23 @@ impl Fixture {
         Fixture::with(asynchronous_options(), |_| {})
     }
 
-    /// The same for tests that give each command its time: the clock of the engine's background
-    /// work stands still at `now_ms`.
+    /// Like `asynchronous`, for tests that pass each command its time: the clock of the engine's
+    /// background work stands still at `now_ms`.
     pub fn asynchronous_at(now_ms: u64) -> Fixture {
         let clock = Arc::new(ManualClock::new(now_ms));
         Fixture::with(asynchronous_options(), |engine| engine.clock = clock)
     }
 
-    /// Executes input on a dirty scheduler, without a time limit and without waiting for durability.
+    /// Executes input on a dirty scheduler, without a time limit and without waiting for
+    /// durability.
     pub fn feed(&mut self, input: &[u8]) -> (Vec<u8>, Progress) {
         let mut out = Vec::new();
         let progress = self.server.execute(&mut self.session, input, &mut out, true);
         (out, progress)
     }
 
-    /// Executes one command, whose words are separated by spaces, and waits until its reply may be
-    /// sent.
+    /// Executes one command, whose arguments are separated by spaces, and waits until its reply may
+    /// be sent.
     pub fn run(&mut self, command: &str) -> String {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let (mut out, mut progress) = self.feed(&encode(&words));
@@ -124,7 +125,7 @@ impl Fixture {
         String::from_utf8_lossy(&out).into_owned()
     }
 
-    /// Waits until what a command has stopped for is in memory.
+    /// Fetches the data that a command has stopped for, and waits until it is in memory.
     pub fn fetch(&self, missing: Missing) {
         assert!(!missing.is_empty(), "a command that waits for nothing");
         let (sender, receiver) = mpsc::channel();
@@ -141,7 +142,8 @@ impl Fixture {
         }
     }
 
-    /// Nothing is written until the result is dropped. Else a write may be durable before its command has returned.
+    /// Blocks disk I/O until the result is dropped. Otherwise a write may be durable before its
+    /// command has returned.
     pub fn stop_disk(&self) -> mpsc::Sender<()> {
         let (stopper, stopped) = mpsc::channel();
         self.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
@@ -178,7 +180,7 @@ pub fn outlive_ttl(ttl_ms: u64) {
     wait_until_past(crate::clock::wall_clock_us() / 1000 + ttl_ms);
 }
 
-/// Users without a server: only the default one.
+/// An ACL without a server, with only the default user.
 pub fn users() -> Arc<Acl> {
     Arc::new(Acl::new(File::new(Arc::new(SimIo::new()), "users.acl".into())))
 }

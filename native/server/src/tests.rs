@@ -204,14 +204,13 @@ fn databases_are_separate_and_swap() {
     expect(&mut Fixture::new(), &cases);
 }
 
-/// Where the keys of a command are, checked for every command that has any: words are filled up to
-/// the smallest number its arity allows, and to two more where it allows more. Not for commands whose
-/// arguments say where the keys are.
+/// Checks the key positions of every command that has keys, with the minimum number of arguments
+/// and, if the arity allows, two more. Skips commands whose arguments determine the key positions.
 #[test]
 fn getkeys_of_every_command() {
     let mut fixture = Fixture::new();
     let mut seen = 0;
-    // Where a number says how many keys there are, words that are none are refused.
+    // Commands with a key count would refuse the non-numeric arguments.
     let is_range = |spec: &table::KeySpec| matches!(spec.find, table::Find::Range { .. });
     let all_ranges = |e: &&table::CommandEntry| {
         !e.command.keys.is_empty()
@@ -236,14 +235,14 @@ fn getkeys_of_every_command() {
             let keys: Vec<&String> = (first..=last).step_by(step).map(|n| &words[n]).collect();
             let bulks: String =
                 keys.iter().map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
-            // Redis refuses a range of keys that has none, as PFMERGE's sources may have.
+            // Redis refuses an empty key range, such as PFMERGE without sources.
             let begins_behind = |spec: &table::KeySpec| matches!(spec.begin, table::Begin::Index(at) if at as usize >= count);
             let expected = if entry.command.keys.iter().any(begins_behind) {
                 "-ERR Invalid arguments specified for command\r\n".to_owned()
             } else {
                 format!("*{}\r\n{bulks}", keys.len())
             };
-            // COMMAND GETKEYS itself wants a command with at least one argument.
+            // COMMAND GETKEYS itself needs a command with at least one argument.
             assert_eq!(fixture.run(&format!("COMMAND GETKEYS {}", words.join(" "))), expected);
             seen += 1;
         }
@@ -262,7 +261,7 @@ fn getkeys_refuses_what_redis_refuses() {
         ("COMMAND GETKEYS ping a", none),
         ("COMMAND GETKEYS object help", none),
         ("COMMAND GETKEYS get a b", "-ERR Invalid number of arguments specified for command\r\n"),
-        // A script needs no keys, and Redis does not look closer at those that are not there.
+        // A script needs no keys, and Redis ignores a count of keys that are missing.
         ("COMMAND GETKEYS eval x 0", "*0\r\n"),
         ("COMMAND GETKEYS eval x 5 a", "*0\r\n"),
         ("COMMAND GETKEYS zunion 0 a", "-ERR Invalid arguments specified for command\r\n"),
@@ -404,7 +403,7 @@ fn memory_and_save() {
     finish(Ok(()));
     let last = last_save(&mut fixture);
     assert!(last > 1_700_000_000);
-    // Also when there is nothing to save.
+    // LASTSAVE advances even if there is nothing to save.
     crate::testing::wait_until_past((last + 1) * 1000);
     assert_eq!(fixture.run("SAVE"), "+OK\r\n");
     assert!(last_save(&mut fixture) > last);
@@ -482,7 +481,7 @@ fn debug_only_from_this_machine() {
     expect(&mut fixture, &cases);
 }
 
-/// Words that mean something to some command, and words that mean nothing.
+/// Arguments that are meaningful to some command, and random ones.
 fn word() -> impl Strategy<Value = Vec<u8>> {
     const KNOWN: &[&str] = &[
         "a",
@@ -545,8 +544,8 @@ fn command() -> impl Strategy<Value = Vec<Vec<u8>>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Whatever a client sends, each command gets one well-formed reply, and none finds a defect. Pushes come
-    /// beside it; subscribing has one for each name.
+    /// For any input, each command gets one well-formed reply, and none panics. Pushes are not
+    /// counted, and (un)subscribing replies once per name.
     #[test]
     fn every_command_replies_once(commands in prop::collection::vec(command(), 1..40)) {
         let mut fixture = Fixture::asynchronous();
@@ -565,10 +564,10 @@ proptest! {
                     incomplete => prop_assert!(false, "{words:?}: {incomplete:?} in {out:?}"),
                 }
             }
-            // None: CLIENT REPLY, SHUTDOWN and DEBUG SLEEP.
+            // CLIENT REPLY, SHUTDOWN and DEBUG SLEEP may have no reply.
             let many = words[0].to_ascii_lowercase().ends_with(b"subscribe");
             prop_assert!(many || replies <= 1, "{:?} {:?}", words, out);
-            // One that is shown all commands gets more than replies.
+            // A monitor receives more than replies.
             let monitors = words[0].eq_ignore_ascii_case(b"monitor");
             if monitors || progress.next != Next::Read {
                 fixture.session = fixture.server.connect(local_peer(1)).expect("accepted");

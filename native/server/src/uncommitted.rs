@@ -1,9 +1,9 @@
-//! Holds back messages, keyspace events and invalidations until the writes before them are
-//! committed, so that no client hears of something that a crash or a failover undoes.
+//! Holds back messages, keyspace events and invalidations until the preceding writes are committed,
+//! so that no client is notified of a change that a crash or a failover undoes.
 //!
-//! Each mailbox and each link keeps what it holds back in a [`HeldQueue`] of its own. Receivers and
-//! order are therefore fixed when a message is published, and the usual output limits apply. The
-//! call that has added to a queue asks the log to [release](Uncommitted::release) it.
+//! Each mailbox and each link keeps its held messages in its own [`HeldQueue`]. Receivers and order
+//! are therefore fixed when a message is published, and the normal output limits apply. The call
+//! that has added to a queue asks the log to [release](Uncommitted::release) it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use parking_lot::Mutex;
 use crate::server::Server;
 use crate::tracking::{Sending, Tracking};
 
-/// A log position, with the opening of the store in which it has a meaning.
+/// A log position, with the store generation that it belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     generation: u64,
     lsn: Lsn,
 }
 
-/// How far the log has come.
+/// The committed position of the log.
 #[derive(Clone, Copy)]
 pub(crate) struct Commit {
     up_to: Position,
@@ -29,7 +29,7 @@ pub(crate) struct Commit {
     has_failed: bool,
 }
 
-/// What a message has to wait for.
+/// The log position that a message has to wait for.
 #[derive(Clone, Copy)]
 pub(crate) struct Hold<'a> {
     position: Position,
@@ -45,7 +45,7 @@ impl Hold<'_> {
 
 /// The owner of a [`HeldQueue`].
 pub(crate) trait Holder: Send + Sync {
-    /// Passes on what is due, and returns [`HeldQueue::stays_registered`].
+    /// Delivers the messages that are due, and returns [`HeldQueue::stays_registered`].
     fn release_registered(&self, commit: Commit) -> bool;
 }
 
@@ -88,7 +88,7 @@ impl<T> HeldQueue<T> {
         hold.is_some() && !std::mem::replace(&mut self.is_registered, true)
     }
 
-    /// Removes the first message if it need not wait any more, and says whether it is to be sent.
+    /// Removes the first message if its wait is over, and returns it with whether to send it.
     pub(crate) fn pop(&mut self, Commit { up_to, has_failed }: Commit) -> Option<(T, bool)> {
         let Held { position, survives_failure, .. } = *self.messages.front()?;
         let is_committed = position.generation == up_to.generation && position.lsn <= up_to.lsn;
@@ -151,13 +151,14 @@ impl Server {
         })
     }
 
-    /// What is committed now.
+    /// The current committed position.
     pub(crate) fn commit(&self) -> Commit {
         let up_to = Position { generation: self.generation(), lsn: self.engine().durable() };
         Commit { up_to, has_failed: false }
     }
 
-    /// Has the messages that wait for `lsn` sent when it is committed, or dropped if that fails.
+    /// Arranges for the messages that wait for `lsn` to be sent when it is committed, or dropped if
+    /// that fails.
     pub(crate) fn release_messages_at(&self, lsn: Lsn) {
         if self.uncommitted().holders.lock().is_empty() {
             return;

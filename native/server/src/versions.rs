@@ -7,17 +7,17 @@ use ferric_commands::slot::shard_of;
 use crate::clock::wall_clock_us;
 use crate::server::Server;
 
-/// How long such a look waits for somebody who has the key's shard: it is of no use if it takes long.
+/// How long a version lookup waits for the key's shard lock. A slow lookup is useless.
 const PATIENCE: Duration = Duration::from_micros(20);
 
 impl Server {
-    /// A number that a key of this database has for this value alone, see [`ferric_engine::Access::version`].
+    /// A number that identifies the key's current value; see [`ferric_engine::Access::version`].
     pub fn version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
         self.is_sole_leader().then(|| self.local_version_of(database, name))?
     }
 
-    /// The same on a node that may be behind. It is current if the key still has it after a
-    /// [read barrier](ferric_engine::Engine::read_barrier).
+    /// Like `version_of`, on a node that may be behind. The version is current if the key still has
+    /// it after a [read barrier](ferric_engine::Engine::read_barrier).
     pub fn unconfirmed_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
         if !self.forwards() || self.is_sole_leader() {
             return None;
@@ -51,7 +51,7 @@ mod tests {
 
     use crate::testing::Fixture;
 
-    /// What a client sees of a key, or of the same key in the other database.
+    /// A key's contents and expiry in database `db`, as a client reads them.
     fn seen(fixture: &mut Fixture, db: u16, key: &str) -> String {
         fixture.run(&format!("SELECT {db}"));
         let read = match fixture.run(&format!("TYPE {key}")).trim_end() {
@@ -104,7 +104,7 @@ mod tests {
                 kept += 1;
             }
         }
-        // Else this would have tested nothing.
+        // Otherwise the test would have checked nothing.
         assert!(kept > 4 * known.len(), "{kept} times one of {} versions", known.len());
     }
 

@@ -1,4 +1,4 @@
-//! A user as sessions refer to it.
+//! The handle through which sessions refer to a user.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -7,12 +7,12 @@ use arc_swap::ArcSwap;
 
 use super::user::User;
 
-/// A user's name and its present rules.
+/// A user's name and current rules.
 pub struct Account {
     name: Box<[u8]>,
-    /// Nothing has to be checked; this is all that a command costs then.
+    /// The user has no restrictions, so a command's permission check only reads this flag.
     unrestricted: AtomicBool,
-    /// There is no such user any more.
+    /// The user has been deleted.
     closed: AtomicBool,
     user: ArcSwap<User>,
 }
@@ -29,27 +29,27 @@ impl Account {
         &self.name
     }
 
-    /// Whether its clients may do everything.
+    /// Whether the user has no restrictions.
     #[inline]
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.unrestricted.load(Relaxed)
     }
 
-    /// Its rules.
+    /// The user's current rules.
     pub(crate) fn user(&self) -> Arc<User> {
         self.user.load_full()
     }
 
-    /// Gives it other rules, which hold for its present clients as well.
+    /// Replaces the rules. They also apply to clients that are already connected.
     pub(super) fn set(&self, user: User) {
         let unrestricted = user.is_unrestricted();
-        // Whoever finds this true must not have to obey any rules, before or after.
+        // The flag may be true only while the visible rules, old or new, are unrestricted.
         self.unrestricted.store(false, Relaxed);
         self.user.store(Arc::new(user));
         self.unrestricted.store(unrestricted, Relaxed);
     }
 
-    /// Removes the user: its clients cannot do anything any more.
+    /// Marks the user as deleted and revokes all permissions of its clients.
     pub(super) fn close(&self) {
         self.set(User::new(false));
         self.closed.store(true, Relaxed);
@@ -60,7 +60,7 @@ impl Account {
         self.closed.load(Relaxed)
     }
 
-    /// Writes the line that the user has in ACL LIST and in the file.
+    /// Writes the user's line for ACL LIST and the ACL file.
     pub(crate) fn describe(&self, text: &mut Vec<u8>) {
         text.extend_from_slice(b"user ");
         text.extend_from_slice(&self.name);

@@ -1,7 +1,7 @@
-//! Slows down who guesses passwords.
+//! Throttles password guessing.
 //!
-//! Every address may be wrong some times; then the next password that comes from there is looked at only after
-//! a while, right or wrong, longer each time. The client's own process waits, and nobody else.
+//! Each address is allowed a few failed logins. After that, its next password, right or wrong, is
+//! checked only after a delay that grows with each failure. Only that client's process waits.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -10,15 +10,16 @@ use parking_lot::Mutex;
 
 use crate::clients::{Peer, Transport};
 
-/// Failures that cost nothing: people mistype, and programs are configured wrongly.
+/// Failures allowed without a delay: people mistype, and programs are misconfigured.
 const FREE: u32 = 10;
-/// The first wait, in milliseconds; each further failure doubles it.
+/// The first delay, in milliseconds. Each further failure doubles it.
 const FIRST_MS: u64 = 10;
-/// The longest one. Whoever knows the password must still get in while others at the same address guess.
+/// The maximum delay. A client with the right password must still get in while others at the same
+/// address are guessing.
 const LONGEST_MS: u64 = 1_000;
-/// An address without a failure for so long begins anew, in milliseconds.
+/// An address's count is reset after this many milliseconds without a failure.
 const FORGOTTEN_MS: u64 = 60_000;
-/// Addresses that are remembered.
+/// Maximum number of tracked addresses.
 const ADDRESSES: usize = 10_000;
 
 /// Failed logins by address.
@@ -38,7 +39,7 @@ impl Failures {
 }
 
 impl Attempts {
-    /// How long a client has to wait before its password is looked at, in milliseconds.
+    /// The delay before a client's password is checked, in milliseconds.
     pub(crate) fn wait_ms(&self, peer: &Peer, now_ms: u64) -> u64 {
         let Some(address) = address(peer) else { return 0 };
         match self.0.lock().get(&address) {
@@ -50,13 +51,13 @@ impl Attempts {
         }
     }
 
-    /// Notes a failed login.
+    /// Records a failed login.
     pub(crate) fn failed(&self, peer: &Peer, now_ms: u64) {
         let Some(address) = address(peer) else { return };
         let mut addresses = self.0.lock();
         if addresses.len() >= ADDRESSES && !addresses.contains_key(&address) {
             addresses.retain(|_, failures| !failures.is_forgotten(now_ms));
-            // Whoever has that many addresses is not slowed down by looking at each.
+            // Per-address throttling is useless against an attacker with this many addresses.
             if addresses.len() >= ADDRESSES {
                 addresses.clear();
             }
@@ -70,8 +71,9 @@ impl Attempts {
     }
 }
 
-/// Where a client comes from, as far as it cannot choose: of an IPv6 address the network. Who may use a Unix socket,
-/// its file says. On the same machine everybody has one address, which is also that of all clients of a proxy.
+/// The part of a client's address that it cannot choose: for IPv6, the /64 network. Unix sockets
+/// are exempt because file permissions control access. Loopback is exempt because all local
+/// clients, including those behind a proxy, share that address.
 fn address(peer: &Peer) -> Option<IpAddr> {
     if peer.transport != Transport::Tcp || peer.loopback {
         return None;

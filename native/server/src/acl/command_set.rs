@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 use ferric_commands::Args;
 use ferric_commands::table::{self, CommandEntry};
 
-/// The categories of ACL CAT: Redis's in its order, then those of commands that Redis has in modules.
+/// The categories of ACL CAT: Redis's in its order, then those of commands that Redis has in
+/// modules.
 pub(crate) const CATEGORIES: &[&str] = &[
     "keyspace",
     "read",
@@ -41,13 +42,12 @@ pub(crate) const CATEGORIES: &[&str] = &[
 pub(crate) struct CommandSet(Box<[u64]>);
 
 impl CommandSet {
-    /// With all commands, or none.
+    /// Creates a full or an empty set.
     pub(crate) fn new(all: bool) -> CommandSet {
         let words = table::entries().len().div_ceil(64);
         CommandSet(vec![if all { u64::MAX } else { 0 }; words].into())
     }
 
-    /// Whether a command is in it.
     #[inline]
     pub(crate) fn contains(&self, entry: &CommandEntry) -> bool {
         self.0[entry.index / 64] & (1 << (entry.index % 64)) != 0
@@ -58,7 +58,7 @@ impl CommandSet {
         self.put(true, entry);
     }
 
-    /// Adds a command with its subcommands, or takes them away.
+    /// Adds or removes a command with its subcommands.
     fn put(&mut self, add: bool, entry: &CommandEntry) {
         for entry in std::iter::once(entry).chain(entry.subcommands()) {
             let (word, bit) = (&mut self.0[entry.index / 64], 1 << (entry.index % 64));
@@ -66,7 +66,7 @@ impl CommandSet {
         }
     }
 
-    /// Adds all commands of another set, or takes them away.
+    /// Adds or removes all commands of another set.
     fn put_all(&mut self, add: bool, other: &CommandSet) {
         for (own, other) in self.0.iter_mut().zip(&other.0) {
             *own = if add { *own | other } else { *own & !other };
@@ -74,17 +74,17 @@ impl CommandSet {
     }
 }
 
-/// What a rule is about.
+/// The commands that a rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     /// The commands of a category.
     Category(&'static str),
-    /// A command with its subcommands, or one of these; by [`CommandEntry::index`].
+    /// A command with its subcommands, or a single subcommand, by [`CommandEntry::index`].
     Command(usize),
 }
 
 impl Subject {
-    /// Allows or forbids the commands that it is about.
+    /// Adds these commands to `allowed`, or removes them.
     fn put(self, allow: bool, allowed: &mut CommandSet) {
         match self {
             Subject::Command(index) => allowed.put(allow, &table::entries()[index]),
@@ -122,7 +122,7 @@ enum Rule {
     },
 }
 
-/// The commands that are allowed, and the rules that say so, without those that others have made void.
+/// The allowed commands and the rules that produce them. Superseded rules are dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Commands {
     allowed: CommandSet,
@@ -132,7 +132,7 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    /// All of them, or none.
+    /// Allows all commands or none.
     pub(super) fn new(all: bool) -> Commands {
         Commands { allowed: CommandSet::new(all), all, rules: Vec::new() }
     }
@@ -142,7 +142,7 @@ impl Commands {
         self.allowed == CommandSet::new(true)
     }
 
-    /// Whether this one is.
+    /// Whether this call is allowed.
     #[inline]
     pub(super) fn allow(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         self.allowed.contains(entry) || self.allow_argument(entry, args)
@@ -164,7 +164,7 @@ impl Commands {
         subject.put(true, &mut covered);
         let is_covered = |index: usize| covered.contains(&table::entries()[index]);
         self.allowed.put_all(allow, &covered);
-        // What this rule decides need not be said by earlier ones.
+        // Drop the earlier rules that this one supersedes.
         self.rules.retain(|rule| match rule {
             Rule::Put { subject: Subject::Command(index), .. } => !is_covered(*index),
             Rule::Put { subject: earlier, .. } => *earlier != subject,
@@ -175,7 +175,7 @@ impl Commands {
         }
     }
 
-    /// What the rules allow.
+    /// Recomputes the allowed set from the rules.
     fn replayed(&self) -> CommandSet {
         let mut allowed = CommandSet::new(self.all);
         for rule in &self.rules {

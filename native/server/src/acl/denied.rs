@@ -1,34 +1,35 @@
-//! What is said about something that is denied.
+//! Error texts and log fields for ACL denials.
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 
-/// What a user may not use. Where several selectors deny something, the last of these counts.
+/// The part of a call that was denied. If several selectors deny it, the greatest value is
+/// reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Denied {
     /// The command.
     Command,
-    /// The key at this position among the words.
+    /// The key at this argument position.
     Key(usize),
-    /// The channel there.
+    /// The channel at this argument position.
     Channel(usize),
 }
 
 /// Where a command is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallOrigin {
-    /// When it comes from the client.
+    /// Sent directly by the client.
     Top,
-    /// When it is queued after MULTI.
+    /// Queued after MULTI.
     Multi,
-    /// When EXEC runs it: the user's rules may have changed.
+    /// Run by EXEC. The user's rules may have changed since it was queued.
     Exec,
-    /// When a script runs it.
+    /// Called by a script.
     Script,
 }
 
 impl CallOrigin {
-    /// What ACL LOG calls it.
+    /// The `context` field of ACL LOG.
     pub(super) fn name(self) -> &'static str {
         match self {
             CallOrigin::Top => "toplevel",
@@ -39,7 +40,7 @@ impl CallOrigin {
 }
 
 impl Denied {
-    /// What ACL LOG calls it.
+    /// The `reason` field of ACL LOG.
     pub(super) fn reason(self) -> &'static str {
         match self {
             Denied::Command => "command",
@@ -56,7 +57,7 @@ impl Denied {
         }
     }
 
-    /// What ACL DRYRUN says.
+    /// The reply of ACL DRYRUN.
     pub(crate) fn explain(self, entry: &CommandEntry, args: Args<'_>) -> Vec<u8> {
         let (before, after): (&[u8], &[u8]) = match self {
             Denied::Command => (b"run the '", b"' command"),

@@ -1,4 +1,4 @@
-//! The file of users: a line for each, in the form that ACL LIST shows (`aclfile`).
+//! The ACL file (`aclfile`): one line per user, in the format of ACL LIST.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
@@ -11,10 +11,10 @@ use ferric_engine::io::{Io, OpenMode};
 use super::rules::{RuleError, is_word, join_selectors};
 use super::user::User;
 
-/// Largest file that is read, in bytes: room for some hundred thousand users.
+/// Maximum file size in bytes, enough for a few hundred thousand users.
 const MAX_LEN: u64 = 64 << 20;
 
-/// Where users are kept.
+/// The location of the ACL file.
 pub struct File {
     io: Arc<dyn Io>,
     path: PathBuf,
@@ -25,23 +25,22 @@ impl File {
         File { io, path }
     }
 
-    /// The file system that it is on.
+    /// The file system that holds the file.
     pub(crate) fn io(&self) -> &Arc<dyn Io> {
         &self.io
     }
 
-    /// Its path.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether it is there; true as well if that cannot be told.
+    /// Whether the file exists. Also true if that cannot be determined.
     pub(crate) fn exists(&self) -> bool {
         let file = self.io.open(&self.path, OpenMode::Read);
         !file.is_err_and(|error| error.kind() == ErrorKind::NotFound)
     }
 
-    /// What is in it.
+    /// Reads the whole file.
     pub(crate) fn read(&self) -> Result<Vec<u8>> {
         let file = self.io.open(&self.path, OpenMode::Read)?;
         let len = file.len()?;
@@ -53,7 +52,7 @@ impl File {
         Ok(text)
     }
 
-    /// Replaces what is in it, or changes nothing. When this returns it survives a crash.
+    /// Replaces the contents atomically. They are durable when this returns.
     pub(crate) fn write(&self, text: &[u8]) -> Result<()> {
         let mut unfinished = self.path.clone().into_os_string();
         unfinished.push(".new");
@@ -71,11 +70,11 @@ impl File {
 /// A no-break space, which looks like a space and separates nothing.
 const NO_BREAK_SPACE: &[u8] = "\u{a0}".as_bytes();
 
-/// The users of a file, in whatever way it was saved; `open` as for [`User::apply`]. Comments are lines that begin with
-/// `#`.
+/// Parses the users of a file in any supported encoding. `open` is as for [`User::apply`]. Lines
+/// that begin with `#` are comments.
 ///
 /// # Errors
-/// All that is wrong with it, in one line.
+/// All errors in the file, on one line.
 pub(super) fn parse(
     path: &Path,
     text: &[u8],
@@ -120,7 +119,7 @@ fn parse_user<'a>(words: &[&'a [u8]], open: bool) -> std::result::Result<(&'a [u
     if !is_word(name) {
         return Err("the username contains invalid characters".to_owned());
     }
-    // ACL SAVE writes such names, too, but always with a rule that says whether the user is on.
+    // ACL SAVE can write such names too, but always with an `on` or `off` rule.
     let says_whether = rules.iter().any(|rule| matches!(*rule, b"on" | b"off"));
     if !says_whether && has_no_break(&name) {
         return Err(no_break.to_owned());
@@ -129,12 +128,12 @@ fn parse_user<'a>(words: &[&'a [u8]], open: bool) -> std::result::Result<(&'a [u
         .map_err(|_| "Unmatched parenthesis in selector definition".to_owned())?;
     let mut user = User::new(open);
     for rule in rules {
-        // A client would give the password in UTF-8.
+        // A client would send the password in UTF-8.
         if rule.starts_with(b">") && str::from_utf8(&rule).is_err() {
             return Err("a password is not in UTF-8: save the file in that encoding".to_owned());
         }
         user.apply(&rule, open).map_err(|error| match error {
-            // Other rules may be passwords.
+            // Only this error quotes the rule: other rules may contain passwords.
             RuleError::UnknownCommand => {
                 let rule = String::from_utf8_lossy(&rule);
                 format!("Error in applying operation '{rule}': {error}")

@@ -1,20 +1,20 @@
-//! What was denied lately, for ACL LOG.
+//! Recent denials, for ACL LOG.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-/// Entries that are kept unless `acllog-max-len` says otherwise.
+/// Default of `acllog-max-len`.
 const DEFAULT_LEN: usize = 128;
-/// Denials of one kind within this time count as one entry, in milliseconds.
+/// Similar denials within this many milliseconds share one entry.
 const GROUPED_MS: u64 = 60_000;
-/// Latest entries among which one of the same kind is looked for.
+/// Number of recent entries searched for a similar denial.
 const LOOKED_AT: usize = 10;
-/// What is kept of a key, a channel or a name, in bytes: a client could fill the memory with them.
+/// Maximum stored bytes of a key, channel or user name, so that a client cannot exhaust memory.
 const KEPT: usize = 1024;
 
-/// Something that was denied.
+/// A denied command or login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Denial {
     /// `command`, `key`, `channel` or `auth`.
@@ -23,9 +23,9 @@ pub(crate) struct Denial {
     pub(crate) context: &'static str,
     /// The command, the key or the channel.
     pub(crate) object: Vec<u8>,
-    /// The user, or who the client wanted to be.
+    /// The user, or the name that the client tried to log in with.
     pub(crate) user: Vec<u8>,
-    /// The line about the client in CLIENT LIST.
+    /// The client's line in CLIENT LIST.
     pub(crate) client: String,
     /// Unix time in milliseconds.
     pub(crate) time_ms: u64,
@@ -41,16 +41,16 @@ impl Denial {
     }
 }
 
-/// Denials of one kind.
+/// A group of similar denials.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// Counts the entries since the server has started, from 0.
+    /// Sequence number since the server started, from 0.
     pub(crate) id: u64,
-    /// How often it has happened.
+    /// Number of denials in the group.
     pub(crate) count: u64,
-    /// When it happened first, Unix time in milliseconds.
+    /// Unix time of the first denial, in milliseconds.
     pub(crate) first_ms: u64,
-    /// The last of them.
+    /// The most recent denial.
     pub(crate) last: Denial,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Log {
 
 #[derive(Default)]
 struct Entries {
-    /// The latest first.
+    /// Newest first.
     latest: VecDeque<Entry>,
     next_id: u64,
 }
@@ -74,7 +74,7 @@ impl Default for Log {
 }
 
 impl Log {
-    /// Notes a denial.
+    /// Records a denial.
     pub(crate) fn add(&self, mut denial: Denial) {
         denial.object.truncate(KEPT);
         denial.user.truncate(KEPT);
@@ -92,22 +92,22 @@ impl Log {
         entries.latest.truncate(self.limit());
     }
 
-    /// The latest kinds of denials, at most `count`.
+    /// The newest `count` entries.
     pub(crate) fn latest(&self, count: usize) -> Vec<Entry> {
         self.entries.lock().latest.iter().take(count).cloned().collect()
     }
 
-    /// Forgets them.
+    /// Removes all entries.
     pub(crate) fn clear(&self) {
         self.entries.lock().latest.clear();
     }
 
-    /// Most entries that are kept.
+    /// Maximum number of entries.
     pub(crate) fn limit(&self) -> usize {
         self.limit.load(Relaxed)
     }
 
-    /// Changes that, from the next denial on.
+    /// Sets the limit. It takes effect at the next denial.
     pub(crate) fn set_limit(&self, limit: usize) {
         self.limit.store(limit, Relaxed);
     }

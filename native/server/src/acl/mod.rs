@@ -1,8 +1,8 @@
 //! Access control: users, and which commands, keys and channels they may use (ACL).
 //!
 //! A session refers to an [`Account`], whose rules are replaced as a whole when they change.
-//! `Server::permit` is the one place where a command is allowed or denied: for the executor, for EXEC, for
-//! scripts and for clients that have waited. A user without restrictions costs it one look at a flag.
+//! `Server::permit` is the only place where a command is allowed or denied: for the executor, EXEC,
+//! scripts and unblocked clients. For an unrestricted user it only reads a flag.
 
 pub(crate) mod account;
 mod attempts;
@@ -48,13 +48,13 @@ pub(crate) use selector::Selector;
 pub(crate) use text::password_rule;
 pub(crate) use user::User;
 
-/// The user that clients are who have not said otherwise.
+/// The user of clients that have not logged in as another one.
 pub(crate) const DEFAULT: &[u8] = b"default";
 
-/// Whether a file of users can be loaded.
+/// Checks whether an ACL file can be loaded.
 ///
 /// # Errors
-/// All that is wrong with it, in one line.
+/// All errors in the file, on one line.
 pub(crate) fn verify(path: &Path, text: &[u8]) -> Result<(), String> {
     file::parse(path, text, false).map(drop)
 }
@@ -62,28 +62,28 @@ pub(crate) fn verify(path: &Path, text: &[u8]) -> Result<(), String> {
 /// All users of a server.
 pub struct Acl {
     default: Arc<Account>,
-    /// That of the embedded API, which the rules of users do not concern.
+    /// The account of the embedded API, which is exempt from ACL rules.
     trusted: Arc<Account>,
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Account>>>,
-    /// Held by who changes users, so that no change is lost.
+    /// Serializes changes to users, so that none is lost.
     changing: Mutex<()>,
     /// Whether clients have to log in before they can do anything.
     closed: AtomicBool,
     /// Whether new users may use all channels (`acl-pubsub-default`).
     open_channels: AtomicBool,
     slow_passwords: AtomicBool,
-    /// How many users have a password that is kept as its Argon2id.
+    /// Number of users with an Argon2id password.
     slow_users: AtomicUsize,
     log: Log,
     attempts: Attempts,
     audit: Arc<Audit>,
     file: File,
-    /// Users that the server was started with: they hold whatever the file says.
+    /// Users from the startup options. They override the file.
     given: Mutex<BTreeMap<Box<[u8]>, User>>,
 }
 
 impl Acl {
-    /// With the default user only, who may do everything and needs no password.
+    /// Creates an ACL with only the default user, which is unrestricted and needs no password.
     pub(crate) fn new(file: File) -> Acl {
         let default = Account::new(DEFAULT, User::unrestricted());
         Acl {
@@ -103,12 +103,12 @@ impl Acl {
         }
     }
 
-    /// The user that clients are at first.
+    /// The initial user of every client.
     pub(crate) fn default(&self) -> &Arc<Account> {
         &self.default
     }
 
-    /// The user that the application itself is.
+    /// The user of the embedding application.
     pub(crate) fn trusted(&self) -> &Arc<Account> {
         &self.trusted
     }
@@ -124,12 +124,12 @@ impl Acl {
         self.open_channels.load(Relaxed)
     }
 
-    /// Changes that.
+    /// Sets `acl-pubsub-default`.
     pub(crate) fn set_open_channels(&self, open: bool) {
         self.open_channels.store(open, Relaxed);
     }
 
-    /// What was denied lately.
+    /// Recent denials.
     pub(crate) fn log(&self) -> &Log {
         &self.log
     }
@@ -139,12 +139,12 @@ impl Acl {
         &self.attempts
     }
 
-    /// What an auditor is to be told.
+    /// The audit event queue.
     pub(crate) fn audit(&self) -> &Arc<Audit> {
         &self.audit
     }
 
-    /// Where users are kept.
+    /// The ACL file.
     pub(crate) fn file(&self) -> &File {
         &self.file
     }
@@ -154,12 +154,12 @@ impl Acl {
         self.users.read().get(name).cloned()
     }
 
-    /// All users by name.
+    /// All users, sorted by name.
     pub(crate) fn users(&self) -> Vec<Arc<Account>> {
         self.users.read().values().cloned().collect()
     }
 
-    /// Makes the password that of the default user (`requirepass`); an empty one says that none is needed.
+    /// Sets the default user's password (`requirepass`). An empty one means that none is needed.
     pub(crate) fn set_password(&self, word: &[u8]) {
         let _changing = self.changing.lock();
         let mut user = (*self.default.user()).clone();
@@ -167,17 +167,17 @@ impl Acl {
         self.set(&self.default, user);
     }
 
-    /// The user that the name and the password belong to.
+    /// Returns the user if the name and password are valid.
     ///
     /// # Errors
-    /// [`Rerun::Long`]: telling takes long, and the caller is not `patient`.
+    /// [`Rerun::Long`] if verification needs a slow hash and `patient` is false.
     pub(crate) fn log_in(
         &self,
         name: &[u8],
         word: &[u8],
         patient: bool,
     ) -> Result<Option<Arc<Account>>, Fault> {
-        // First, so that the time does not tell whether there is such a user.
+        // Hash first, so that timing does not reveal whether the user exists.
         let given = Given::new(word);
         let account = self.find(name);
         let user = account.as_ref().map(|account| account.user());
@@ -193,23 +193,23 @@ impl Acl {
         Ok(account.filter(|_| admits))
     }
 
-    /// Whether it may take long to tell whether a password is right.
+    /// Whether verifying a password may need a slow hash.
     pub(crate) fn has_slow_passwords(&self) -> bool {
         self.slow_passwords() || self.slow_users.load(Relaxed) > 0
     }
 
-    /// Whether new passwords are kept as their Argon2id (`password-hash`).
+    /// Whether new passwords are stored as Argon2id hashes (`password-hash`).
     pub(crate) fn slow_passwords(&self) -> bool {
         self.slow_passwords.load(Relaxed)
     }
 
-    /// Changes that.
+    /// Sets `password-hash`.
     pub(crate) fn set_slow_passwords(&self, slow: bool) {
         self.slow_passwords.store(slow, Relaxed);
     }
 
-    /// Changes a user by rules, all of them or none, or makes it. Takes long where passwords are given and there are
-    /// slow ones.
+    /// Applies rules to a user atomically, creating it if necessary. Slow if the rules contain
+    /// passwords and Argon2id is in use.
     ///
     /// # Errors
     /// The error line, without its `-`.
@@ -219,8 +219,8 @@ impl Acl {
         Ok(self.store(name, self.apply_rules(user, rules)?))
     }
 
-    /// What rules make of a user, or of a new one. Changes nothing, and may take as long as
-    /// [`Acl::change`].
+    /// Returns the result of applying rules to `user`, or to a new user. Stores nothing, and may be
+    /// as slow as [`Acl::change`].
     ///
     /// # Errors
     /// The error line, without its `-`.
@@ -251,7 +251,7 @@ impl Acl {
         self.store(name, user)
     }
 
-    /// The same for a caller that holds `changing`.
+    /// Like `put`, for a caller that holds `changing`.
     fn store(&self, name: &[u8], user: User) -> Arc<Account> {
         match self.find(name) {
             Some(account) => {
@@ -267,7 +267,7 @@ impl Acl {
         }
     }
 
-    /// Removes a user. Who still is this user cannot do anything any more.
+    /// Deletes a user. Its connected clients lose all permissions.
     pub(crate) fn remove(&self, name: &[u8]) -> Option<Arc<Account>> {
         let _changing = self.changing.lock();
         let account = self.users.write().remove(name)?;
@@ -276,12 +276,12 @@ impl Acl {
         Some(account)
     }
 
-    /// Writes all users to their file.
+    /// Writes all users to the ACL file.
     pub(crate) fn save(&self) -> std::io::Result<()> {
         self.file.write(&self.to_text())
     }
 
-    /// All users in the format of their file.
+    /// All users in the ACL file format.
     pub(crate) fn to_text(&self) -> Vec<u8> {
         let mut text = Vec::new();
         for account in self.users() {
@@ -291,22 +291,22 @@ impl Acl {
         text
     }
 
-    /// Replaces all users but the default one, which gets other rules, by those of the file:
-    /// whoever still is one of those before cannot do anything any more. `password` is what the server was told to ask
-    /// for (`requirepass`): the file does not change that.
+    /// Replaces all users with those of the file. The default user is updated in place; clients of
+    /// all other previous users lose their permissions. `password` is `requirepass`, which
+    /// overrides the file.
     ///
     /// # Errors
-    /// What is wrong with the file, in one line; nothing is changed then.
+    /// The errors in the file, on one line. Nothing is changed.
     pub(crate) fn load(&self, password: &[u8]) -> Result<(), String> {
         let text = self.read_file()?;
         self.replace(&text, password)
     }
 
-    /// Takes the users that a server starts with: those of these lines, in the form of the file's, and of the file if there
-    /// is one.
+    /// Loads the initial users: those in `lines`, which has the ACL file format, and those of the
+    /// file if there is one.
     ///
     /// # Errors
-    /// What is wrong with them, in one line.
+    /// The errors in either, on one line.
     pub(crate) fn start(
         &self,
         has_file: bool,
@@ -325,24 +325,24 @@ impl Acl {
         })
     }
 
-    /// The users that ACL LOAD would leave, apart from `requirepass`.
+    /// The users that ACL LOAD would produce, ignoring `requirepass`.
     ///
     /// # Errors
-    /// What is wrong with the file, in one line.
+    /// The errors in the file, on one line.
     pub(crate) fn users_in_file(&self) -> Result<BTreeMap<Box<[u8]>, User>, String> {
         let mut users = self.parse(&self.read_file()?)?;
         users.entry(DEFAULT.into()).or_insert_with(User::unrestricted);
         Ok(users)
     }
 
-    /// The users of a text, and those that are given anyway.
+    /// Parses `text` and adds the users from the startup options.
     fn parse(&self, text: &[u8]) -> Result<BTreeMap<Box<[u8]>, User>, String> {
         let mut users = file::parse(self.file.path(), text, self.open_channels())?;
         users.extend(self.given.lock().clone());
         Ok(users)
     }
 
-    /// Replaces all users by those of a text, and those that are given anyway.
+    /// Replaces all users with those in `text` and those from the startup options.
     fn replace(&self, text: &[u8], password: &[u8]) -> Result<(), String> {
         let _changing = self.changing.lock();
         let mut users = self.parse(text)?;
@@ -371,7 +371,7 @@ impl Acl {
         self.closed.store(!self.default.user().is_for_everybody(), Relaxed);
     }
 
-    /// Whether a client's user may run a command with these words; notes it if not.
+    /// Checks that a client's user may run a command with these arguments, and records a denial.
     ///
     /// # Errors
     /// The error line, without its `-`.
@@ -391,7 +391,7 @@ impl Acl {
         })
     }
 
-    /// Notes that something was denied to somebody.
+    /// Records a denial in the ACL log and the audit queue.
     #[cold]
     pub(crate) fn note(
         &self,

@@ -1,5 +1,5 @@
-//! Passwords: what is kept of them is their SHA-256, like Redis's, or their Argon2id (RFC 9106), with which guessing them
-//! from what was kept takes far longer.
+//! Password hashes: SHA-256, as in Redis, or Argon2id (RFC 9106), which makes offline guessing far
+//! slower.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -12,28 +12,28 @@ use subtle::ConstantTimeEq;
 
 /// Length of a digest in hexadecimal digits.
 const DIGITS: usize = 64;
-/// Most memory, in KiB, and most passes that an Argon2id may ask for: a login must not stop the server.
+/// Maximum memory (KiB) and passes of an Argon2id hash, so that a login cannot stall the server.
 const MAX_MEMORY: u32 = 256 << 10;
 const MAX_PASSES: u32 = 16;
 
-/// A SHA-256.
+/// A SHA-256 digest.
 type Digest = [u8; 32];
 
-/// What is kept of a password.
+/// A stored password hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Password {
-    /// Its SHA-256.
+    /// A SHA-256 digest.
     Digest(Digest),
-    /// Its Argon2id.
+    /// An Argon2id hash.
     Slow(Arc<Slow>),
 }
 
-/// An Argon2id.
+/// An Argon2id hash.
 #[derive(Debug)]
 pub(crate) struct Slow {
     hash: PasswordHash,
-    /// The SHA-256 of the password, once somebody has given it, so that his next connections cost nothing. It is nowhere
-    /// but here.
+    /// The password's SHA-256, cached after a successful check so that later logins are fast. It is
+    /// only kept in memory.
     proven: OnceLock<Digest>,
 }
 
@@ -45,7 +45,7 @@ impl PartialEq for Slow {
 
 impl Eq for Slow {}
 
-/// A password that somebody gives.
+/// A password supplied by a client.
 pub(crate) struct Given<'w> {
     word: &'w [u8],
     digest: Digest,
@@ -56,27 +56,27 @@ impl Given<'_> {
         Given { word, digest: Sha256::digest(word).into() }
     }
 
-    /// Takes as long as comparing it with an Argon2id.
+    /// Computes and discards a hash, to take as long as an Argon2id verification.
     pub(crate) fn hash_in_vain(&self) {
         let _ = Password::slow_of(self.word);
     }
 }
 
 impl Password {
-    /// That of a word.
+    /// Hashes a password with SHA-256.
     pub(crate) fn of(word: &[u8]) -> Password {
         Password::Digest(Sha256::digest(word).into())
     }
 
-    /// The same as an Argon2id. Takes some ten milliseconds, and 19 MiB of memory. `None` when the system has no random
-    /// numbers.
+    /// Hashes a password with Argon2id. Takes tens of milliseconds and 19 MiB of memory. `None` if
+    /// the system cannot supply random numbers.
     pub(crate) fn slow_of(word: &[u8]) -> Option<Password> {
         let hash = Argon2::default().hash_password(word).ok()?;
         Some(Password::Slow(Arc::new(Slow { hash, proven: OnceLock::new() })))
     }
 
-    /// The one that is written like this: 64 hexadecimal digits, the letters in lower case; or, for an Argon2id, a string
-    /// in the [PHC format](https://github.com/P-H-C/phc-string-format), which begins with `$argon2id$`.
+    /// Parses a hash: 64 lower-case hexadecimal digits or, for Argon2id, a string in the [PHC
+    /// format](https://github.com/P-H-C/phc-string-format), which begins with `$argon2id$`.
     pub(crate) fn parse(text: &[u8]) -> Option<Password> {
         if text.starts_with(b"$argon2id$") {
             let hash = PasswordHash::new(std::str::from_utf8(text).ok()?).ok()?;
@@ -101,17 +101,17 @@ impl Password {
         Some(Password::Digest(bytes))
     }
 
-    /// The rule that adds it to a user.
+    /// The ACL rule that adds this hash to a user.
     pub(crate) fn rule(&self) -> String {
         format!("{}{self}", if self.is_slow() { "" } else { "#" })
     }
 
-    /// Whether only [`Password::is`] can tell for certain that it is not the one that is given.
+    /// Whether this is an Argon2id hash, for which only [`Password::is`] can rule out a match.
     pub(crate) fn is_slow(&self) -> bool {
         matches!(self, Password::Slow(_))
     }
 
-    /// Whether it is known to be the one that is given. The time does not tell how much of it is right.
+    /// Whether `given` is known to match without a slow hash. Compares in constant time.
     pub(crate) fn is_known(&self, given: &Given<'_>) -> bool {
         let digest = match self {
             Password::Digest(digest) => Some(digest),
@@ -120,7 +120,7 @@ impl Password {
         digest.is_some_and(|digest| digest.ct_eq(&given.digest).into())
     }
 
-    /// Whether it is the one that is given. An Argon2id takes long to tell, unless it is known.
+    /// Whether `given` matches. Slow for Argon2id, unless the match is cached.
     pub(crate) fn is(&self, given: &Given<'_>) -> bool {
         let Password::Slow(slow) = self else { return self.is_known(given) };
         let is_right = self.is_known(given)

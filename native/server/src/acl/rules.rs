@@ -1,4 +1,4 @@
-//! The rules that ACL SETUSER and the file of users are made of.
+//! Parses the rules of ACL SETUSER and the ACL file.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::password::{Given, Password};
 use super::selector::{Access, KeyPattern, Selector};
 use super::user::User;
 
-/// What is wrong with a rule, in Redis's words.
+/// An invalid rule, with Redis's error texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RuleError {
     Syntax,
@@ -53,8 +53,8 @@ impl fmt::Display for RuleError {
 }
 
 impl User {
-    /// Applies a rule. `open` says that new selectors allow all channels (`acl-pubsub-default`). Takes long if a password
-    /// is removed by its text that may be one of several that are kept as their Argon2id.
+    /// Applies a rule. With `open`, new selectors allow all channels (`acl-pubsub-default`).
+    /// Removing a password by its text is slow if the user has Argon2id hashes.
     pub(super) fn apply(&mut self, rule: &[u8], open: bool) -> Result<(), RuleError> {
         let is = |name| is_option(rule, name);
         match rule {
@@ -81,7 +81,7 @@ impl User {
                 let mut selector = Selector::new(false);
                 selector.all_channels = open;
                 for rule in rules.split(u8::is_ascii_whitespace).filter(|rule| !rule.is_empty()) {
-                    // In the file of users it would end the selector too early.
+                    // In the ACL file this would end the selector too early.
                     if rule.ends_with(b")") {
                         return Err(RuleError::Syntax);
                     }
@@ -191,7 +191,7 @@ impl Selector {
     }
 }
 
-/// What stands between `%` and `~`: R, W or both; and the pattern behind it.
+/// Parses the access mode between `%` and `~` (R, W or both) and the pattern after it.
 fn access(rule: &[u8]) -> Option<(Access, &[u8])> {
     let tilde = rule.iter().position(|&byte| byte == b'~')?;
     let access = match rule[..tilde].to_ascii_uppercase().as_slice() {
@@ -203,16 +203,16 @@ fn access(rule: &[u8]) -> Option<(Access, &[u8])> {
     Some((access, &rule[tilde + 1..]))
 }
 
-/// Whether a name can stand in a list of rules: such are separated by spaces.
+/// Whether a name can appear in a space-separated list of rules.
 pub(crate) fn is_word(name: &[u8]) -> bool {
-    // C's isspace, which Redis asks, has the vertical tab as well.
+    // Redis uses C's `isspace`, which includes the vertical tab.
     !name.iter().any(|byte| matches!(byte, 0 | b'\t'..=b'\r' | b' '))
 }
 
-/// Puts selectors together that were given as several words: `(~a`, `+get)`.
+/// Joins selectors that span several arguments: `(~a`, `+get)`.
 ///
 /// # Errors
-/// The word with which one begins that does not end.
+/// The first argument of an unterminated selector.
 pub(crate) fn join_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut joined: Vec<Vec<u8>> = Vec::with_capacity(words.len());
     let mut open: Option<&[u8]> = None;

@@ -1,5 +1,5 @@
-//! A selector: commands, and the keys and channels that they may touch. Each has to be allowed by one
-//! selector as a whole.
+//! A selector: commands, and the keys and channels that they may access. A single selector must
+//! allow the whole call.
 
 use ferric_commands::Args;
 use ferric_commands::table::{self, Begin, CommandEntry, Find, Flag, KeyAt, Keys};
@@ -8,7 +8,7 @@ use ferric_values::pattern::{self, is_option};
 use super::command_set::Commands;
 use super::denied::Denied;
 
-/// What is done with a key.
+/// The kinds of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub(super) read: bool,
@@ -16,8 +16,8 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// What a command does with a key among its arguments. One that only looks whether the key exists, or how
-    /// long its value is, does neither.
+    /// The access that a command needs to one of its keys. Checking only existence or length needs
+    /// neither kind.
     fn of(key: &KeyAt) -> Access {
         let has = |flag| key.flags.contains(&flag);
         Access { read: has("access"), write: has("update") || has("insert") || has("delete") }
@@ -36,7 +36,7 @@ pub(super) struct KeyPattern {
     pub(super) glob: Box<[u8]>,
 }
 
-/// What may be done, as a whole.
+/// A set of command, key and channel permissions that apply together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Selector {
     pub(super) commands: Commands,
@@ -58,12 +58,12 @@ impl Selector {
         }
     }
 
-    /// Whether there is nothing that it does not allow.
+    /// Whether the selector allows everything.
     pub(super) fn is_unrestricted(&self) -> bool {
         self.all_keys && self.all_channels && self.commands.are_all()
     }
 
-    /// Whether a command is allowed; `keys` are found once for all selectors.
+    /// Checks a call. `keys` caches its keys across selectors.
     pub(super) fn check(
         &self,
         entry: &CommandEntry,
@@ -102,7 +102,7 @@ impl Selector {
         self.allows_key(name, Access { read: true, write: false })
     }
 
-    /// Whether every key may be read, whatever it is called.
+    /// Whether every key may be read.
     pub(super) fn reads_all_keys(&self) -> bool {
         self.all_keys || self.keys.iter().any(|key| key.access.read && *key.glob == *b"*")
     }
@@ -112,15 +112,15 @@ impl Selector {
         self.all_channels
     }
 
-    /// Whether a client may subscribe, or publish, to this channel; or subscribe to this pattern, which has to be
-    /// allowed literally.
+    /// Whether a client may subscribe, or publish, to this channel; or subscribe to this pattern,
+    /// which has to be allowed literally.
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         let allows =
             |glob: &[u8]| if is_pattern { glob == name } else { pattern::matches(glob, name) };
         self.all_channels || self.channels.iter().any(|glob| allows(glob))
     }
 
-    /// Writes the patterns of keys, separated by spaces.
+    /// Writes the key patterns, separated by spaces.
     pub(crate) fn describe_keys(&self, text: &mut Vec<u8>) {
         if self.all_keys {
             text.extend_from_slice(b"~*");
@@ -138,7 +138,7 @@ impl Selector {
         }
     }
 
-    /// Writes the patterns of channels, separated by spaces.
+    /// Writes the channel patterns, separated by spaces.
     pub(crate) fn describe_channels(&self, text: &mut Vec<u8>) {
         if self.all_channels {
             text.extend_from_slice(b"&*");
@@ -149,12 +149,12 @@ impl Selector {
         }
     }
 
-    /// Writes the rules about commands.
+    /// Writes the command rules.
     pub(crate) fn describe_commands(&self, text: &mut Vec<u8>) {
         self.commands.describe(text);
     }
 
-    /// Writes the rules that make this selector of a new one.
+    /// Writes the rules that recreate this selector.
     pub(super) fn describe(&self, text: &mut Vec<u8>) {
         self.describe_keys(text);
         if self.all_keys || !self.keys.is_empty() {
@@ -171,10 +171,10 @@ impl Selector {
     }
 }
 
-/// The keys of a call. Wrong arguments name none: the command will say what is wrong with them.
+/// The keys of a call. Invalid arguments yield none, and the command reports the error.
 fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Keys {
     if entry.is(table::Trait::Wraps) {
-        // The command that it runs is checked by itself, so another selector may allow that.
+        // The wrapped command is checked separately, so another selector may allow it.
         return Keys::new();
     }
     let mut keys = table::keys_of(entry, args).unwrap_or_default();
@@ -184,8 +184,8 @@ fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Keys {
         else {
             continue;
         };
-        // Where such an option is repeated (GEORADIUS … STORE a STORE b), the specification means the first key and
-        // the command takes the last.
+        // If such an option is repeated (GEORADIUS … STORE a STORE b), the key specification finds
+        // the first key but the command uses the last.
         let mut at = *from as usize;
         while let Some([option, _]) = args.get(at..at + 2) {
             let is_given = is_option(option, word);
@@ -198,8 +198,8 @@ fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Keys {
     keys
 }
 
-/// The channels that a command publishes or subscribes to, which are its first arguments, and whether they are
-/// patterns. Whoever may not subscribe may still end a subscription.
+/// The channels that a command publishes or subscribes to, which are its first arguments, and
+/// whether they are patterns. Unsubscribing is always allowed.
 fn channels<'a>(entry: &CommandEntry, args: Args<'a>) -> (Args<'a>, bool) {
     match entry.full_name.as_str() {
         "publish" | "spublish" => (&args[1..2], false),

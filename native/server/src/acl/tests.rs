@@ -1,4 +1,4 @@
-//! Rules of users, without a server.
+//! Tests of ACL rules, without a server.
 
 use ferric_commands::table::lookup_full;
 
@@ -27,7 +27,7 @@ fn described(user: &User) -> String {
     String::from_utf8(text).expect("text")
 }
 
-/// What of a command is denied.
+/// Checks a command line against a user's rules.
 fn check(user: &User, command: &str) -> Result<(), Denied> {
     let words = words(command);
     user.check(ferric_commands::table::named_by(&words).expect("a command"), &words)
@@ -57,7 +57,7 @@ fn rules_about_commands_are_kept_without_the_void_ones() {
     ] {
         let user = user(rules);
         assert_eq!(described(&user), format!("off resetchannels {kept}"), "{rules}");
-        // What is written is read as the same.
+        // The description parses back to the same user.
         let mut again = User::new(false);
         for rule in words(kept) {
             again.apply(rule, false).expect("a rule");

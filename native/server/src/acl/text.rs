@@ -1,4 +1,4 @@
-//! A user as text, for the catalog of a cluster.
+//! Converts users to and from text, for a cluster's catalog.
 
 use super::password::Password;
 use super::rules::{RuleError, join_selectors};
@@ -17,7 +17,7 @@ impl User {
         text
     }
 
-    /// The same in two parts: the rules that are not about passwords, and those that are.
+    /// The rules in two parts: all but the password rules, and the password rules.
     pub(crate) fn rules_and_passwords(&self) -> (Vec<u8>, Vec<u8>) {
         let mut without = self.clone();
         without.set_open(false);
@@ -26,7 +26,7 @@ impl User {
         (without.rules(), passwords.join(" ").into_bytes())
     }
 
-    /// The user that such rules describe. If they are invalid, it has no permissions.
+    /// Parses a user from its rules. If they are invalid, the user has no permissions.
     pub(crate) fn from_rules(name: &[u8], text: &[u8]) -> User {
         User::parse_rules(text).unwrap_or_else(|error| {
             log::error!("user {} is disabled: invalid rules: {error}", name.escape_ascii());

@@ -1,8 +1,9 @@
-//! Tokens: secrets that stand for a user, for clients that are not to have its password (`FERRICSTORE.TOKEN`).
+//! Tokens: secrets that authenticate a client as a user without its password (`FERRICSTORE.TOKEN`).
 //!
-//! Each is a key of the reserved key space, so it is as durable as data, is on all nodes of a cluster, and expires like any
-//! key. The key has the token's SHA-256, never the token. The value is a digest that ties the token to one of the user's
-//! passwords, then the user's name: taking a password away ends the tokens that were made while it was the newest.
+//! Each token is a key in the reserved keyspace, so it is durable, replicated and expires like any
+//! key. The key contains the token's SHA-256, never the token. The value is a digest that binds the
+//! token to one of the user's passwords, followed by the user's name. Removing a password therefore
+//! revokes the tokens created while it was the newest.
 
 use std::sync::Arc;
 
@@ -18,18 +19,18 @@ use super::password::Password;
 use crate::catalog::commands::await_commit;
 use crate::context::{Args, Context, Fault, Functions, Outcome};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.token|create", create),
     ("ferricstore.token|help", print_help),
     ("ferricstore.token|revoke", revoke),
 ];
 
-/// What a token begins with, so that people and secret scanners know one.
+/// Makes tokens recognizable to people and secret scanners.
 const PREFIX: &str = "fst_";
 const RANDOM_BYTES: usize = 24;
 const DIGEST_BYTES: usize = 32;
-/// The longest life that can be asked for: a hundred years.
+/// Maximum token lifetime: a hundred years.
 const MAX_SECONDS: i64 = 100 * 366 * 86_400;
 
 const HELP: &[&str] = &[
@@ -93,15 +94,15 @@ fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Whether a word has the form of a token.
+/// Whether an argument has the form of a token.
 pub(crate) fn is_token(word: &[u8]) -> bool {
     word.len() == PREFIX.len() + 2 * RANDOM_BYTES && word.starts_with(PREFIX.as_bytes())
 }
 
-/// The user that a word stands for, if it is a token that is still good.
+/// The token's user, if `token` is a token and still valid.
 ///
 /// # Errors
-/// The store cannot tell now.
+/// The store cannot answer the lookup right now.
 pub(crate) fn holder(
     ctx: &mut Context<'_, '_>,
     token: &[u8],
@@ -126,7 +127,8 @@ fn key_of(token: &[u8]) -> Vec<u8> {
     [b"tokens/", &Sha256::digest(token)[..]].concat()
 }
 
-/// With the token in it, so that it is of no help to somebody who reads the store and guesses passwords.
+/// Binds a token to a password. The token is part of the digest, so that an attacker who reads the
+/// store cannot use it to guess passwords.
 fn tie(token: &[u8], password: &Password) -> [u8; DIGEST_BYTES] {
     Sha256::new().chain_update(token).chain_update(password.to_string()).finalize().into()
 }
@@ -144,7 +146,7 @@ mod tests {
         reply.lines().nth(1).unwrap_or_else(|| panic!("{reply}")).to_owned()
     }
 
-    /// Whether a new client becomes the user by a token, so many seconds from now.
+    /// Whether the token authenticates a new client, `seconds` from now.
     fn admits(fixture: &Fixture, token: &str, seconds: u64) -> bool {
         let mut session = fixture.server.connect(local_peer(7)).expect("accepted");
         let (mut input, mut out) = (format!("AUTH {token}\r\nACL WHOAMI\r\n"), Vec::new());

@@ -1,4 +1,4 @@
-//! A user: how to become it, and what it may do.
+//! A user's credentials and permissions.
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
@@ -8,14 +8,15 @@ use super::password::{Given, Password};
 use super::rules::RuleError;
 use super::selector::Selector;
 
-/// A user's rules. They are never changed in place: who is checking sees all of them, or all of their successors.
+/// A user's rules. They are never changed in place, so a check sees either all old or all new
+/// rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
-    /// Whether one can log in.
+    /// Whether the user can log in.
     pub(super) enabled: bool,
-    /// Any password will do.
+    /// Any password is accepted (`nopass`).
     pub(super) open: bool,
-    /// What was said about the payloads of RESTORE, which are always checked here.
+    /// The `sanitize-payload` setting. It has no effect: RESTORE payloads are always checked.
     pub(super) sanitizes: Option<bool>,
     pub(super) passwords: Vec<Password>,
     pub(super) root: Selector,
@@ -23,7 +24,7 @@ pub(crate) struct User {
 }
 
 impl User {
-    /// One that can do nothing yet but, if `channels` says so, use any channel.
+    /// Creates a user without permissions, except for all channels if `channels` is set.
     pub(super) fn new(channels: bool) -> User {
         let mut root = Selector::new(false);
         root.all_channels = channels;
@@ -37,7 +38,7 @@ impl User {
         }
     }
 
-    /// One that can do everything and needs no password.
+    /// Creates a user with all permissions and no password.
     pub(super) fn unrestricted() -> User {
         let root = Selector::new(true);
         User { enabled: true, open: true, root, ..User::new(true) }
@@ -48,23 +49,23 @@ impl User {
         self.root.is_unrestricted()
     }
 
-    /// Whether everybody becomes this user without a word.
+    /// Whether any client can log in as this user without a password.
     pub(crate) fn is_for_everybody(&self) -> bool {
         self.enabled && self.open
     }
 
-    /// Whether any password will do.
+    /// Whether any password is accepted.
     pub(crate) fn is_open(&self) -> bool {
         self.open
     }
 
-    /// Forgets the passwords: any will do from now on, or none.
+    /// Removes all passwords. Afterwards any password is accepted if `open`, and otherwise none.
     pub(super) fn set_open(&mut self, open: bool) {
         self.open = open;
         self.passwords.clear();
     }
 
-    /// Makes this the only password; an empty one says that none is needed.
+    /// Makes this the only password. An empty one means that none is needed.
     pub(super) fn require(&mut self, word: &[u8]) {
         self.set_open(word.is_empty());
         if !word.is_empty() {
@@ -79,7 +80,7 @@ impl User {
         self.open = false;
     }
 
-    /// Adds the Argon2id of a password, in the place of its SHA-256 if that is there. Takes long.
+    /// Adds a password as an Argon2id hash, replacing its SHA-256 digest if present. Slow.
     pub(super) fn add_slowly(&mut self, word: &[u8]) -> Result<(), RuleError> {
         let given = Given::new(word);
         self.passwords.retain(|own| own.is_slow() || !own.is(&given));
@@ -90,7 +91,7 @@ impl User {
         Ok(())
     }
 
-    /// Removes those that `is_meant`.
+    /// Removes the passwords that match `is_meant`.
     pub(super) fn remove_password(
         &mut self,
         is_meant: impl Fn(&Password) -> bool,
@@ -100,12 +101,12 @@ impl User {
         if self.passwords.len() == before { Err(RuleError::NoSuchPassword) } else { Ok(()) }
     }
 
-    /// Whether one can log in with this password, as far as that is known at once.
+    /// Whether this password is accepted without computing a slow hash.
     pub(super) fn admits_at_once(&self, given: &Given<'_>) -> bool {
         self.enabled && (self.open || self.passwords.iter().any(|own| own.is_known(given)))
     }
 
-    /// Whether one can log in with this password. Takes as long for a name that nobody has.
+    /// Whether this password is accepted. Takes equally long for an unknown user.
     pub(super) fn admits_slowly(user: Option<&User>, given: &Given<'_>) -> bool {
         let Some(user) = user.filter(|user| user.has_slow_password()) else {
             given.hash_in_vain();
@@ -114,13 +115,13 @@ impl User {
         user.passwords.iter().any(|own| own.is(given)) && user.enabled
     }
 
-    /// The selectors: that of the rules outside of parentheses, then the others.
+    /// The root selector (the rules outside parentheses), then the others.
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Whether it may run a command with these words. If not, what is denied: the furthest of the keys and channels at
-    /// which a selector ended.
+    /// Checks a call against all selectors. If all deny it, returns the denial of the selector that
+    /// got furthest through the keys and channels.
     pub(crate) fn check(&self, entry: &CommandEntry, args: Args<'_>) -> Result<(), Denied> {
         let (mut keys, mut denied) = (None, Denied::Command);
         for selector in self.selectors() {
@@ -140,8 +141,8 @@ impl User {
         })
     }
 
-    /// For a command that finds its keys itself: tells whether a selector that allows the command
-    /// also allows reading a key.
+    /// For a command that finds its own keys: returns a predicate for the keys that are readable
+    /// under a selector that also allows the command.
     pub(crate) fn key_filter<'u>(
         &'u self,
         entry: &CommandEntry,
@@ -152,17 +153,16 @@ impl User {
         move |key| selectors.iter().any(|selector| selector.reads_key(key))
     }
 
-    /// Whether it may use a channel, or subscribe to a pattern of them.
+    /// Whether the user may use a channel or subscribe to a channel pattern.
     pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors().any(|selector| selector.allows_channel(name, is_pattern))
     }
 
-    /// Whether one of the passwords is kept as its Argon2id.
+    /// Whether any password is stored as an Argon2id hash.
     pub(super) fn has_slow_password(&self) -> bool {
         self.passwords.iter().any(Password::is_slow)
     }
 
-    /// The passwords.
     pub(crate) fn passwords(&self) -> &[Password] {
         &self.passwords
     }
@@ -176,7 +176,7 @@ impl User {
         [Some(state), self.open.then_some("nopass"), sanitizes].into_iter().flatten()
     }
 
-    /// The rules that make this user of a new one, as ACL LIST shows them.
+    /// Writes the rules that recreate this user, as ACL LIST shows them.
     pub(super) fn describe(&self, text: &mut Vec<u8>) {
         for flag in self.flags() {
             text.extend_from_slice(flag.as_bytes());

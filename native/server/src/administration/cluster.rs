@@ -1,10 +1,10 @@
-//! READONLY and READWRITE. [`crate::discovery`] has the other commands about a cluster.
+//! READONLY and READWRITE. [`crate::discovery`] has the other cluster commands.
 
 use crate::context::{Context, Functions, Outcome};
 use crate::discovery::Service;
 use crate::discovery::cluster::DISABLED;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("readonly", |ctx, _| set_readonly(ctx, true)),
     ("readwrite", |ctx, _| set_readonly(ctx, false)),

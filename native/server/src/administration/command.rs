@@ -116,7 +116,7 @@ fn keys_among(words: &[&[u8]]) -> Result<Keys, Fault> {
     }
     match table::keys_of(entry, words) {
         Ok(keys) => Ok(keys),
-        // Such as EVAL: wrong ones count as none.
+        // For commands such as EVAL, invalid key arguments count as no keys.
         Err(KeyError::Invalid) if inner.has(Flag::NoMandatoryKeys) => Ok(Keys::default()),
         Err(KeyError::NoKeys) => Err(Fault::error("ERR The command has no key arguments")),
         Err(KeyError::Invalid) => Err(Fault::error("ERR Invalid arguments specified for command")),

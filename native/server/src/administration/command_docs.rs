@@ -1,4 +1,4 @@
-//! COMMAND DOCS: what people read about a command.
+//! COMMAND DOCS.
 
 use ferric_commands::table::synopsis::{self, Argument};
 use ferric_commands::table::{CommandEntry, docs};
@@ -41,7 +41,7 @@ fn describe(server: &Server, reply: &mut Encoder, entry: &CommandEntry) {
     reply.end_deferred_map(start, fields);
 }
 
-/// The flags and what they say in full; the number of fields written.
+/// Writes the documentation flags and their details. Returns the number of fields written.
 fn flags(reply: &mut Encoder, entry: &CommandEntry) -> usize {
     if let Some(deprecation) = docs::deprecation(&entry.full_name) {
         flag_list(reply, "doc_flags", &["deprecated"]);

@@ -38,7 +38,7 @@ fn describe(server: &Server, reply: &mut Encoder, entry: &CommandEntry) {
     reply.array(10);
     reply.bulk_str(&entry.full_name);
     reply.integer(command.arity.into());
-    // Redis keeps this one to itself.
+    // Redis does not report this flag.
     let flags: Vec<_> = command.flags.iter().filter(|&&flag| flag != Flag::MayReplicate).collect();
     reply.set(flags.len());
     for flag in flags {
@@ -107,7 +107,8 @@ fn key_spec(reply: &mut Encoder, spec: &KeySpec) {
     }
 }
 
-/// The head of one half of a specification: its type, and a map of so many fields.
+/// Writes the start of `begin_search` or `find_keys`: its type and the header of a map with
+/// `fields` entries.
 fn kind(reply: &mut Encoder, name: &str, fields: usize) {
     reply.map(2);
     reply.bulk_str("type");

@@ -31,7 +31,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let matching = config.get(|name| pattern::matches_ignoring_case(wanted, name));
             found.extend(matching.into_iter().map(|(name, value)| (name.as_bytes(), value)));
         } else {
-            // A name that is spelled out comes back as it was spelled.
+            // An exact name is echoed in the client's spelling.
             let named = config.get(|name| name.eq_ignore_ascii_case(wanted));
             found.extend(named.into_iter().map(|(_, value)| (wanted, value)));
         }

@@ -7,7 +7,7 @@ use ferric_values::pattern::is_option;
 use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("select", select),
     ("swapdb", swapdb),
@@ -51,7 +51,7 @@ fn flushall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     flush(ctx, args, &all)
 }
 
-/// ASYNC and SYNC differ in when memory is given back; here it always is in the background.
+/// ASYNC and SYNC are equivalent: memory is always freed in the background.
 fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>, databases: &[u16]) -> Outcome {
     match args[1..] {
         [] => {}

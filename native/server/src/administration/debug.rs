@@ -1,4 +1,4 @@
-//! DEBUG: what tests of clients need. Only from this machine.
+//! DEBUG: the subcommands that client test suites need. Allowed only for local connections.
 
 use ferric_commands::families::help;
 use ferric_resp::Protocol;
@@ -11,14 +11,14 @@ use crate::clients::Transport;
 use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::control::Control;
 
-/// Longest pause, in milliseconds: what an Erlang receive can wait for.
+/// Maximum pause in milliseconds: the longest timeout of an Erlang receive.
 const MAX_SLEEP_MS: f64 = u32::MAX as f64;
 
-/// The example of a double, which is not meant as π.
+/// The sample value of `DEBUG PROTOCOL double`, not an approximation of π.
 #[allow(clippy::approx_constant)]
 const DOUBLE: f64 = 3.141;
 
-/// Redis's clock of accesses counts seconds in 24 bits.
+/// Redis's LRU clock counts seconds in 24 bits.
 const LRU_CLOCK: u64 = (1 << 24) - 1;
 
 const HELP: &[&str] = &[
@@ -88,15 +88,15 @@ fn unknown(name: &[u8]) -> Fault {
     Fault::Bytes([before, shown, b"'. Try DEBUG HELP."].concat())
 }
 
-/// Pauses the connection and replies after it. The embedded API gets its reply at once: its caller
-/// pauses itself.
+/// Pauses the connection, then replies. The embedded API gets its reply at once, and its caller
+/// does the sleeping.
 fn sleep(ctx: &mut Context<'_, '_>, seconds: &[u8]) -> Outcome {
     let embedded = ctx.caller.session.peer().transport == Transport::Embedded;
     if !embedded && ctx.caller.session.toggle_pause() {
         ctx.reply.ok();
         return Ok(());
     }
-    // As in Redis, a word that is no number is zero seconds.
+    // As in Redis, a non-numeric argument means zero seconds.
     let milliseconds = parse_f64(seconds).unwrap_or(0.0) * 1000.0;
     ctx.caller.session.running.control =
         Some(Control::Sleep(milliseconds.clamp(0.0, MAX_SLEEP_MS) as u64));
@@ -113,7 +113,7 @@ fn set_active_expire(ctx: &mut Context<'_, '_>, on: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// A number that is not 0; as in Redis, anything else is 0.
+/// True for a nonzero number. As in Redis, a non-numeric argument counts as 0.
 fn is_true(on: &[u8]) -> bool {
     parse_i64(on).unwrap_or(0) != 0
 }
@@ -130,7 +130,7 @@ fn keep_apart(ctx: &mut Context<'_, '_>, size: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// One line about a value. Its serialized length is that of its bytes in the log.
+/// `DEBUG OBJECT`. The serialized length is the size of the value in the log.
 fn object(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
     let key = ctx.key(name);
     let now_s = ctx.now_ms() / 1000;
@@ -154,7 +154,7 @@ fn object(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
     Ok(())
 }
 
-/// A value of each type, the same as Redis's so that clients' tests recognise it.
+/// `DEBUG PROTOCOL`: a sample of each type, identical to Redis's so that client tests recognize it.
 fn protocol(ctx: &mut Context<'_, '_>, kind: &[u8]) -> Outcome {
     let kind = kind.to_ascii_lowercase();
     let reply = &mut *ctx.reply;

@@ -1,7 +1,7 @@
-//! DEBUG DIGEST and DIGEST-VALUE: what data look like in 160 bits, the same as redis-server's.
+//! DEBUG DIGEST and DIGEST-VALUE: 160-bit digests of the data, identical to redis-server's.
 //!
-//! The algorithm is Redis's: everything is hashed by SHA-1 (RFC 3174). What has an order is mixed (the
-//! digest so far is hashed together with the next part), what has none is combined by exclusive or.
+//! The algorithm is Redis's, based on SHA-1 (RFC 3174). Ordered items are mixed (the digest so far
+//! is hashed together with the next item), and unordered items are combined by XOR.
 
 use std::fmt::Write;
 use std::ops::ControlFlow;
@@ -23,18 +23,17 @@ use crate::context::{Args, Context, Fault, Outcome, Rerun};
 /// Keys visited at a time.
 const PIECE: usize = 1000;
 
-/// A digest of some data.
 #[derive(Clone, Copy, Default)]
 struct Digest([u8; 20]);
 
 impl Digest {
-    /// Adds bytes whose place among the others does not matter.
+    /// Adds bytes independently of their order.
     fn add(&mut self, bytes: &[u8]) {
         let hash = Sha1::digest(bytes);
         self.0.iter_mut().zip(hash).for_each(|(mine, other)| *mine ^= other);
     }
 
-    /// Adds bytes that follow what was added before.
+    /// Adds bytes whose order matters.
     fn mix(&mut self, bytes: &[u8]) {
         self.add(bytes);
         self.0 = Sha1::digest(self.0).into();
@@ -84,8 +83,7 @@ pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `DEBUG RELOAD`: every value that is an object in memory is written as an image, and read back when
-/// it is used next.
+/// `DEBUG RELOAD`: writes every in-memory object as an image, which is read back on its next use.
 pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
     ctx.bound(usize::MAX, PIECE)?;
     for db in 0..ctx.caller.server.databases() {
@@ -109,13 +107,13 @@ fn keys(ctx: &mut Context<'_, '_>, db: u16) -> Result<Vec<Vec<u8>>, Fault> {
             break;
         }
     }
-    // A key may be visited twice when the index grows meanwhile.
+    // A key may be visited twice if the index grows during the scan.
     found.sort_unstable();
     found.dedup();
     Ok(found)
 }
 
-/// A key's description and image, and whether it is an object in memory; waits for the disk.
+/// A key's metadata and image, and whether it is an in-memory object. Waits for the disk.
 fn read(ctx: &mut Context<'_, '_>, key: &Key<'_>) -> Result<Option<(Meta, Vec<u8>, bool)>, Fault> {
     for attempt in 0.. {
         let found = ctx.access.read(key, false, |entry| {
@@ -138,7 +136,7 @@ fn value(ctx: &mut Context<'_, '_>, key: &Key<'_>, digest: &mut Digest) -> Resul
         let found = lookup.with_pages(&mut locked, key, Keep::Pages, |entry, pages| {
             let Some(entry) = entry else { return Ok(None) };
             sum.mix(&type_number(entry.meta.kind).to_be_bytes());
-            // Hashing takes long, so what has no pages is only copied here.
+            // Hashing is slow, so a value without pages is only copied under the lock.
             let image = paged_bytes(&entry).is_none().then(|| entry.image().into_owned());
             if image.is_none() {
                 contents(entry, pages, now_ms, &mut sum)?;
@@ -166,7 +164,7 @@ fn value(ctx: &mut Context<'_, '_>, key: &Key<'_>, digest: &mut Digest) -> Resul
     Ok(true)
 }
 
-/// Redis's number for a type; modules' types have one together.
+/// Redis's number for a type. All module types share one.
 fn type_number(kind: u8) -> u32 {
     match Kind::of(kind) {
         Some(Kind::String) => 0,
@@ -216,7 +214,7 @@ fn contents(
             });
         }
         Some(Kind::Stream) => stream(entry, pages, digest)?,
-        // What Redis does not have as a type of its own is compared by its image.
+        // Other types are hashed by their image.
         _ => digest.mix(image),
     }
     Ok(())

@@ -31,7 +31,7 @@ fn number(word: &[u8], max: i64, refusal: &'static str) -> Result<usize, Fault> 
     number.map(|number| number as usize).ok_or(Fault::error(refusal))
 }
 
-/// Reads `METRICS count name ...`, and returns what follows.
+/// Parses `METRICS count name ...` and returns the remaining arguments.
 fn parse_metrics<'a>(words: Args<'a>, profile: &mut Profile) -> Result<Args<'a>, Fault> {
     let (count, rest) = match words {
         [word, count, rest @ ..] if is_option(word, "METRICS") => (count, rest),
@@ -58,7 +58,7 @@ fn parse_metrics<'a>(words: Args<'a>, profile: &mut Profile) -> Result<Args<'a>,
     Ok(rest)
 }
 
-/// Reads what follows SLOTS, and returns the rest.
+/// Parses the arguments of SLOTS and returns the remaining ones.
 fn parse_slots<'a>(
     count: &[u8],
     words: Args<'a>,
@@ -143,7 +143,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The numbers of a reply that follow the slots. Which there are depends on the options.
+/// The numeric fields that follow the slots in the reply. The options determine which are present.
 fn totals(profile: &Profile, now_ms: u64) -> Vec<(&'static str, u64)> {
     let Profile { all, selected, sampled, start_ms, end_ms, .. } = *profile;
     let has_slots = !profile.slots.is_empty();
@@ -195,7 +195,7 @@ fn put_profile(reply: &mut Encoder, profile: &Profile, now_ms: u64) {
     }
 }
 
-/// Ranges of slots: the first and the last of each, or its only one.
+/// Writes the slot ranges, each as its first and last slot, or as a single slot.
 fn put_slots(reply: &mut Encoder, profile: &Profile) {
     let slots: Vec<i64> = profile.slots.iter().map(|slot| i64::from(*slot)).collect();
     let all = [0, SLOTS as i64 - 1];
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(fixture.run("HOTKEYS GET"), "$-1\r\n");
         assert_eq!(fixture.run("HOTKEYS START METRICS 2 CPU NET COUNT 2"), "+OK\r\n");
         assert!(fixture.run("HOTKEYS RESET").contains("in progress"));
-        // 42 bytes and a reply of 5; 20 and 7; 20 and none of its own.
+        // Request and reply bytes: MSET 42 and 5, GET a 20 and 7, GET c 20 and no reply of its own.
         for command in ["MSET a 1 b 2", "GET a", "MULTI", "GET c", "EXEC", "HOTKEYS STOP", "GET b"]
         {
             fixture.run(command);

@@ -1,5 +1,5 @@
-//! INFO: figures in sections. Only true ones; where Redis has a figure for something that does not
-//! exist here, the line is left out, or is zero if clients rely on it.
+//! INFO. All values are real: a Redis field for something that does not exist here is omitted, or
+//! is zero if clients rely on it.
 
 use std::fmt::Write;
 
@@ -16,7 +16,7 @@ use crate::discovery::{Service, roles};
 use crate::platform::{Os, Platform};
 use crate::pubsub::Topic;
 
-/// A section: its name, whether INFO shows it unasked, and what writes its lines.
+/// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {
     name: &'static str,
     title: &'static str,
@@ -32,7 +32,7 @@ const SECTIONS: &[Section] = &[
     Section { name: "stats", title: "Stats", shown: true, write: stats },
     Section { name: "replication", title: "Replication", shown: true, write: replication },
     Section { name: "cpu", title: "CPU", shown: true, write: cpu },
-    // Who reads modules in a plain INFO takes the server for Redis Stack, and expects all that it has.
+    // Clients that see modules in a plain INFO assume Redis Stack and expect all of its features.
     Section { name: "modules", title: "Modules", shown: false, write: modules },
     Section { name: "commandstats", title: "Commandstats", shown: false, write: commandstats },
     Section { name: "errorstats", title: "Errorstats", shown: true, write: errorstats },
@@ -86,14 +86,14 @@ impl Text {
         self.line(format_args!("{name}:{value}"));
     }
 
-    /// A number of bytes, exact and for people.
+    /// Writes a byte count, both exact and human-readable.
     fn bytes(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
         self.line(format_args!("{name}_human:{}", human(bytes)));
     }
 }
 
-/// A number of bytes with a unit of 1024.
+/// Formats a byte count in units of 1024.
 fn human(bytes: u64) -> String {
     const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
     if bytes < 1024 {
@@ -350,11 +350,11 @@ fn latencystats(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("cluster_enabled", u8::from(ctx.caller.session.service == Service::Cluster));
-    // A node of several with the same data; CLUSTER is about something else.
+    // The role in a replicated FerricStore cluster, which is unrelated to Redis Cluster.
     if ctx.caller.server.is_clustered() {
         let role = if ctx.caller.server.serves() { "leader" } else { "follower" };
         text.field("ferricstore_cluster_role", role);
-        // A node that is reopening its store does not know it.
+        // The id is unknown while the node is reopening its store.
         if ctx.caller.server.is_open() {
             text.field("ferricstore_cluster_id", ctx.access.timeline());
         }
@@ -422,7 +422,7 @@ fn cloud_tier(text: &mut Text, stats: &Stats) {
     }
 }
 
-/// Memory and what is read past it.
+/// Memory use and cold reads.
 fn tiers(text: &mut Text, stats: &Stats) {
     text.bytes("ferricstore_max_memory", stats.max_memory);
     text.field("memory_bytes", stats.memory_bytes());
@@ -451,7 +451,7 @@ fn tiers(text: &mut Text, stats: &Stats) {
     text.field("cache_evictions", stats.cache_evictions);
 }
 
-/// What is on disk, and what keeps it small and quick to open.
+/// Disk use, compaction, checkpoints and recovery.
 fn space(text: &mut Text, stats: &Stats) {
     text.field("segments", stats.segments);
     text.field("merged_segments", stats.merged_segments);

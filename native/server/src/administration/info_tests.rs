@@ -1,4 +1,4 @@
-//! INFO as monitoring templates read it.
+//! Tests of the INFO fields that monitoring templates read.
 
 use std::sync::mpsc::channel;
 
@@ -19,7 +19,7 @@ fn number(fixture: &mut Fixture, name: &str) -> u64 {
     field(fixture, name).parse().expect("a number")
 }
 
-/// Returns when the checkpoints and compactions that were requested before have ended.
+/// Waits until previously requested checkpoints and compactions have finished.
 fn await_maintenance(fixture: &Fixture) {
     for _ in 0..2 {
         let (sender, receiver) = channel();

@@ -1,4 +1,4 @@
-//! What INFO reports about a background job that clients start: BGSAVE or BGREWRITEAOF.
+//! The INFO status of a background job that clients start: BGSAVE or BGREWRITEAOF.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ pub(crate) struct JobStatus(Arc<Mutex<Runs>>);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Runs {
-    /// How many have been started.
+    /// Number of runs started.
     pub started: u64,
-    /// Whether the last one that ended has failed.
+    /// Whether the last finished run failed.
     pub has_failed: bool,
     unfinished: u64,
-    /// Since when there has been an unfinished one.
+    /// Since when at least one run has been in progress.
     since: Option<Instant>,
     last: Option<Duration>,
 }
@@ -29,12 +29,12 @@ impl JobStatus {
         *self.0.lock()
     }
 
-    /// Notes that a run begins, even if another one is under way.
+    /// Records the start of a run, even if another is in progress.
     pub(crate) fn start(&self) -> Finish {
         self.begin(&mut self.0.lock())
     }
 
-    /// Notes that a run begins, unless another one is under way.
+    /// Records the start of a run, unless another is in progress.
     pub(crate) fn start_alone(&self) -> Option<Finish> {
         let mut runs = self.0.lock();
         (!runs.is_running()).then(|| self.begin(&mut runs))

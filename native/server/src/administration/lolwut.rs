@@ -1,7 +1,7 @@
-//! LOLWUT: a piece of computer art and the version.
+//! LOLWUT: generative art and the version.
 //!
-//! Rust creeps down a wall: each cell rusts if exactly one of its neighbours above has (Wolfram's rule 90), from a few
-//! random spots. Another picture each time.
+//! Rust creeps down a wall from a few random spots: a cell rusts if exactly one of its neighbours
+//! in the row above has (Wolfram's rule 90). The picture differs on each call.
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
@@ -9,7 +9,7 @@ use ferric_values::pattern::is_option;
 use crate::context::{Args, Context, Outcome};
 use crate::options::REDIS_VERSION;
 
-/// Size of the picture unless given, and the largest.
+/// Default and maximum size of the picture.
 const COLUMNS: (usize, usize) = (66, 160);
 const ROWS: (usize, usize) = (16, 64);
 

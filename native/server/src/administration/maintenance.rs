@@ -1,4 +1,4 @@
-//! FERRICSTORE.*: what an operator asks of the engine.
+//! FERRICSTORE.*: engine maintenance commands for operators.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -14,7 +14,7 @@ use crate::context::Functions;
 use crate::context::{Args, Context, Fault, Outcome, engine_stats};
 use crate::sidecars;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.backup", backup),
     ("ferricstore.checkpoint", checkpoint),
@@ -27,9 +27,9 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.merge|status", merge_status),
 ];
 
-/// Damaged keys that are listed without a count.
+/// Default number of damaged keys listed.
 const DAMAGED_SHOWN: usize = 1_000;
-/// The same for hot keys.
+/// Default number of hot keys listed.
 const HOT_SHOWN: usize = 10;
 
 const MERGE_HELP: &[&str] = &[
@@ -81,7 +81,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The count of a command whose only option is `COUNT count`.
+/// Parses the arguments of a command whose only option is `COUNT count`.
 fn count(args: Args<'_>, default: usize) -> Result<usize, Fault> {
     match args[1..] {
         [] => Ok(default),
@@ -95,7 +95,7 @@ fn count(args: Args<'_>, default: usize) -> Result<usize, Fault> {
     }
 }
 
-/// `FERRICSTORE.HOTKEYS [COUNT count]`: key, database and commands a second of each.
+/// `FERRICSTORE.HOTKEYS [COUNT count]`: each key with its database and commands per second.
 fn hot_keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let hottest =
         ctx.caller.server.observation().hot_keys.hottest(count(args, HOT_SHOWN)?, steady_ms());

@@ -9,8 +9,8 @@ use ferric_values::pattern::is_option;
 use super::memory_use::MemoryUse;
 use crate::context::{Args, Context, Fault, Outcome, engine_stats};
 
-/// What the engine keeps for a key beside its bytes: a 16-byte index slot in a table three quarters
-/// full at most, and the header of its record.
+/// The engine's overhead per key, in bytes: a 16-byte index slot in a table at most three quarters
+/// full, and the record header.
 const OVERHEAD: usize = 16 * 4 / 3 + 32;
 
 const HELP: &[&str] = &[
@@ -68,8 +68,8 @@ pub(super) fn malloc_stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `MEMORY STATS`: as Redis fills it in with an allocator that has no figures of its own. What is
-/// resident counts as active then, so all that is lost is fragmentation.
+/// `MEMORY STATS`, as Redis reports it with an allocator that has no statistics: resident memory
+/// counts as active, so all unaccounted memory is fragmentation.
 pub(super) fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
     let memory = MemoryUse::of(ctx.caller.server, &stats);
@@ -86,7 +86,7 @@ pub(super) fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("cluster.links", Number(0)),
         ("aof.buffer", Number(ctx.caller.server.engine().undurable())),
         ("lua.caches", Number(scripts)),
-        // Their libraries are data.
+        // Function libraries are stored as data.
         ("functions.caches", Number(0)),
         ("overhead.total", Number(total - dataset)),
         ("keys.count", Number(stats.keys)),
@@ -117,13 +117,13 @@ pub(super) fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// A figure of MEMORY STATS.
+/// A value in the reply of MEMORY STATS.
 enum Figure {
     Number(u64),
     Share(f64),
 }
 
-/// `MEMORY DOCTOR`: whether the memory budget is in the way of anything.
+/// `MEMORY DOCTOR`: reports signs that the memory budget is too small.
 pub(super) fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
     let (used, budget) = (stats.memory_bytes(), stats.max_memory);

@@ -1,5 +1,5 @@
-//! The memory figures that INFO and MEMORY STATS share, in the sense that alert rules written for
-//! Redis give them.
+//! The memory metrics shared by INFO and MEMORY STATS, defined so that alert rules written for
+//! Redis keep their meaning.
 
 use std::sync::OnceLock;
 
@@ -8,7 +8,7 @@ use ferric_engine::Stats;
 use crate::platform::{Memory, Os, Platform};
 use crate::server::Server;
 
-/// The process's anonymous memory before it opened its first store: that of the runtime.
+/// The runtime's own memory: the process's anonymous memory before it opened its first store.
 static RUNTIME: OnceLock<u64> = OnceLock::new();
 
 /// Measures the runtime's own memory. To be called before a store is opened.
@@ -18,7 +18,7 @@ pub(crate) fn measure_runtime() {
 
 /// All sizes are in bytes.
 pub(super) struct MemoryUse {
-    /// `used_memory`, and the highest value that it has had.
+    /// `used_memory` and its peak.
     pub used: u64,
     pub peak: u64,
     /// The part of `used` that is not index.
@@ -60,10 +60,10 @@ impl MemoryUse {
 }
 
 impl Server {
-    /// Returns `used_memory` and its peak, which includes every value that this has returned.
+    /// Returns `used_memory` and its peak, which covers every value returned so far.
     ///
-    /// With `maxmemory` set, it is the size of all data, since that is what the limit applies to and
-    /// what alerts compare with it. Otherwise data that are only on disk do not count, since alerts
+    /// With `maxmemory` set, `used_memory` is the size of all data, since the limit applies to that
+    /// and alerts compare the two. Otherwise it excludes data that is only on disk, since alerts
     /// then compare it with the machine's memory.
     pub fn note_used_memory(&self, stats: &Stats) -> (u64, u64) {
         let counts_all = self.config().eviction().limit() != 0 || stats.cold_segments == 0;

@@ -1,4 +1,4 @@
-//! Commands about the server: what it is, how it is configured, what it has done.
+//! Server administration commands: information, configuration, statistics and maintenance.
 
 pub(crate) mod cluster;
 pub(crate) mod databases;
@@ -29,7 +29,7 @@ mod populate;
 mod replication;
 mod slowlog;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("bgrewriteaof", persistence::bgrewriteaof),
     ("bgsave", persistence::bgsave),

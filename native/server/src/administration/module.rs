@@ -1,16 +1,16 @@
-//! MODULE. What Redis has in modules is built in here. Clients ask for modules by name before they use such
-//! commands, so those whose commands there are count as loaded.
+//! MODULE. Commands that Redis provides in modules are built in. Clients check for a module by name
+//! before using its commands, so the corresponding modules are reported as loaded.
 
 use ferric_commands::families::help;
 use ferric_resp::Encoder;
 
 use crate::context::{Args, Context, Fault, Outcome};
 
-/// A module of Redis whose commands are built in.
+/// A Redis module whose commands are built in.
 pub struct Module {
     /// The name under which the module registers.
     pub name: &'static str,
-    /// The version whose commands there are, as 10,000 × major + 100 × minor + patch.
+    /// The version whose commands are implemented, as 10,000 × major + 100 × minor + patch.
     pub version: i64,
 }
 
@@ -29,7 +29,7 @@ pub(super) fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// What Redis says of LOAD and its like unless `enable-module-command` allows them.
+/// Redis's reply to LOAD, LOADEX and UNLOAD when `enable-module-command` forbids them.
 pub(super) fn refuse(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Err(Fault::error(
         "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it from a \
@@ -38,7 +38,7 @@ pub(super) fn refuse(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ))
 }
 
-/// The list of modules, as MODULE LIST and HELLO have it.
+/// Writes the module list of MODULE LIST and HELLO.
 pub fn put_modules(reply: &mut Encoder) {
     reply.array(MODULES.len());
     for Module { name, version } in MODULES {

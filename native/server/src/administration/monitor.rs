@@ -4,7 +4,8 @@ use crate::clients::Transport;
 use crate::context::{Args, Context, Fault, Outcome};
 use crate::statistics::monitors::Watching;
 
-/// Shows the client all commands from the next one on. One that is shown them already gets no reply, as in Redis.
+/// Streams all subsequent commands to the client. As in Redis, a client that is already a monitor
+/// gets no reply.
 pub(super) fn monitor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let embedded = ctx.caller.session.peer().transport == Transport::Embedded;
     if embedded || ctx.access.is_in_transaction() {

@@ -1,4 +1,5 @@
-//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN. The log is always the store, so saving means syncing it.
+//! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN. The log is always the store, so saving means
+//! syncing it.
 
 use ferric_values::pattern::is_option;
 
@@ -19,7 +20,7 @@ pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// What a snapshot is to Redis, a checkpoint is to the log: a store that is opened again begins with it.
+/// A checkpoint is the equivalent of a Redis snapshot: recovery starts from it.
 pub(super) fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[1..] {
         [] => {}
@@ -38,7 +39,7 @@ pub(super) fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The log without its garbage is what Redis's is after being rewritten.
+/// Compaction is the equivalent of rewriting Redis's append-only file.
 pub(super) fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.engine().merge_now(ctx.caller.server.rewrites().start());
     ctx.reply.simple(if ctx.access.is_in_transaction() {
@@ -62,8 +63,8 @@ pub(super) fn lastsave(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Unix time of the last sync. Before the first of this run it is the start: recovery keeps only
-/// what is durable.
+/// Unix time of the last sync, or the start time if there has been none yet: recovery keeps only
+/// durable data.
 pub(super) fn last_sync_s(ctx: &Context<'_, '_>) -> u64 {
     match engine_stats(ctx).last_sync_s {
         0 => ctx.caller.server.started_us() / 1_000_000,

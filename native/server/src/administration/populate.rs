@@ -7,11 +7,11 @@ use ferric_values::string;
 
 use crate::context::{Args, Context, Fault, Outcome};
 
-/// Keys that a normal scheduler makes.
+/// Maximum number of keys created on a normal scheduler.
 const MAX_KEYS: usize = 32;
 
-/// `DEBUG POPULATE count [prefix] [size]`: keys `prefix:0`, `prefix:1` … with the values `value:0` …, cut off or followed
-/// by zero bytes up to the size. Keys that are there stay as they are.
+/// `DEBUG POPULATE count [prefix] [size]`: creates keys `prefix:0`, `prefix:1` … with the values
+/// `value:0` …, truncated or zero-padded to the size. Existing keys are unchanged.
 pub(super) fn populate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = parse_i64_or_fault(args[0])?;
     let prefix = args.get(1).copied().unwrap_or(b"key");
@@ -36,7 +36,7 @@ fn parse_size(word: &[u8]) -> Result<usize, Fault> {
     fitting.ok_or(Fault::error("ERR value is out of range, must be positive"))
 }
 
-/// Adds a key if it is missing; waits for the disk if only that can tell.
+/// Adds a key if it is missing. Waits for the disk if the existence check needs it.
 fn add(ctx: &mut Context<'_, '_>, name: &[u8], value: &[u8]) -> Outcome {
     let key = ctx.key(name);
     for attempt in 0.. {

@@ -1,4 +1,4 @@
-//! Commands about replication. Only a single server or a leader runs them.
+//! ROLE and FAILOVER. Only a single server or a leader runs them.
 
 use ferric_values::pattern::is_option;
 

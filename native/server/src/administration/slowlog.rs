@@ -1,4 +1,4 @@
-//! SLOWLOG, and COMMANDLOG, which has the slow log and those of large requests and replies.
+//! SLOWLOG, and COMMANDLOG, which covers the slow log and the logs of large requests and replies.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::context::{Args, Context, Fault, Outcome};
 use crate::statistics::observation::Observation;
 use crate::statistics::slowlog::{Slow, SlowLog};
 
-/// Entries that SLOWLOG GET shows unless it is told how many.
+/// Default number of entries that SLOWLOG GET shows.
 const SHOWN: usize = 10;
 
 const HELP: &[&str] = &[

@@ -6,7 +6,7 @@ use ferric_commands::families::help;
 use crate::context::{Args, Context, Fault, Functions, Outcome};
 use crate::job::Done;
 
-/// The handlers of these commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.archive|help", print_help),
     ("ferricstore.archive|snapshot", snapshot),

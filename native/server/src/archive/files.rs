@@ -1,8 +1,8 @@
 //! Users and saved settings in the archive.
 //!
 //! A single server keeps them in files, so it logs a copy of each whenever it saves or loads them.
-//! A restore then finds the version of its moment in the store. A cluster logs them anyway, as its
-//! catalog.
+//! A point-in-time restore then finds the matching version in the store. A cluster already logs
+//! them as its catalog.
 
 use std::borrow::Cow;
 use std::io::ErrorKind;
@@ -24,7 +24,7 @@ fn key_of<'k>(engine: &Engine, access: &Access<'_>, name: &'k [u8]) -> Key<'k> {
     access.key(engine.reserved_space(), slot::shard_of(name, shards), name)
 }
 
-/// Brings the copies up to date, if this is an archived single server. Reads the files.
+/// Updates the copies from the files, if this is a single server with an archive.
 ///
 /// # Errors
 /// The command has to be run again.
@@ -43,7 +43,7 @@ pub(crate) fn record_files(server: &Server, access: &mut Access<'_>) -> Result<(
         };
         match recorded {
             Err(Fault::Rerun(rerun)) => return Err(Fault::Rerun(rerun)),
-            // The file itself is as it should be, and the next start tries again.
+            // The file itself is correct, and the next start tries again.
             Err(fault) => log::warn!("cannot archive {name}: {}", catalog::explain(fault)),
             Ok(()) => {}
         }

@@ -1,5 +1,5 @@
-//! The server's part in archiving: its settings, its commands, what a start checks, and the files
-//! beside the store. `ferric_archive` does the rest.
+//! The server's part in archiving: settings, commands, startup checks, and the files beside the
+//! store. `ferric_archive` does the rest.
 
 pub(crate) mod commands;
 mod files;
@@ -45,7 +45,7 @@ fn setting(options: &ServerOptions, name: &str) -> Result<Value, String> {
     row.kind.parse(text).map_err(|_| format!("{name} cannot be {text:?}"))
 }
 
-/// See [`Settings::boot_id`]. Where the system has none, every start is taken for another machine's.
+/// See [`Settings::boot_id`]. If the system has none, every start appears to be on another machine.
 fn boot_id() -> u64 {
     let mut hasher = DefaultHasher::new();
     match std::fs::read("/proc/sys/kernel/random/boot_id") {
@@ -56,10 +56,10 @@ fn boot_id() -> u64 {
 }
 
 impl Archiving {
-    /// Reads the settings. Sends no request.
+    /// Reads the settings without contacting the bucket.
     ///
     /// # Errors
-    /// Names the setting that is wrong.
+    /// Names the invalid setting.
     pub(crate) fn configure(
         options: &ServerOptions,
         io: Arc<dyn Io>,
@@ -131,25 +131,25 @@ impl Server {
         self.archiving().map(|archiving| archiving.archiver.archive().clone())
     }
 
-    /// How far the archive is. Does no I/O.
+    /// The archiver's progress. Does no I/O.
     pub fn archive_status(&self) -> Option<Status> {
         self.archiving().map(|archiving| archiving.archiver.status())
     }
 
-    /// Waits until all that was written so far can be restored. False if it cannot in time.
+    /// Waits until all earlier writes are restorable. Returns false on timeout.
     pub fn flush_archive(&self, timeout: Duration) -> bool {
         self.archiving().is_some_and(|archiving| archiving.archiver.flush(timeout))
     }
 
-    /// Has a snapshot uploaded, if there is an archive, without waiting for it.
+    /// Requests a snapshot upload without waiting for it. Does nothing without an archive.
     pub(crate) fn request_archive_snapshot(&self) {
         self.archiving().iter().for_each(|archiving| archiving.archiver.snapshot(None));
     }
 
-    /// The last upload before the store is closed for good.
+    /// Does the last upload before the store is finally closed.
     pub fn finish_archive(&self) {
         let Some(Archiving { archiver, shutdown_timeout, .. }) = self.archiving() else { return };
-        // A node that is not finalized also closes its store at every change of the leader.
+        // A node that is not finalized also closes its store at every leader change.
         if !archiver.flush(*shutdown_timeout) && archiver.status().phase != Phase::Waiting {
             let why = archiver.status().error.unwrap_or_else(|| "the time is up".into());
             log::warn!("stopping before the archive is complete: {why}");

@@ -1,9 +1,9 @@
-//! Turns an archive into a data directory.
+//! Restores an archive into a data directory.
 //!
 //! The directory may be a mount point, so nothing is renamed into place. Instead it holds a marker
-//! until it is complete, and no server opens it meanwhile. The marker is also the lock among
-//! restores, so it is created before anything is known. Only one with contents says that the files
-//! beside it are an unfinished restore's, and may be removed.
+//! until the restore is complete, and no server opens it meanwhile. The marker also locks out other
+//! restores, so it is created before the directory has been checked. Only a non-empty marker means
+//! that the other files belong to an unfinished restore and may be removed.
 
 use std::cell::Cell;
 use std::fmt::{Display, Formatter};
@@ -31,7 +31,7 @@ pub const MARKER: &str = RESTORE_MARKER;
 const BEGUN: &[u8] = b"A restore has begun to write to this directory.\n";
 /// The engine's lock on a directory.
 const STORE_LOCK: &str = "LOCK";
-/// Time between two lines in the log of a server that restores itself.
+/// Interval between progress messages during a restore at startup.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
@@ -39,13 +39,13 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 /// A finished restore.
 #[derive(Debug)]
 pub struct Summary {
-    /// What was taken from the archive.
+    /// The state that was restored from the archive.
     pub restored: Restored,
     /// The data directory.
     pub dir: PathBuf,
-    /// Its keys, including those whose time has run out since.
+    /// Number of keys, including those that have expired since.
     pub keys: u64,
-    /// Bytes of it that are only in the cloud tier.
+    /// Bytes that are only in the cloud tier.
     pub remote_bytes: u64,
 }
 
@@ -62,11 +62,11 @@ pub(super) fn is_interrupted(io: &dyn Io, dir: &Path) -> bool {
     io.open(&dir.join(MARKER), OpenMode::Read).is_ok()
 }
 
-/// Restores into a directory that has no store, or only an unfinished restore. Files of users and
-/// settings that are there are kept. After an error the directory has no store.
+/// Restores into a directory that has no store, or only an unfinished restore. Existing user and
+/// settings files are kept. After an error the directory has no store.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outcome<Summary> {
     let (io, dir) = (Arc::clone(&request.io), request.dir);
     let at = |error: std::io::Error| format!("{}: {error}", dir.display());
@@ -85,18 +85,18 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
     (template.cloud, template.clock) = (request.tier.clone(), Arc::clone(&request.clock));
     template.max_memory = memory.max(budget::MIN);
     let options = |restored: &Restored| {
-        // The engine is about to take it.
+        // The engine is about to take this lock.
         drop(store_lock.take());
         let options = Server::for_values(template.clone(), restored.spaces);
         Options { shards: restored.shards, ..options }
     };
     let outcome = download(archive, &mut request, &options).map_err(Into::into);
     if outcome.is_err() {
-        // So that a directory which was empty is empty again. The first error says more.
+        // Leaves a previously empty directory empty. The download's error is the one to report.
         drop(io.remove(&dir.join(STORE_LOCK)));
     }
     let outcome = outcome.and_then(|restored| finish(options(&restored), restored));
-    // The marker stays for as long as anything else does.
+    // The marker stays while any partial files remain.
     if outcome.is_ok() || remove_store(&*io, dir).is_ok() {
         io.remove(&dir.join(MARKER)).and_then(|()| io.sync_dir(dir)).map_err(at)?;
     }
@@ -110,8 +110,8 @@ fn check_no_store(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Claims the directory for the holder of the marker's lock. The result keeps out a server that
-/// looked for the marker before it was there.
+/// Claims the directory for the holder of the marker's lock. The returned store lock keeps out a
+/// server that checked for the marker before it was created.
 fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
     let lock = || {
         io.lock(&dir.join(STORE_LOCK)).map_err(|error| match error.kind() {
@@ -135,11 +135,11 @@ fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
     claimed
 }
 
-/// Opens the store, which proves that it can be, and makes the first start quick.
+/// Opens the store, to verify it and to make the first start fast.
 fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let (io, dir) = (&Arc::clone(&options.io), options.dir.clone());
     (options.maintenance, options.spare_segments) = (false, false);
-    // A timeline that is linked to the archived one begins with the frames of this opening.
+    // A timeline linked to the archived one begins with the frames written here.
     (options.scrub_interval, options.replayable) = (Duration::ZERO, true);
     let engine = Engine::open(options)?;
     let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
@@ -159,7 +159,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
             file.write(&text)?;
         }
     }
-    // Each server that is started on this directory, or on a copy of it, gets its own.
+    // Each server started on this directory, or on a copy of it, gets its own timeline.
     match io.remove(&dir.join(TIMELINE_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
         _ => Ok(Summary { restored, dir, keys, remote_bytes }),

@@ -1,4 +1,4 @@
-//! Keeps an empty data directory from hiding what the archive has, and restores it on request.
+//! Prevents an empty data directory from hiding the archived store, and restores it on request.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -17,10 +17,10 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const OWNER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Makes sure that the directory may be opened, and fills it from the archive if that is asked for.
+/// Checks that the directory may be opened, and restores it from the archive if configured to.
 ///
 /// # Errors
-/// Why the server must not start.
+/// The reason why the server must not start.
 pub(crate) fn before_opening(
     archiving: Option<&Archiving>,
     engine: &Options,
@@ -71,9 +71,9 @@ fn poll<T>(
 }
 
 impl Archiving {
-    /// Whether the archive has a store that this directory is not about to become part of.
+    /// Whether the archive holds a store other than that of the cluster which this node is joining.
     fn has_other_store(&self, engine: &Options) -> Result<bool, String> {
-        // It looks empty when its volume is not mounted.
+        // An archive whose volume is not mounted would look empty.
         if matches!(&self.location, Location::Directory(path) if !path.parent().is_none_or(Path::is_dir))
         {
             return Err("its parent directory does not exist; mount or create it".into());
@@ -91,7 +91,7 @@ impl Archiving {
         let (location, dir) = (&self.location, data_dir.display());
         match self.has_other_store(engine) {
             Ok(false) => {
-                // A mount point without its volume cannot be told from a new archive.
+                // An unmounted volume is indistinguishable from a new archive.
                 if self.restores {
                     log::warn!(
                         "the archive {location} is empty, so this is a new store. If it should \
@@ -141,7 +141,7 @@ impl Archiving {
             "another server is still writing it. Stop that one first, or test the archive with \
              `ferricstore restore`",
         )?;
-        // From now on it answers the challenges of other replacements.
+        // From now on the archiver answers the challenges of other replacements.
         self.archiver.start()?;
         log::info!("{} is empty; restoring the archive {}", engine.dir.display(), self.location);
         let (archive, holder) = (self.archiver.archive(), self.archiver.holder());

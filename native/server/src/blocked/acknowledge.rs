@@ -1,6 +1,6 @@
-//! WAIT and WAITAOF: how many followers have synced everything that was written before them.
+//! WAIT and WAITAOF: count the followers that have synced all earlier writes.
 //!
-//! A single server has none, so a client that asks for some waits until its timeout.
+//! A single server has no followers, so a client that asks for any waits until its timeout.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::WakeReason;
 use crate::context::Functions;
 use crate::context::{Args, BlockRequest, Caller, Context, Fault, InVain, Outcome};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[("wait", wait), ("waitaof", waitaof)];
 
 /// `WAIT numreplicas timeout`
@@ -86,7 +86,7 @@ fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
     check_end(now_ms, timeout)
 }
 
-/// No key ends the wait.
+/// A block request without keys, so that no key change ends the wait.
 fn request(words: Args<'_>, timeout_ms: u64, in_vain: InVain) -> BlockRequest<'_> {
     BlockRequest { in_vain, ..BlockRequest::new(words, &[], Kind::String, timeout_ms) }
 }

@@ -1,9 +1,10 @@
-//! Clients that wait for a key: BLPOP and its like.
+//! Clients blocked on keys: BLPOP and similar commands.
 //!
-//! A command that finds nothing registers its client under its keys while their shards are locked, so
-//! that no change is missed. Whoever changes such a key runs the waiting commands in the order in which
-//! they came, right after its own, and leaves their replies with them. If one cannot be run there (a key is
-//! on disk only), its client is told to run it again itself, and keeps its place.
+//! A command that finds no data registers its client under its keys while their shards are locked,
+//! so that no change is missed. A client that changes such a key runs the blocked commands in
+//! arrival order, right after its own command, and stores their replies with the waiters. If a
+//! command cannot run there (a key is only on disk), its client is woken to rerun it and keeps its
+//! queue position.
 
 pub(crate) mod acknowledge;
 #[cfg(test)]
@@ -30,26 +31,26 @@ use crate::transactions::Queued;
 /// How a wait ended.
 #[derive(Debug)]
 pub(crate) enum WakeReason {
-    /// With this reply, which may be sent when the log is durable up to there.
+    /// The command ran. Its reply may be sent once the log is durable up to this position.
     Reply(Vec<u8>, Lsn),
-    /// The time is over, or an administrator said so.
+    /// The timeout expired, or CLIENT UNBLOCK simulated that.
     Timeout,
-    /// An administrator ended it with an error.
+    /// CLIENT UNBLOCK ended it with an error.
     Error,
     /// The command has to be run again.
     Again,
 }
 
-/// A waiter's place among all: lower ones came earlier.
+/// A waiter's queue position. Lower tickets arrived earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket {
-    /// When it began to wait, in Unix microseconds, so that the next leader can keep the order.
+    /// When the wait began, in Unix microseconds, so that the next leader can keep the order.
     pub(crate) since_us: u64,
-    /// Two leaders may have given out the same time.
+    /// Breaks ties: two leaders may have issued the same time.
     client: u64,
 }
 
-/// A client that waits, and the command it waits with.
+/// A blocked client and its command.
 pub(crate) struct Waiter {
     pub(crate) ticket: Ticket,
     pub(crate) client: Arc<Client>,
@@ -59,14 +60,14 @@ pub(crate) struct Waiter {
     pub(crate) seed: u64,
     /// The kind of value that it waits for.
     pub(crate) kind: Kind,
-    /// When the wait ends, by [`steady_ms`]; `None` = never.
+    /// The deadline, by [`steady_ms`]; `None` for no timeout.
     pub(crate) deadline_ms: Option<u64>,
-    /// The same for a group that it waits for, which goes by itself because its stream expires.
+    /// When the stream expires whose consumer group the client waits on, by the same clock.
     expiry_ms: Option<u64>,
     of_group: bool,
-    /// The reply when the time has passed.
+    /// The reply on timeout.
     pub(crate) in_vain: InVain,
-    /// Its reply is not wanted (CLIENT REPLY).
+    /// The reply is suppressed (CLIENT REPLY).
     pub(crate) silent: bool,
     keys: Vec<Box<[u8]>>,
     state: Mutex<State>,
@@ -79,7 +80,8 @@ struct State {
 
 enum Phase {
     Waiting,
-    /// Somebody runs its command. A key has changed meanwhile, or the wait is to end.
+    /// A thread is running the command. `missed` records that a key changed meanwhile, and `ending`
+    /// a request to end the wait.
     Running {
         missed: bool,
         ending: Option<WakeReason>,
@@ -88,17 +90,18 @@ enum Phase {
 }
 
 impl Waiter {
-    /// When its client has to be told that time has passed.
+    /// When the client's process has to wake up: the deadline or the stream's expiry.
     pub(crate) fn alarm_ms(&self) -> Option<u64> {
         earlier(self.deadline_ms, self.expiry_ms)
     }
 
-    /// Whether it waits for new entries for a group: then it matters if that goes.
+    /// Whether the client waits on a consumer group, whose removal ends the wait.
     pub(crate) fn is_of_group(&self) -> bool {
         self.of_group
     }
 
-    /// Takes the right to run its command. Whoever has it looks again if it is asked for meanwhile.
+    /// Claims the right to run the command. If another thread holds it, that thread runs the
+    /// command once more.
     pub(crate) fn claim(&self) -> bool {
         let mut state = self.state.lock();
         match &mut state.phase {
@@ -114,7 +117,8 @@ impl Waiter {
         }
     }
 
-    /// Gives it back: the command has found nothing. False if it has to be run once more.
+    /// Releases the claim after the command found no data. Returns false if it has to run once
+    /// more.
     pub(crate) fn release(&self) -> bool {
         let mut state = self.state.lock();
         let Phase::Running { missed, ending } = &mut state.phase else { return true };
@@ -129,7 +133,8 @@ impl Waiter {
         true
     }
 
-    /// Ends the wait, if nobody has; whoever runs the command may still come first.
+    /// Ends the wait unless it has already ended. A run that is in progress may still serve the
+    /// client first.
     pub(crate) fn end(&self, how: WakeReason) {
         let mut state = self.state.lock();
         match &mut state.phase {
@@ -140,12 +145,13 @@ impl Waiter {
         }
     }
 
-    /// Ends the wait, for who has claimed it.
+    /// Ends the wait. The caller holds the claim.
     pub(crate) fn finish(&self, how: WakeReason) {
         self.state.lock().end(how);
     }
 
-    /// Has `waker` called when the wait has ended. Gives it back, uncalled, when it has already.
+    /// Registers `waker` to be called when the wait ends. Returns it uncalled if the wait has
+    /// already ended.
     pub(crate) fn wait(&self, waker: Waker) -> Option<Waker> {
         let mut state = self.state.lock();
         if matches!(state.phase, Phase::Ended(_)) {
@@ -155,7 +161,7 @@ impl Waiter {
         None
     }
 
-    /// How it ended, once; `None` while it goes on.
+    /// Takes the wake reason. `None` while the client is still blocked, or if already taken.
     pub(crate) fn take_ending(&self) -> Option<WakeReason> {
         match &mut self.state.lock().phase {
             Phase::Ended(ending) => ending.take(),
@@ -164,20 +170,20 @@ impl Waiter {
     }
 }
 
-/// The client that is to wait.
+/// A client that is about to block.
 pub(crate) struct Waiting {
     pub(crate) client: Arc<Client>,
     pub(crate) db: u16,
     pub(crate) protocol: Protocol,
     pub(crate) seed: u64,
     pub(crate) silent: bool,
-    /// Place and end of the wait that is begun again.
+    /// The ticket and deadline of the earlier wait, if the command blocks again.
     pub(crate) before: Option<(Ticket, Option<u64>)>,
-    /// See [`Ticket::since_us`], if it has begun to wait under another leader; else 0.
+    /// See [`Ticket::since_us`], if the wait began under another leader; otherwise 0.
     pub(crate) since_us: u64,
 }
 
-/// The earlier one of two times, of which there may be none.
+/// The earlier of two optional times.
 fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
     a.into_iter().chain(b).min()
 }
@@ -191,15 +197,15 @@ impl State {
     }
 }
 
-/// The waiting clients of one key, by their tickets.
+/// The clients blocked on one key, ordered by ticket.
 type Queue = BTreeMap<Ticket, Arc<Waiter>>;
 
-/// All clients that wait.
+/// The registry of blocked clients.
 #[derive(Default)]
 pub(crate) struct Blocked {
-    /// How many; while it is 0 changes cost nothing.
+    /// Number of blocked clients. While it is 0, writes skip the registry.
     active: AtomicUsize,
-    /// The time of the latest ticket. It only rises, whatever the clock does.
+    /// The time of the latest ticket. Monotonic even if the wall clock steps back.
     latest_us: AtomicU64,
     registered: Mutex<Registered>,
 }
@@ -208,12 +214,12 @@ pub(crate) struct Blocked {
 struct Registered {
     by_key: HashMap<u16, HashMap<Box<[u8]>, Queue>>,
     by_client: HashMap<u64, Arc<Waiter>>,
-    /// Keys that have come or gone since somebody looked, because whole databases have changed.
+    /// Keys that a database flush or swap has added or removed, and that have not been handled yet.
     changed: Vec<(u16, Box<[u8]>)>,
 }
 
 impl Blocked {
-    /// How many clients wait.
+    /// Number of blocked clients.
     pub(crate) fn len(&self) -> usize {
         self.active.load(Ordering::Acquire)
     }
@@ -225,7 +231,7 @@ impl Blocked {
             && self.registered.lock().by_key.get(&db).is_some_and(|keys| keys.contains_key(key))
     }
 
-    /// Notes that databases are exchanged; see `ferric_engine::Observer`.
+    /// Records that databases were swapped or flushed; see `ferric_engine::Observer`.
     pub(crate) fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
         let mut registered = self.registered.lock();
         let Registered { by_key, changed, .. } = &mut *registered;
@@ -234,14 +240,14 @@ impl Blocked {
             if now == Some(*db) {
                 continue;
             }
-            // Those that go matter, too: to who waits for a group of a stream.
+            // Removed keys matter too, for clients blocked on a consumer group.
             let changes =
                 |key: &[u8]| has_key(*db, key) || now.is_some_and(|now| has_key(now, key));
             changed.extend(keys.keys().filter(|key| changes(key)).map(|key| (*db, key.clone())));
         }
     }
 
-    /// The keys that have come or gone with their databases since this was last asked.
+    /// Takes the keys that database flushes and swaps have added or removed since the last call.
     pub(crate) fn take_changed(&self) -> Vec<(u16, Box<[u8]>)> {
         std::mem::take(&mut self.registered.lock().changed)
     }
@@ -254,7 +260,7 @@ impl Blocked {
         queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
     }
 
-    /// Begins a wait; the time after which its client has to be told, in milliseconds.
+    /// Blocks a client. Also returns the milliseconds after which its process has to wake up.
     pub(crate) fn begin(
         &self,
         waiting: Waiting,
@@ -289,7 +295,7 @@ impl Blocked {
         (waiter, wait_ms)
     }
 
-    /// The time for a ticket: `since_us` unless that is 0, else one after all others.
+    /// The time for a ticket: `since_us` if nonzero, otherwise a time after all other tickets.
     fn place(&self, since_us: u64) -> u64 {
         if since_us != 0 {
             self.latest_us.fetch_max(since_us, Ordering::AcqRel);
@@ -311,7 +317,7 @@ impl Blocked {
         waiter.client.set_blocked(true);
     }
 
-    /// Forgets a client that waits.
+    /// Unregisters a blocked client.
     pub(crate) fn remove(&self, waiter: &Waiter) {
         let mut registered = self.registered.lock();
         if registered.by_client.remove(&waiter.client.id).is_none() {
@@ -329,7 +335,8 @@ impl Blocked {
         waiter.client.set_blocked(false);
     }
 
-    /// A key has gone without anybody's doing: the clients that wait for a group of it have to look again.
+    /// A key was removed without a command: clients blocked on its consumer groups rerun their
+    /// commands.
     pub(crate) fn gone(&self, db: u16, key: &[u8]) {
         if !self.waits_for(db, key) {
             return;
@@ -343,19 +350,19 @@ impl Blocked {
         }
     }
 
-    /// The time has come that a client's process was to look at.
+    /// Called when the timer of the client's process fires.
     pub(crate) fn time_has_passed(&self, waiter: &Waiter) {
         let is_over = waiter.deadline_ms.is_some() && waiter.alarm_ms() == waiter.deadline_ms;
         waiter.end(if is_over { WakeReason::Timeout } else { WakeReason::Again });
     }
 
-    /// Has all clients run their commands again, because another node may lead.
+    /// Makes all blocked clients rerun their commands, because the leader may have changed.
     pub(crate) fn recall_all(&self) {
         let waiters: Vec<_> = self.registered.lock().by_client.values().cloned().collect();
         waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
     }
 
-    /// Ends a client's wait; false if it does not wait.
+    /// Unblocks a client. Returns false if it is not blocked.
     pub(crate) fn end(&self, client: u64, how: WakeReason) -> bool {
         let waiter = self.registered.lock().by_client.get(&client).cloned();
         let Some(waiter) = waiter else { return false };

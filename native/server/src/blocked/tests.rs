@@ -1,4 +1,5 @@
-//! Commands that wait, beyond what the comparison with redis-server covers: who is served, when, by whom.
+//! Tests of blocking commands beyond the comparison with redis-server: which client is served,
+//! when, and by which thread.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,7 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
-/// A client whose command waits.
+/// A blocked client.
 struct Waiting {
     session: Session,
     told: Arc<AtomicBool>,
@@ -48,7 +49,7 @@ impl Waiting {
         self.told.load(Ordering::Relaxed)
     }
 
-    /// What it is sent when it looks.
+    /// Polls the session and returns its output.
     fn reply(&mut self, fixture: &Fixture) -> String {
         execute(&fixture.server, &mut self.session, b"").0
     }
@@ -61,7 +62,7 @@ fn clients_are_served_in_the_order_in_which_they_came() {
         (0..3).map(|_| Waiting::with(&fixture, "BLPOP a b 0")).collect();
     assert_eq!(fixture.server.blocked().len(), 3);
     assert_eq!(fixture.run("RPUSH b 1 2"), ":2\r\n");
-    // They have what they waited for before anybody else can look.
+    // The waiters were served before any other command could see the elements.
     assert_eq!(fixture.run("EXISTS a b"), ":0\r\n");
     assert_eq!(waiting.iter().map(Waiting::is_told).collect::<Vec<_>>(), [true, true, false]);
     assert_eq!(waiting[0].reply(&fixture), "*2\r\n$1\r\nb\r\n$1\r\n1\r\n");
@@ -77,7 +78,8 @@ fn who_has_waited_gets_what_has_changed_first() {
     let mut fixture = Fixture::new();
     let mut list = Waiting::with(&fixture, "BLPOP a b c 0");
     let mut streams = Waiting::with(&fixture, "XREAD BLOCK 0 STREAMS s t $ $");
-    // Neither another type nor an element that came later is met, though their keys are named before.
+    // The key with another type and the key that changed later are skipped, although they are
+    // listed first.
     for words in ["MULTI", "SET a x", "RPUSH c 1", "RPUSH b 2", "XADD t 1-1 f v", "XADD s 1-1 f v"]
     {
         fixture.run(words);
@@ -117,7 +119,7 @@ fn who_is_served_may_serve_others() {
     assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
 }
 
-/// What a client is given depends on the change that it was given from.
+/// A waiter's reply depends on the write that served it.
 #[test]
 fn a_reply_waits_for_the_log_as_the_change_does() {
     let fixture = Fixture::new();
@@ -183,7 +185,7 @@ fn a_stream_serves_everybody_and_a_group_one() {
 const OF_GROUP: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
 const GONE: &str = "-UNBLOCKED the stream key no longer exists\r\n";
 
-/// Replaces what a group belongs to, and says what a client that waits for it is told.
+/// Runs commands while a client is blocked on a consumer group, and returns that client's reply.
 fn told_after(lines: &[&str]) -> String {
     let mut fixture = Fixture::new();
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
@@ -203,7 +205,7 @@ fn a_client_of_a_group_is_told_when_that_goes() {
     assert_eq!(told_after(&["XGROUP CREATE s h $", "XGROUP DESTROY s h", "PERSIST s"]), "");
 }
 
-/// Nobody looks at a stream that expires: its client's process does.
+/// Nothing else accesses the expiring stream, so the client's process sets a timer.
 #[test]
 fn a_client_of_a_group_is_told_when_its_stream_expires() {
     let mut fixture = Fixture::new();
@@ -232,7 +234,7 @@ fn a_client_of_a_group_is_told_when_its_stream_is_evicted() {
     assert_eq!(waiting.reply(&fixture), GONE);
 }
 
-/// The exchange of databases brings a key.
+/// SWAPDB makes the key appear.
 #[test]
 fn an_exchange_of_databases_serves() {
     let mut fixture = Fixture::new();

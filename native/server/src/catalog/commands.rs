@@ -1,7 +1,7 @@
-//! What the commands that change users and settings do where the catalog is in effect.
+//! The commands that change users and settings, when the catalog is in effect.
 //!
 //! Each derives the next catalog from the current one without holding a lock, because hashing a
-//! password may take long, and is run again if another change came first.
+//! password may be slow, and is run again if another change came first.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use crate::config::Config;
 use crate::context::{Context, Fault, Outcome};
 use crate::server::Server;
 
-/// What restores the catalog if the transaction that has changed it is rolled back.
+/// Restores the catalog if the transaction that changed it is rolled back.
 pub(crate) struct Undo {
     before: Arc<Catalog>,
     /// The revision that the transaction wrote last.
     revision: u64,
 }
 
-/// Logs that a change has stayed on this node, if it belongs to a cluster.
+/// Warns that a change was not replicated, if this node belongs to a cluster.
 pub(crate) fn warn_of_local_change(server: &Server, command: &str) {
     if server.is_clustered() {
         log::warn!(
@@ -51,14 +51,14 @@ pub(crate) fn delete_users(ctx: &mut Context<'_, '_>, names: &[&[u8]]) -> Result
     })
 }
 
-/// `ACL LOAD`. `refusal` makes the reply from what is wrong with the file.
+/// `ACL LOAD`. `refusal` turns the file's errors into the reply.
 pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> String) -> Outcome {
     let server = ctx.caller.server;
     let users = server.acl().users_in_file().map_err(refusal)?;
     let mut loaded: Items = users.iter().flat_map(|(name, it)| items::of_user(name, it)).collect();
     let configured = server.read_configuration().map_err(|why| refusal(why + " "))?;
     let recorded: Vec<_> = server.catalog().startup.lock().record.names().cloned().collect();
-    // It does not refuse an unreadable catalog, so that there is a way to replace one.
+    // An unreadable catalog is accepted here, so that ACL LOAD can replace it.
     let stored = server.read_catalog(ctx.access)?;
     change_stored(ctx, &stored, |catalog| {
         if let Some(required) = catalog.items().get(REQUIREPASS) {
@@ -77,18 +77,18 @@ pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> Strin
     Ok(())
 }
 
-/// Follows `ACL SAVE`, and an `ACL LOAD` that stayed on this node.
+/// Called after `ACL SAVE`, and after an `ACL LOAD` that was not replicated.
 pub(crate) fn note_saved_users(server: &Server) {
     note_saved(server, items::is_of_users);
 }
 
-/// Follows `CONFIG REWRITE`.
+/// Called after `CONFIG REWRITE`.
 pub(crate) fn note_saved_settings(server: &Server) {
     note_saved(server, items::is_setting);
 }
 
-/// A file that the server wrote itself is no change of the configuration: applying it at the next
-/// start would undo later changes, or the choice made when the cluster was finalized.
+/// A file that the server wrote itself must not count as a configuration change: applying it at the
+/// next start would undo later changes, or the choice made when the cluster was finalized.
 fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
     if server.is_clustered() {
         match server.read_configuration() {

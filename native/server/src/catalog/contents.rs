@@ -15,18 +15,18 @@ pub(super) type Fingerprint = [u8; 32];
 
 /// The first field of the encoding.
 const FORMAT: u64 = 1;
-/// The history keeps at most so many removed items.
+/// Maximum number of removed items in the history.
 pub(super) const MAX_REMOVED: usize = 1_000;
 
-/// Begins the name of a history without an item, which dates another item's return after its
-/// removal. Earlier releases keep it like that of any removed item.
+/// Name prefix of a history entry that records when a removed item was recreated. Earlier releases
+/// treat it like the entry of any removed item.
 const RECREATED: &[u8] = b"recreated ";
 
 pub(super) fn fingerprint(value: Option<&Vec<u8>>) -> Fingerprint {
     value.map_or_else(Fingerprint::default, |value| Sha256::digest(value).into())
 }
 
-/// What is remembered about an item, also after its removal.
+/// An item's change history, which outlives the item.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct History {
     /// The revision that last changed it.
@@ -40,7 +40,8 @@ struct History {
 pub(super) struct Header {
     /// Grows with every change.
     pub(super) revision: u64,
-    /// It was written in a finalized cluster. A node may have it before it knows that.
+    /// The catalog was written in a finalized cluster. A node may receive it before learning of the
+    /// finalization.
     pub(super) is_final: bool,
 }
 
@@ -74,8 +75,8 @@ impl Catalog {
         catalog
     }
 
-    /// A copy with the next revision. The clock keeps a revision from being used again after a
-    /// rollback, or after a damaged catalog is replaced.
+    /// A copy with the next revision. Using the clock prevents reuse of a revision after a
+    /// rollback, or after a corrupt catalog is replaced.
     pub(super) fn next(&self) -> Catalog {
         let revision = wall_clock_us().max(self.header.revision.saturating_add(1));
         Catalog { header: Header { revision, ..self.header }, ..self.clone() }

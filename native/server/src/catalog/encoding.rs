@@ -1,5 +1,5 @@
-//! The fields of the catalog and of the startup record: little-endian numbers of 64 bits, and byte
-//! strings behind their length.
+//! The fields of the catalog and the startup record: 64-bit little-endian numbers and
+//! length-prefixed byte strings.
 
 #[derive(Default)]
 pub(super) struct Writer(Vec<u8>);

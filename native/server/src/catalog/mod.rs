@@ -40,7 +40,7 @@ use crate::context::{Fault, Rerun};
 use crate::server::Server;
 
 pub(crate) const KEY: &[u8] = b"catalog";
-/// The limit on the encoded catalog, all of which every change writes.
+/// Maximum size of the encoded catalog. Every change rewrites all of it.
 const MAX_BYTES: usize = 64 << 20;
 
 const TOO_LARGE: Fault =
@@ -61,9 +61,9 @@ pub(crate) struct State {
     record_file: File,
     /// Counts the installations.
     version: AtomicU64,
-    /// The installed catalog has come from the leader, and may be newer than the store's.
+    /// The installed catalog was pushed by the leader, and may be newer than the stored one.
     is_pushed: AtomicBool,
-    /// It may be another one than the store's of the same revision.
+    /// The installed catalog may differ from a stored one of the same revision.
     is_suspect: AtomicBool,
     /// Until when, by [`steady_ms`], this node's own users and settings must not change.
     frozen_until_ms: RwLock<u64>,
@@ -83,7 +83,7 @@ impl State {
     }
 }
 
-/// What the store has.
+/// The state of the catalog in the store.
 enum Stored {
     Nothing,
     Unreadable,
@@ -108,8 +108,9 @@ impl Server {
         self.is_finalized() || self.catalog().installed.lock().is_some()
     }
 
-    /// Refuses changes to this node's own users and cluster-wide settings for so many milliseconds:
-    /// `cluster finalize` is about to replace them by what it has read. Waits for a running change.
+    /// Refuses changes to this node's own users and cluster-wide settings for `duration_ms`,
+    /// because `cluster finalize` is about to replace them with those it has read. Waits for a
+    /// change in progress.
     pub fn freeze_catalog_items(&self, duration_ms: u64) {
         *self.catalog().frozen_until_ms.write() = steady_ms().saturating_add(duration_ms);
     }
@@ -217,7 +218,8 @@ impl Server {
         }
     }
 
-    /// Closes the connections that a change has revoked, when no client asked for the change.
+    /// Closes the connections that a change has revoked. For changes that no local client
+    /// requested.
     fn disconnect_revoked(&self, changed: &[Arc<Account>]) {
         let is_revoked = self.revoked_clients(changed);
         for client in self.clients().list() {

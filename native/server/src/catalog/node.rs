@@ -1,5 +1,5 @@
-//! What a node does with the catalog by itself: at a start, as a follower, as a new leader, at
-//! finalization and for a backup.
+//! A node's own catalog work: at startup, as a follower, as a new leader, at finalization and for a
+//! backup.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, mpsc};
@@ -21,7 +21,7 @@ use crate::sidecars;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long finalization waits for the catalog to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bounds the attempts of an operation that finds the catalog on disk, or changed by another.
+/// Maximum attempts of an operation that hits a cold read or a concurrent change.
 const MAX_ATTEMPTS: u32 = 100;
 
 /// This node's own configuration.
@@ -74,7 +74,7 @@ impl Server {
         }
     }
 
-    /// What a start would be configured with now.
+    /// The configuration that a restart would read now.
     pub(super) fn read_configuration(&self) -> Result<Items, String> {
         let (file, options) = (self.acl().file(), self.config().options());
         let acl = open_users(Arc::clone(file.io()), file.path().to_owned(), options)?;
@@ -83,7 +83,7 @@ impl Server {
         Ok(items::capture(&acl, &config))
     }
 
-    /// Keeps the next start from taking these items of the configuration for a change.
+    /// Keeps the next start from treating these configuration items as changed.
     pub(super) fn record_configuration(&self, configured: &Items, wanted: fn(&[u8]) -> bool) {
         let mut startup = self.catalog().startup.lock();
         startup.record.update(configured, wanted);
@@ -93,7 +93,7 @@ impl Server {
     /// Brings the catalog up to date before a new leader serves clients.
     pub(crate) fn lead_catalog(&self) -> Result<(), String> {
         self.catalog().startup.lock().is_applied = false;
-        // What is installed may never have been committed.
+        // The installed catalog may never have been committed.
         self.catalog().is_suspect.store(true, SeqCst);
         self.refresh_catalog(true).map_err(explain)
     }
@@ -118,13 +118,14 @@ impl Server {
         })
     }
 
-    /// The catalog with this node's configuration applied, if that changes it, and what changes.
+    /// The catalog with this node's configuration applied, and a description of the changes. `None`
+    /// if there are none.
     fn with_own_configuration(&self, stored: &Stored) -> Result<Option<(Catalog, String)>, Fault> {
         let import =
             |items| Some((Catalog::import(items, stored.revision()), "users and settings".into()));
         let catalog = match stored {
             Stored::Installed(catalog) => catalog,
-            // The cluster has been finalized since it was read.
+            // The cluster was finalized after the catalog was read.
             Stored::Adopted(_) => return Err(Fault::Rerun(Rerun::Contended)),
             _ => return Ok(import(&self.catalog_items())),
         };
@@ -194,7 +195,7 @@ impl Server {
         files(self.config())
     }
 
-    /// Runs an operation on a thread that may wait, until it needs no further attempt.
+    /// Runs an operation, retrying after cold reads and contention. Blocks the calling thread.
     pub(crate) fn with_access<T>(
         &self,
         mut operation: impl FnMut(&mut Access<'_>) -> Result<T, Fault>,
@@ -219,14 +220,15 @@ fn files(config: &Config) -> Vec<Attachment> {
     ]
 }
 
-/// The same files for a catalog as it is stored; `None` if it is damaged.
+/// Like `catalog_files`, for an encoded catalog. `None` if it is corrupt.
 pub(crate) fn files_of(stored: &[u8]) -> Option<Vec<Attachment>> {
     let (catalog, config) = (Catalog::decode(stored)?, Config::detached());
     items::install(config.acl(), &config, &items::capture(config.acl(), &config), catalog.items());
     Some(files(&config))
 }
 
-/// Followers authenticate their clients, also before a link has brought the leader's catalog.
+/// Polls the store for a new catalog. Followers authenticate clients even before a link has
+/// delivered the leader's catalog.
 fn poll(server: &Current) {
     let mut last = Ok(());
     loop {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::contents::{Catalog, Fingerprint, Items, fingerprint};
 use super::encoding::{Reader, Writer};
 
-/// The record in a backup. It says that the catalog in the store belongs to another cluster.
+/// The record in a backup. It marks the stored catalog as belonging to another cluster.
 pub(crate) const RESTORED: &[u8] = b"backup\n";
 /// The first field of the encoding.
 const FORMAT: u64 = 1;
@@ -26,7 +26,7 @@ struct Recorded {
     pending_since: u64,
 }
 
-/// What a node was last started with.
+/// The configuration of a node's last start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
     items: BTreeMap<Vec<u8>, Recorded>,

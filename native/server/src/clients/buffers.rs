@@ -11,11 +11,11 @@ use crate::clients::output_limits::OutputLimit;
 use crate::clock::steady_ms;
 use crate::server::Server;
 
-/// Bytes of replies that may wait for an ordinary client whatever it has sent.
+/// Bytes of replies that may always be buffered for a normal client, however little it has sent.
 const MIN_OUTPUT_ALLOWANCE: usize = 64 << 10;
 
 impl Server {
-    /// How many bytes of replies may wait for a client before its next commands have to wait too.
+    /// Bytes of replies that may be buffered for a client before its further commands have to wait.
     /// `executed` is the size of the commands that these replies answer.
     pub fn output_allowance(&self, client: &Client, executed: usize) -> usize {
         if client.receives_messages() {
@@ -23,7 +23,7 @@ impl Server {
             return 0;
         }
         let proportional = (MIN_OUTPUT_ALLOWANCE + executed).min(self.config().max_query());
-        // Where the operator has set limits, a client that does not read has to reach them.
+        // A client that does not read must be able to reach the configured limits.
         proportional.max(self.config().output_limits().normal().threshold())
     }
 
@@ -54,13 +54,13 @@ impl Server {
 }
 
 impl Client {
-    /// Notes that the client has sent or read something, so it is not idle.
+    /// Records that the client has sent or read something, so it is not idle.
     pub fn note_activity(&self) {
         self.last_ms.store(steady_ms(), Relaxed);
     }
 
-    /// Notes that the peer has closed the connection while one of its commands waited. Nobody
-    /// may be left to receive a job, so from now on no blocking command is served for it.
+    /// Records that the peer closed the connection while a command was waiting. A popped element
+    /// could be lost, so no blocking command is served for this client from now on.
     pub fn abandon(&self) {
         self.abandoned.store(true, Relaxed);
     }
@@ -70,7 +70,7 @@ impl Client {
         self.abandoned.load(Relaxed) || self.is_killed()
     }
 
-    /// Notes that the connection only stays open to send its last replies. Until then the client
+    /// Records that the connection stays open only to send its last replies. Until then the client
     /// is listed, can be killed, and is subject to the limits.
     pub fn note_draining(&self) {
         self.draining.store(true, Relaxed);

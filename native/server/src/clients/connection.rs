@@ -15,7 +15,7 @@ use crate::control::Control;
 use crate::discovery::{Service, roles};
 use crate::session::protocol_number;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("auth", auth),
     ("hello", hello),
@@ -25,7 +25,7 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("reset", reset),
 ];
 
-/// Bytes of a password that are hashed on a normal scheduler.
+/// Maximum password bytes hashed on a normal scheduler.
 const MAX_PASSWORD: usize = 16 << 10;
 const WRONG_PASSWORD: Fault =
     Fault::error("WRONGPASS invalid username-password pair or user is disabled.");
@@ -49,8 +49,8 @@ fn auth(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Makes the client the user that is named, else the default one, or the one that a token stands for.
-/// `command` is the one that asks for it, as it was written.
+/// Logs the client in as the named user, the default user, or a token's user. `command` is the
+/// command name as the client sent it.
 fn authenticate(
     ctx: &mut Context<'_, '_>,
     command: &[u8],
@@ -60,7 +60,7 @@ fn authenticate(
     ctx.bound(password.len(), MAX_PASSWORD)?;
     let acl = ctx.caller.server.acl();
     let (peer, now_ms) = (ctx.caller.session.peer(), steady_ms());
-    // Once it has waited, it is its turn, even if that is on another scheduler.
+    // A client is delayed only once, even if the command is rerun on another scheduler.
     let has_waited = ctx.caller.session.is_paused();
     let wait_ms = if has_waited { 0 } else { acl.attempts().wait_ms(peer, now_ms) };
     if wait_ms > 0 {
@@ -89,7 +89,7 @@ fn authenticate(
     let is_token_in_doubt = holder.is_some() && !ctx.caller.server.has_current_users();
     let account = match holder {
         Some(holder) => Some(holder),
-        // A token that has ended must not pass for the password of a user that takes any.
+        // A revoked or expired token must not be accepted as the password of a `nopass` user.
         None if named.is_none() && acl.default().user().is_open() => None,
         None => acl.log_in(user, password, ctx.long)?,
     };
@@ -119,7 +119,7 @@ fn parse_protocol(version: &[u8]) -> Result<Protocol, Fault> {
     }
 }
 
-/// Carries out HELLO's options in their order: what stands before a wrong one has happened.
+/// Applies HELLO's options in order. Those before an invalid one stay in effect.
 fn apply_options(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut rest = args.get(2..).unwrap_or_default();
     while let Some((option, after)) = rest.split_first() {
@@ -166,7 +166,7 @@ fn hello(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// The server's part of HELLO.
+/// Writes the reply to HELLO.
 fn introduce(ctx: &mut Context<'_, '_>) {
     let protocol = i64::from(protocol_number(ctx.caller.session.protocol()));
     let id = i64::try_from(ctx.caller.session.id()).unwrap_or(i64::MAX);

@@ -1,7 +1,8 @@
-//! How a follower tells the leader whose connection it forwards.
+//! How a follower identifies a forwarded client to the leader.
 //!
-//! The follower begins the connection with one signed line. To a leader of an older release that
-//! line is an unknown inline command, so both kinds answer it with exactly one line.
+//! The follower begins the connection with one signed line. A leader of an older release treats
+//! that line as an unknown inline command, so both old and new leaders answer it with exactly one
+//! line.
 
 use subtle::ConstantTimeEq;
 
@@ -10,7 +11,7 @@ use crate::server::Server;
 use crate::session::Session;
 
 const PREFIX: &str = "FERRICSTORE.FORWARDED ";
-/// No introduction is longer.
+/// Maximum length of an introduction line.
 const MAX_BYTES: usize = 256;
 
 impl Server {
@@ -24,8 +25,9 @@ impl Server {
         Some(format!("{claim} {signature}\r\n").into_bytes())
     }
 
-    /// The client that the first bytes of a session introduce, and the rest of these bytes.
-    /// `None` if they do not begin with an introduction by a node of this cluster.
+    /// Parses the introduction at the start of a session, and returns the client and the remaining
+    /// input. `None` if the input does not begin with an introduction signed by a node of this
+    /// cluster.
     pub fn introduced<'i>(&self, session: &Session, input: &'i [u8]) -> Option<(Peer, &'i [u8])> {
         if !input.starts_with(PREFIX.as_bytes()) {
             return None;

@@ -36,20 +36,20 @@ pub enum Transport {
     Embedded,
 }
 
-/// Where a client comes from.
+/// The addresses and transport of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its address: `127.0.0.1:5555`, or the path of the Unix socket.
+    /// The client's address: `127.0.0.1:5555`, or the path of the Unix socket.
     pub address: String,
-    /// The server's end.
+    /// The server's address.
     pub local: String,
     /// The kind of connection.
     pub transport: Transport,
-    /// Whether it comes from this machine.
+    /// Whether the client is on this machine.
     pub loopback: bool,
 }
 
-/// What a client said about itself.
+/// The names that a client has set for itself.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// CLIENT SETNAME.
@@ -60,16 +60,16 @@ pub struct Identity {
     pub library_version: String,
 }
 
-/// The part of a session that others may look at.
+/// The part of a session that other threads may read.
 pub struct Client {
-    /// Unique and growing, from 1.
+    /// Unique and increasing, from 1.
     pub id: u64,
-    /// Where it comes from.
+    /// The connection's addresses and transport.
     pub peer: Peer,
-    /// When it connected, by [`steady_ms`](crate::clock::steady_ms), as all times here.
+    /// When the client connected, by [`steady_ms`](crate::clock::steady_ms), like all times here.
     pub created_ms: u64,
     pub(crate) identity: Mutex<Identity>,
-    /// The user that it is.
+    /// The user that the client is logged in as.
     pub(crate) account: ArcSwap<Account>,
     pub(crate) last_ms: AtomicU64,
     pub(crate) db: AtomicU16,
@@ -78,9 +78,9 @@ pub struct Client {
     pub(crate) no_timeout: AtomicBool,
     pub(crate) no_touch: AtomicBool,
     pub(crate) is_readonly: AtomicBool,
-    /// Its command waits for the end of a pause.
+    /// The client's command is waiting for the end of a CLIENT PAUSE.
     pub(crate) postponed: AtomicBool,
-    /// It is shown all commands (MONITOR).
+    /// The client has run MONITOR.
     pub(crate) monitor: AtomicBool,
     pub(crate) replays: AtomicBool,
     /// Index of the last command plus one; 0 before the first.
@@ -97,21 +97,21 @@ pub struct Client {
     draining: AtomicBool,
     /// See [`Client::revoke`].
     forwarding: AtomicU8,
-    /// It waits for a key.
+    /// The client is blocked on a key.
     blocked: AtomicBool,
-    /// Commands that wait for EXEC; -1 outside of MULTI.
+    /// Number of commands queued for EXEC; -1 outside MULTI.
     pub(crate) multi: AtomicI64,
-    /// Memory they take, in bytes.
+    /// Memory of the queued commands, in bytes.
     pub(crate) multi_bytes: AtomicUsize,
-    /// What it is to be told of takes so many bytes: keys that it watches, channels, prefixes.
+    /// Memory of the client's watched keys, channels and tracking prefixes, in bytes.
     pub(crate) interests: AtomicUsize,
-    /// How many channels, patterns and shard channels it is subscribed to.
+    /// Number of subscribed channels, patterns and shard channels.
     pub(crate) subscriptions: [AtomicUsize; 3],
-    /// Messages that it has not taken yet.
+    /// Undelivered messages.
     mailbox: Mailbox,
     /// Bytes of replies that the transport has not been able to send yet.
     unsent: AtomicUsize,
-    /// Since when these have been more than the soft limit, in Unix milliseconds; 0 while they are not.
+    /// Since when `unsent` has exceeded the soft limit, in milliseconds; 0 while it does not.
     slow_since_ms: AtomicU64,
     tracking: Mode,
 }
@@ -172,35 +172,36 @@ impl Client {
         self.killed.store(true, Relaxed);
     }
 
-    /// Kills it, and has its connection closed by whoever serves it.
+    /// Kills the client and notifies its transport to close the connection.
     pub(crate) fn dismiss(&self) {
         self.kill();
         self.draining.store(false, Relaxed);
         self.mailbox.tell(MailNews::Dismissed);
     }
 
-    /// Messages that it has not taken yet.
+    /// Undelivered messages.
     pub(crate) fn mailbox(&self) -> &Mailbox {
         &self.mailbox
     }
 
-    /// Whether and how it tracks keys.
+    /// The client's tracking mode.
     #[inline]
     pub(crate) fn tracking(&self) -> &Mode {
         &self.tracking
     }
 
-    /// The client that is told of them instead, 0 for none; -1 if it does not track.
+    /// The id of the client that receives the invalidations instead: 0 for none, -1 if tracking is
+    /// off.
     pub(crate) fn redirect(&self) -> i64 {
         if self.tracking.is_on() { self.tracking.redirect() as i64 } else { -1 }
     }
 
-    /// Whether it understands RESP3.
+    /// Whether the client uses RESP3.
     pub(crate) fn is_resp3(&self) -> bool {
         self.protocol.load(Relaxed) == 3
     }
 
-    /// Sends it a message. If it does not take them it is disconnected instead.
+    /// Queues a message for the client, or disconnects it if that exceeds the output limit.
     pub(crate) fn deliver(
         self: &Arc<Client>,
         message: &impl Message,
@@ -215,7 +216,7 @@ impl Client {
         }
     }
 
-    /// More waits for it than may: it is disconnected.
+    /// Disconnects the client for exceeding its output limit.
     pub(crate) fn overflow(&self) {
         self.kill();
         if !self.overflown.swap(true, Relaxed) {
@@ -229,7 +230,7 @@ impl Client {
         log::warn!("disconnecting client id={} addr={}: {reason}", self.id, self.address());
     }
 
-    /// Whether it has left more than the soft limit unread for longer than it may. To be asked now and then.
+    /// Whether unsent output has exceeded the soft limit for too long. Must be called periodically.
     pub(crate) fn is_too_slow(&self, limit: OutputLimit, now_ms: u64) -> bool {
         let unsent = self.unsent.load(Relaxed);
         if !limit.is_over_soft(unsent) {
@@ -244,22 +245,22 @@ impl Client {
         limit.is_exceeded(unsent, Some(since), now_ms)
     }
 
-    /// Whether it is subscribed to anything.
+    /// Whether the client has any subscription.
     pub(crate) fn is_subscriber(&self) -> bool {
         self.subscriptions.iter().any(|count| count.load(Relaxed) > 0)
     }
 
-    /// Notes that it waits for a key, or does so no more.
+    /// Records whether the client is blocked on a key.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, Relaxed);
     }
 
-    /// Whether CLIENT KILL has met it.
+    /// Whether the client has been killed.
     pub fn is_killed(&self) -> bool {
         self.killed.load(Relaxed)
     }
 
-    /// Whether it is alive, or its connection still sends its last replies.
+    /// Whether the client is alive, or is still sending its last replies.
     pub(crate) fn is_listed(&self) -> bool {
         !self.is_killed() || self.draining.load(Relaxed)
     }
@@ -269,34 +270,34 @@ impl Client {
         shown(&self.peer.address, self.peer.transport)
     }
 
-    /// The server's end, likewise.
+    /// The server's address, in the same format.
     pub fn local(&self) -> String {
         shown(&self.peer.local, self.peer.transport)
     }
 
-    /// Whether its command waits.
+    /// Whether the client's command is blocked or paused.
     pub fn is_blocked(&self) -> bool {
         self.blocked.load(Relaxed) || self.postponed.load(Relaxed)
     }
 
-    /// Whether it has a reason to send nothing: it waits for a key, for messages or to see commands.
+    /// Whether the client is expected to send nothing: it is blocked, a subscriber or a monitor.
     pub(crate) fn is_waiting(&self) -> bool {
         self.is_blocked() || self.monitor.load(Relaxed) || self.is_subscriber()
     }
 
-    /// Memory that it takes, in bytes, without the arguments of a command that runs.
+    /// The client's memory in bytes, excluding the arguments of a running command.
     pub(crate) fn memory(&self) -> usize {
         let buffers = self.input_bytes() + self.output_bytes();
         let kept = self.multi_bytes.load(Relaxed) + self.interests.load(Relaxed);
         size_of::<Client>() + buffers + kept
     }
 
-    /// Memory of its input buffers, in bytes.
+    /// Memory of the input buffers, in bytes.
     pub fn input_bytes(&self) -> usize {
         self.allocated.load(Relaxed) + self.queued.load(Relaxed)
     }
 
-    /// Memory of the messages and large replies that wait for it, in bytes.
+    /// Memory of pending messages and large replies, in bytes.
     pub fn output_bytes(&self) -> usize {
         self.mailbox.bytes() + self.unsent.load(Relaxed)
     }
@@ -348,9 +349,9 @@ impl Client {
 
     /// One line of CLIENT LIST, without its line end: the fields of Redis 7.2 in their order.
     ///
-    /// Sockets and replies belong to whoever serves the connection, so `fd` is -1 and the reply buffers
-    /// are empty here; the output that waits is the messages to a subscriber, and a large reply.
-    /// `running` is the command that it is running, empty when it runs none.
+    /// The transport owns the socket and the replies, so `fd` is -1 and the reply buffers are
+    /// reported as empty. Pending output consists of a subscriber's messages and a large reply.
+    /// `running` is the client's current command, or empty.
     pub fn describe(&self, line: &mut String, now_ms: u64, running: Args<'_>) {
         let arguments: usize = running.iter().map(|word| word.len()).sum();
         let identity = self.identity.lock().clone();
@@ -398,7 +399,7 @@ impl Client {
     }
 }
 
-/// How long a command is as clients send it, in bytes.
+/// The size of a command in RESP encoding, in bytes.
 fn wire_len(words: Args<'_>) -> usize {
     let head = |number: usize| number.to_string().len() + 3;
     let word = |word: &&[u8]| head(word.len()) + word.len() + 2;
@@ -412,7 +413,7 @@ fn shown(address: &str, transport: Transport) -> String {
     }
 }
 
-/// All connected clients by id, which is the order in which they came.
+/// All connected clients by id, which is their connection order.
 #[derive(Default)]
 pub struct Clients {
     registered: Mutex<Registered>,
@@ -424,7 +425,7 @@ pub struct Clients {
 #[derive(Default)]
 struct Registered {
     by_id: BTreeMap<u64, Arc<Client>>,
-    /// How many of them are connections, not the embedded API.
+    /// Number of clients other than those of the embedded API.
     sockets: usize,
 }
 
@@ -447,7 +448,7 @@ impl Clients {
         true
     }
 
-    /// Forgets a client.
+    /// Unregisters a client.
     pub(crate) fn remove(&self, id: u64) {
         let mut registered = self.registered.lock();
         let removed = registered.by_id.remove(&id);
@@ -466,7 +467,7 @@ impl Clients {
         self.registered.lock().by_id.get(&id).cloned()
     }
 
-    /// All clients that have not been killed, in the order in which they came.
+    /// All clients that have not been killed, in connection order.
     pub fn list(&self) -> Vec<Arc<Client>> {
         let registered = self.registered.lock();
         registered.by_id.values().filter(|c| c.is_listed()).cloned().collect()

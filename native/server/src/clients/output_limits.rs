@@ -1,4 +1,4 @@
-//! `client-output-buffer-limit`: how much output may wait for a client that does not take it.
+//! `client-output-buffer-limit`: how much output may be buffered for a client that does not read.
 //!
 //! The limits of the class `pubsub` apply to subscribers and monitors, those of `normal` to all
 //! other clients. Over the hard limit a client is disconnected at once; over the soft limit, when
@@ -16,14 +16,14 @@ const PUBSUB: usize = 2;
 pub struct OutputLimit {
     /// Bytes over which a client is disconnected at once; 0 for no limit.
     hard: u64,
-    /// Bytes over which it is disconnected after a time; 0 for no limit.
+    /// Bytes over which a client is disconnected after `soft_seconds`; 0 for no limit.
     soft: u64,
-    /// That time in seconds.
+    /// How long a client may stay over the soft limit.
     soft_seconds: u64,
 }
 
 impl OutputLimit {
-    /// Most bytes that may wait at all.
+    /// The hard limit in bytes, or `usize::MAX` if there is none.
     pub(crate) fn most(&self) -> usize {
         match usize::try_from(self.hard) {
             Ok(0) | Err(_) => usize::MAX,
@@ -36,12 +36,13 @@ impl OutputLimit {
         usize::try_from(self.hard.max(self.soft)).unwrap_or(usize::MAX)
     }
 
-    /// Whether so many bytes are over the soft limit.
+    /// Whether `bytes` exceeds the soft limit.
     pub(crate) fn is_over_soft(&self, bytes: usize) -> bool {
         self.soft > 0 && bytes as u64 > self.soft
     }
 
-    /// Whether a client has to go that has so many bytes waiting, and has been over the soft limit since then.
+    /// Whether to disconnect a client that has `bytes` pending and has been over the soft limit
+    /// since `since_ms`.
     pub(crate) fn is_exceeded(&self, bytes: usize, since_ms: Option<u64>, now_ms: u64) -> bool {
         let over_hard = self.hard > 0 && bytes as u64 > self.hard;
         let patience_ms = self.soft_seconds.saturating_mul(1000);
@@ -61,17 +62,17 @@ impl Default for OutputLimits {
 }
 
 impl OutputLimits {
-    /// Those of clients that are not subscribed to anything.
+    /// The limits of clients without subscriptions.
     pub(crate) fn normal(&self) -> OutputLimit {
         self.0[NORMAL]
     }
 
-    /// Those of subscribers.
+    /// The limits of subscribers.
     pub(crate) fn pubsub(&self) -> OutputLimit {
         self.0[PUBSUB]
     }
 
-    /// As CONFIG GET shows them.
+    /// The limits as CONFIG GET shows them.
     pub(crate) fn text(&self) -> String {
         let classes = CLASSES.iter().zip(&self.0);
         let shown = classes.map(|(class, OutputLimit { hard, soft, soft_seconds })| {
@@ -80,10 +81,10 @@ impl OutputLimits {
         shown.collect::<Vec<_>>().join(" ")
     }
 
-    /// These limits, changed as the value of CONFIG SET says: any number of `<class> <hard> <soft> <seconds>`.
+    /// Applies a CONFIG SET value: any number of `<class> <hard> <soft> <seconds>`.
     ///
     /// # Errors
-    /// What Redis says of a wrong one.
+    /// Redis's error text for an invalid value.
     pub(crate) fn changed(
         mut self,
         value: &[u8],

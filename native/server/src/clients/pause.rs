@@ -1,4 +1,4 @@
-//! CLIENT PAUSE: commands that wait until the pause is over, and are then run in the order in which they came.
+//! CLIENT PAUSE: commands wait until the pause ends, and then run in arrival order.
 //!
 //! As in Redis, the data set does not change during a pause: keys neither expire nor are evicted.
 
@@ -12,33 +12,34 @@ use parking_lot::Mutex;
 use crate::clients::Client;
 use crate::job::Waker;
 
-/// How often a client that waits looks for itself, in milliseconds: whoever had to tell it may have gone.
+/// How often a paused client polls, in milliseconds, in case the client that should wake it has
+/// gone.
 const LOOK_AGAIN_MS: u64 = 1_000;
 
-/// What a pause holds up; the later one includes the earlier.
+/// The commands that a pause suspends. The greater value includes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
     /// Commands that may change data.
     Writes,
-    /// All of them.
+    /// All commands.
     All,
 }
 
-/// The pause, if there is one, and who waits for its end.
+/// The current pause, if any, and the clients waiting for its end.
 #[derive(Default)]
 pub(crate) struct Pause {
-    /// While this is false commands cost one load.
+    /// While this is false, a command's check is a single atomic load.
     active: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// What is held up, and until when by [`steady_ms`](crate::clock::steady_ms).
+    /// The scope of the pause, and its end by [`steady_ms`](crate::clock::steady_ms).
     held: Option<(Scope, u64)>,
     /// Keeps expired keys in the store for as long as `held` is set.
     expiry: Option<ExpiryHold>,
-    /// Who waits, in the order in which they came.
+    /// The waiting clients, in arrival order.
     queue: BTreeMap<u64, Waiting>,
     tickets: u64,
 }
@@ -58,11 +59,11 @@ impl State {
 #[derive(Default)]
 struct Waiting {
     waker: Option<Waker>,
-    /// The pause was over when it last looked, but others were before it.
+    /// The pause was over at the client's last check, but other clients were ahead of it.
     overdue: bool,
 }
 
-/// A client's place among those that wait. It is given up when its command is done.
+/// A client's position in the queue. Dropped when its command has finished.
 pub(crate) struct Turn {
     pause: Arc<Pause>,
     client: Arc<Client>,
@@ -70,13 +71,14 @@ pub(crate) struct Turn {
 }
 
 impl Pause {
-    /// Whether a command has to ask for its turn.
+    /// Whether commands have to call `admit`.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.active.load(Ordering::Acquire)
     }
 
-    /// Holds commands up until then. Of two pauses the stricter and the longer count.
+    /// Pauses commands until `until_ms`. Overlapping pauses take the stricter scope and the later
+    /// end.
     pub(crate) fn begin(&self, scope: Scope, until_ms: u64) {
         let mut state = self.state.lock();
         let (held, until) = state.held.unwrap_or((scope, until_ms));
@@ -95,7 +97,7 @@ impl Pause {
         self.state.lock().expiry.is_some()
     }
 
-    /// Whether there is a pause at this time. One whose time is up is ended.
+    /// Whether a pause is in effect. Ends one that has timed out.
     pub(crate) fn is_in_effect(&self, now_ms: u64) -> bool {
         if !self.is_active() {
             return false;
@@ -112,12 +114,13 @@ impl Pause {
         self.call_next(&mut state);
     }
 
-    /// How many clients wait.
+    /// Number of paused clients.
     pub(crate) fn waiting(&self) -> usize {
         if self.is_active() { self.state.lock().queue.len() } else { 0 }
     }
 
-    /// Whether a client's command may run; if not, after how many milliseconds it is to ask again at the latest.
+    /// Whether a client's command may run. If not, returns the maximum milliseconds until it should
+    /// ask again.
     pub(crate) fn admit(
         self: &Arc<Self>,
         turn: &mut Option<Turn>,
@@ -154,7 +157,7 @@ impl Pause {
         }
     }
 
-    /// Tells the first of those that wait, if nothing holds it up.
+    /// Wakes the first waiting client, if the pause is over.
     fn call_next(&self, state: &mut State) {
         if state.held.is_some() {
             return;
@@ -167,7 +170,8 @@ impl Pause {
 }
 
 impl Turn {
-    /// Has `waker` called when it may have come. Gives it back, uncalled, if that is now.
+    /// Registers `waker` to be called when it may be this client's turn. Returns it uncalled if
+    /// that is now.
     pub(crate) fn wait(&self, waker: Waker) -> Option<Waker> {
         let mut state = self.pause.state.lock();
         let first = state.queue.keys().next() == Some(&self.ticket);
@@ -180,7 +184,7 @@ impl Turn {
         None
     }
 
-    /// Has the client ask again.
+    /// Wakes the client so that it asks again.
     pub(crate) fn wake(&self) {
         let mut state = self.pause.state.lock();
         let waiting = state.queue.get_mut(&self.ticket);

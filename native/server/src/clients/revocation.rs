@@ -1,4 +1,5 @@
-//! Disconnecting a client whose user is gone, without losing the reply to the command that did it.
+//! Disconnects a client whose user was deleted, without losing the reply to the command that
+//! deleted it.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -9,7 +10,7 @@ const FORWARDING: u8 = 1;
 const REVOKED: u8 = 2;
 
 impl Client {
-    /// Closes the connection, after the leader's replies if it waits for some.
+    /// Closes the connection, after any outstanding replies from the leader.
     pub(crate) fn revoke(&self) {
         let marked = self.forwarding.compare_exchange(FORWARDING, REVOKED, Relaxed, Relaxed);
         if marked.is_err() || self.is_blocked() {
@@ -25,7 +26,7 @@ impl Client {
         self.forwarding.load(Relaxed) == REVOKED
     }
 
-    /// Returns true if the client has been revoked since it began.
+    /// Returns true if the client was revoked since `begin_forwarding`.
     pub(crate) fn end_forwarding(&self) -> bool {
         self.forwarding.swap(IDLE, Relaxed) == REVOKED
     }

@@ -19,7 +19,7 @@ pub(super) enum Binding {
     Number(fn(&Config) -> i64, fn(&Config, i64)),
     /// Text with a syntax of its own: getter and parser.
     Text(fn(&Config) -> Vec<u8>, fn(&[u8]) -> Result<Change, String>),
-    /// A value that CONFIG SET does not store here.
+    /// A getter only: CONFIG SET does not store the value here.
     Shown(fn(&Config) -> String),
 }
 
@@ -161,7 +161,7 @@ fn events(value: &[u8]) -> Result<Change, String> {
     Ok(Box::new(move |config| config.events.set(wanted)))
 }
 
-/// The value changes only the classes that it names.
+/// Only the classes named in the value are changed.
 fn output_limits(value: &[u8]) -> Result<Change, String> {
     fn size(word: &[u8]) -> Result<u64, String> {
         parse_redis_size(word).filter(|size| i64::try_from(*size).is_ok()).ok_or_else(String::new)
@@ -175,7 +175,7 @@ fn output_limits(value: &[u8]) -> Result<Change, String> {
     }))
 }
 
-/// Nothing, or pairs of a time in seconds and a number of changes.
+/// Parses `save`: empty, or pairs of seconds and number of changes.
 fn save_points(value: &[u8]) -> Result<Change, String> {
     let numbers: Vec<_> = value.split(|byte| *byte == b' ').map(parse_i64).collect();
     let is_point = |pair: &[Option<i64>]| matches!(pair, [Some(1..), Some(0..)]);

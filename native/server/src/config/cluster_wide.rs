@@ -8,7 +8,8 @@ use ferric_engine::io::PosixIo;
 use super::{Acl, Config, File};
 use crate::options::ServerOptions;
 
-/// Each of them but the password, with its name and its default as CONFIG GET shows it.
+/// Each cluster-wide parameter except the password, with its name and its default as CONFIG GET
+/// shows it.
 static PARAMETERS: LazyLock<Vec<(&Setting, &str, Vec<u8>)>> = LazyLock::new(|| {
     let defaults = Config::detached();
     let shared = table::settings().filter(|it| it.is_cluster_wide() && !it.is_secret);
@@ -33,7 +34,7 @@ impl Config {
         })
     }
 
-    /// Gives every cluster-wide parameter the value for its name, or else its default.
+    /// Sets every cluster-wide parameter to `value_of` its name, or else to its default.
     pub(crate) fn set_cluster_wide<'v>(&self, value_of: impl Fn(&str) -> Option<&'v Vec<u8>>) {
         for (setting, name, default) in PARAMETERS.iter() {
             let value = value_of(name).unwrap_or(default);

@@ -39,9 +39,9 @@ pub struct Config {
     /// In milliseconds.
     busy_threshold: AtomicU64,
     output_limits: RwLock<OutputLimits>,
-    /// The one of these that every call needs.
+    /// The hard limit of the `normal` class, cached because every call needs it.
     largest_reply: AtomicUsize,
-    /// Which percentiles of the durations of commands INFO shows.
+    /// The command latency percentiles that INFO shows.
     percentiles: RwLock<Vec<f64>>,
     /// When Redis would write a snapshot (`save`).
     save_points: RwLock<Vec<u8>>,
@@ -53,15 +53,15 @@ pub struct Config {
     /// The parameters that the server was started with, and later changes to the listeners.
     given: RwLock<Vec<(String, String)>>,
     fixed: ServerOptions,
-    /// What could be changed, as it was at the start.
+    /// The values of the mutable parameters at startup.
     initial: Vec<(&'static str, Vec<u8>)>,
 }
 
 impl Config {
-    /// `acl` is where users are, some of whose settings are parameters, too.
+    /// `acl` holds the users, and the parameters that concern them.
     ///
     /// # Errors
-    /// One of the parameters among the options has a wrong value.
+    /// A parameter in `options` has an invalid value.
     pub(crate) fn new(options: ServerOptions, acl: Arc<Acl>) -> Result<Config, String> {
         let mut config = Config {
             acl,
@@ -89,7 +89,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The password that the default user was given (`requirepass`); empty if it was not.
+    /// The default user's password (`requirepass`); empty if none is set.
     pub(crate) fn password(&self) -> Vec<u8> {
         self.password.read().clone()
     }
@@ -116,7 +116,7 @@ impl Config {
         self.set(&pairs).map_err(|line| String::from_utf8_lossy(&line).into_owned())
     }
 
-    /// Most connections at a time.
+    /// Maximum number of connections.
     pub fn max_clients(&self) -> usize {
         self.max_clients.load(Relaxed)
     }
@@ -126,7 +126,7 @@ impl Config {
         self.protected_mode.load(Relaxed)
     }
 
-    /// What matters to values.
+    /// The limits that data commands need.
     #[inline]
     pub fn limits(&self) -> &Limits {
         &self.limits
@@ -144,23 +144,24 @@ impl Config {
         usize::try_from(self.max_query.load(Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// For how long a script may be in the way of others before they are told (`busy-reply-threshold`).
+    /// How long a script may block other clients before they get a BUSY error
+    /// (`busy-reply-threshold`).
     pub fn busy_threshold(&self) -> Duration {
         Duration::from_millis(self.busy_threshold.load(Relaxed))
     }
 
-    /// How much output may wait for a client (`client-output-buffer-limit`).
+    /// The output limits of all client classes (`client-output-buffer-limit`).
     pub fn output_limits(&self) -> OutputLimits {
         *self.output_limits.read()
     }
 
-    /// Most bytes of replies that may wait for a client that is not subscribed to anything.
+    /// Maximum bytes of pending replies for a client without subscriptions.
     #[inline]
     pub fn largest_reply(&self) -> usize {
         self.largest_reply.load(Relaxed)
     }
 
-    /// Which percentiles of the durations of commands INFO shows (`latency-tracking-info-percentiles`).
+    /// The command latency percentiles that INFO shows (`latency-tracking-info-percentiles`).
     pub(crate) fn percentiles(&self) -> Vec<f64> {
         self.percentiles.read().clone()
     }
@@ -176,13 +177,13 @@ impl Config {
         if self.limits.reports_redis_8.get() == 0 { crate::options::REDIS_VERSION } else { "8.8.0" }
     }
 
-    /// Numbers that can be changed while the server runs.
+    /// Numeric settings that can be changed at run time.
     #[inline]
     pub fn tunables(&self) -> &Tunables {
         &self.tunables
     }
 
-    /// Most keys that clients track (`tracking-table-max-keys`); 0 = any number.
+    /// Maximum number of tracked keys (`tracking-table-max-keys`); 0 = unlimited.
     pub fn max_tracked(&self) -> usize {
         self.max_tracked.load(Relaxed)
     }
@@ -193,7 +194,7 @@ impl Config {
         &self.events
     }
 
-    /// What `maxmemory` and its relatives say.
+    /// `maxmemory` and the related eviction settings.
     #[inline]
     pub fn eviction(&self) -> &Arc<Eviction> {
         &self.limits.eviction
@@ -205,7 +206,7 @@ impl Config {
         self.fixed.databases
     }
 
-    /// What the server was started with.
+    /// The startup options.
     pub fn options(&self) -> &ServerOptions {
         &self.fixed
     }
@@ -223,7 +224,7 @@ impl Config {
         matches!(self.fixed.durability, Durability::Async { .. })
     }
 
-    /// Changes all of `pairs` (names and values), or none.
+    /// Sets all `pairs` (names and values) atomically.
     ///
     /// # Errors
     /// The error line, without its `-`.
@@ -232,7 +233,7 @@ impl Config {
         Ok(())
     }
 
-    /// Those of these parameters that the listeners have to change first.
+    /// Validates `pairs` and returns those that the listeners have to apply first.
     ///
     /// # Errors
     /// See [`Config::set`].

@@ -1,19 +1,19 @@
-//! CONFIG REWRITE: settings that were changed while the server ran, for its next start.
+//! CONFIG REWRITE: saves runtime changes of settings for the next start.
 //!
-//! A line says what a parameter was at the start and what it has become: `maxclients 10000 -> 500`. It counts as long as
-//! the server is started with the first: who gives an environment variable another value has decided later. A line that
-//! somebody has written by hand, `maxclients 500`, counts always.
+//! A line gives a parameter's value at startup and its new value: `maxclients 10000 -> 500`. It
+//! applies only while the server is started with the first value, because a changed environment
+//! variable is the more recent decision. A hand-written line, `maxclients 500`, always applies.
 
 use ferric_config::{Access, table, text};
 
 use super::{Config, File};
 
-/// Between the two values.
+/// Separates the old value from the new one.
 const BECAME: &str = " -> ";
 
-/// A line: the parameter's name, its value before if the line says so, and the new one.
+/// Parses a line into the parameter's name, its old value if given, and its new value.
 fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
-    // Editors take spaces away that were around an empty value.
+    // Editors strip the spaces around an empty value.
     let (name, values) = line.split_once([' ', '\t'])?;
     Some(if let Some((before, now)) = values.split_once(BECAME) {
         (name, Some(before), now)
@@ -27,15 +27,15 @@ fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
 }
 
 impl Config {
-    /// The values of all parameters that can be changed, but for the password, which is a user's and kept by ACL SAVE, and
-    /// for those of the listeners, which begin with what they are started with.
+    /// The values of all mutable parameters, except the password, which ACL SAVE keeps, and those
+    /// of the listeners, which always start with their configured values.
     pub(super) fn changeable(&self) -> Vec<(&'static str, Vec<u8>)> {
         let saved =
             table::parameters().filter(|(_, it)| it.access == Access::Mutable && !it.is_secret);
         saved.map(|(name, setting)| (name, self.value(setting))).collect()
     }
 
-    /// What has been changed since the start, as text.
+    /// The changes since startup, in the file format.
     pub(crate) fn changes(&self) -> String {
         let pairs = self.initial.iter().zip(self.changeable());
         let changed = pairs.filter(|((_, before), (_, now))| before != now);
@@ -58,10 +58,10 @@ impl Config {
             .map_err(|why| format!("{}: {why}", file.path().display()))
     }
 
-    /// Makes such changes again.
+    /// Applies the saved changes whose old value matches this start's.
     ///
     /// # Errors
-    /// The line that cannot be carried out, and why.
+    /// The line that cannot be applied, and why.
     fn change_again(&self, text: &[u8]) -> Result<(), String> {
         self.each_change(text, |name, before| {
             let is_initial = |(known, value): &(&str, Vec<u8>)| {
@@ -71,7 +71,7 @@ impl Config {
         })
     }
 
-    /// Makes them whatever the server was started with.
+    /// Applies all saved changes, regardless of their old values.
     ///
     /// # Errors
     /// The line that cannot be applied, and why.
@@ -79,7 +79,8 @@ impl Config {
         self.each_change(text, |_, _| true)
     }
 
-    /// Makes those changes that `counts`, given the parameter's name and its value before.
+    /// Applies the changes for which `counts` returns true, given the parameter's name and old
+    /// value.
     fn each_change(&self, text: &[u8], counts: impl Fn(&str, &str) -> bool) -> Result<(), String> {
         let text = text::decode(text)?;
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {

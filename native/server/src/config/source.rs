@@ -16,14 +16,14 @@ impl Config {
         self.source.read().login.clone()
     }
 
-    /// Those of the two that a restart would not bring back.
+    /// Those of the two that differ from their startup values, which a restart would lose.
     pub(crate) fn changed_source_login(&self) -> [Option<Vec<u8>>; 2] {
         let [user, password] = self.source_login();
         [("masteruser", user), ("masterauth", password)]
             .map(|(name, value)| Some(value).filter(|it| it != self.given(name, "").as_bytes()))
     }
 
-    /// What CONFIG GET shows for a parameter.
+    /// A parameter's value as CONFIG GET shows it.
     pub(crate) fn text(&self, parameter: &str) -> String {
         let found = self.get(|name| name == parameter.as_bytes()).pop();
         found.map(|(_, value)| String::from_utf8_lossy(&value).into()).unwrap_or_default()

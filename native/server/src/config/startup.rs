@@ -12,7 +12,7 @@ use crate::options::ServerOptions;
 use crate::server::{disabled, open_users};
 use crate::sidecars;
 
-/// What would be in effect after a start, with the users file and CONFIG REWRITE's file applied.
+/// The settings in effect after a start, with the users file and CONFIG REWRITE's file applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effective {
     /// Whether clients have to authenticate.
@@ -42,7 +42,7 @@ pub fn load(env: &Environment) -> Result<Settings, String> {
 /// Configures a server as [`crate::Server::open`] does, without opening or changing its store.
 ///
 /// # Errors
-/// What the start would fail with.
+/// The error that the start would fail with.
 pub fn dry_run(settings: &Settings) -> Result<Effective, String> {
     let text = |name| settings.get(name).text();
     let data_dir = Path::new(text("data-dir").unwrap_or_default());
@@ -80,7 +80,7 @@ impl Effective {
 }
 
 impl crate::Server {
-    /// What is in effect now.
+    /// The settings in effect now.
     pub fn effective(&self) -> Effective {
         Effective::of(self.config())
     }

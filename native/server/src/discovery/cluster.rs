@@ -12,7 +12,7 @@ use super::redirect::redirect;
 use super::topology::{Node, Topology, check_is_current};
 use crate::context::{Args, Context, Fault, Functions, Outcome, Rerun};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("asking", asking),
     ("cluster|addslots", refuse_change),
@@ -45,11 +45,11 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("cluster|slots", slots),
 ];
 
-/// How a client of another port finds out that it need not look for other nodes.
+/// The reply on other ports, from which a client learns that it need not look for other nodes.
 pub(crate) const DISABLED: Fault = Fault::error("ERR This instance has cluster support disabled");
 
 const LAST_SLOT: i64 = SLOTS as i64 - 1;
-/// Names that are looked at under one hold of a lock.
+/// Key names scanned per lock acquisition.
 const SCAN_BATCH: usize = 1000;
 
 fn check_enabled(ctx: &Context<'_, '_>) -> Outcome {
@@ -86,7 +86,7 @@ fn myid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     topology(ctx).map(|topology| ctx.reply.bulk_str(&topology.own().id))
 }
 
-/// All nodes are of the one shard, so its ID needs no coordination and never changes.
+/// All nodes belong to the one shard, so its ID needs no coordination and never changes.
 fn myshardid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     check_enabled(ctx).map(|()| ctx.reply.bulk_str(&format!("{:040x}", 1)))
 }

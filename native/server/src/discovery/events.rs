@@ -1,4 +1,4 @@
-//! The messages with which a Sentinel tells its subscribers of changes.
+//! The events that a Sentinel publishes to its subscribers.
 
 use ferric_commands::notifications::Post;
 
@@ -7,7 +7,7 @@ use crate::clock::steady_ms;
 use crate::server::Server;
 
 impl Server {
-    /// Publishes on the Sentinel port what has changed since the last call. To be called several
+    /// Publishes the topology changes since the last call on the Sentinel port. Call it several
     /// times a second.
     pub fn publish_sentinel_events(&self) {
         let discovery = self.discovery();
@@ -26,7 +26,7 @@ impl Server {
     }
 }
 
-/// The channels and messages that lead from one topology to another, for one master name.
+/// The channels and messages that describe a topology change, for one master name.
 fn events(before: &Topology, now: &Topology, name: &str) -> Vec<(&'static str, String)> {
     let address = |node: &Node| format!("{} {}", node.announced.host, node.announced.port);
     let health = |node: &Node| if node.is_up { "-sdown" } else { "+sdown" };

@@ -31,7 +31,7 @@ use crate::session::Session;
 const NOT_FINALIZED: &str = "-ERR this port is not available until the cluster is finalized: \
     bin/ferricstore cluster finalize\r\n";
 
-/// What a client takes this server for.
+/// The kind of server that a client sees on its port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Service {
     #[default]
@@ -39,7 +39,7 @@ pub(crate) enum Service {
     Cluster,
     /// A master or replica that a Sentinel has named.
     Monitored,
-    /// It has no access to data, and none of the store's users.
+    /// A Sentinel. Its clients have no access to data or to the store's users.
     Sentinel {
         is_logged_in: bool,
     },
@@ -56,7 +56,7 @@ impl Service {
         matches!(self, Service::Cluster | Service::Monitored)
     }
 
-    /// As HELLO and INFO call it.
+    /// The mode that HELLO and INFO report.
     pub(crate) fn mode(self) -> &'static str {
         match self {
             Service::Standalone | Service::Monitored => "standalone",
@@ -66,18 +66,18 @@ impl Service {
     }
 }
 
-/// The settings of these ports, and what their clients have been told.
+/// The settings of these ports, and the topology last reported to their clients.
 pub(crate) struct Discovery {
     cluster_port: Option<u16>,
     cluster_has_tls: bool,
     sentinel_port: Option<u16>,
     data_port: Option<u16>,
-    /// A hash, so that comparing it does not show its length.
+    /// Hashed, so that comparing it does not reveal its length.
     sentinel_password: Option<[u8; 32]>,
     masters: Vec<String>,
-    /// Of a single server. A cluster node's is among the members.
+    /// A single server's announcement. A cluster node's is in its member list.
     own: Announcement,
-    /// The channels of the Sentinel, which must not meet those of the store.
+    /// The Sentinel's channels, which must stay separate from the store's.
     channels: Arc<PubSub>,
     /// The ID of the last node that was known to lead.
     last_leader: Mutex<Option<String>>,
@@ -120,7 +120,8 @@ impl Discovery {
         }
     }
 
-    /// Without a Sentinel password any will do, because some clients always send that of the data.
+    /// Without a Sentinel password any password is accepted, because some clients always send that
+    /// of the data port.
     pub(crate) fn accepts(&self, password: &[u8]) -> bool {
         let is_right = |hash: [u8; 32]| Sha256::digest(password)[..].ct_eq(&hash).into();
         self.sentinel_password.is_none_or(is_right)
@@ -135,7 +136,7 @@ impl Server {
     /// Sets up a new session for the port that it has connected to.
     pub(crate) fn choose_service(&self, session: &mut Session) {
         session.service = self.discovery().service_of(session.peer());
-        // Its client has asked for a replica in order to read there, but sends no READONLY.
+        // A Sentinel client that connects to a replica wants to read there, but sends no READONLY.
         if session.service == Service::Monitored && !self.serves() {
             session.set_readonly(true);
         }

@@ -1,8 +1,8 @@
-//! What the Redis Cluster port refuses: keys of several slots, other databases, and commands that
-//! are for the leader.
+//! The checks of the Redis Cluster port. It refuses keys in several slots, other databases, and
+//! commands that must go to the leader.
 //!
-//! One group has all slots, so the first two would work. They are refused as Redis refuses them,
-//! so that what runs on this port does not depend on it.
+//! One group has all slots, so the first two would work. They are refused as in Redis, so that
+//! applications on this port do not come to depend on them.
 
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
@@ -27,7 +27,8 @@ pub(crate) fn check_slots(
     args: Args<'_>,
 ) -> Result<(), Vec<u8>> {
     if let Some(multi) = session.multi().filter(|_| entry.is(Trait::RunsTransaction)) {
-        // Its commands were accepted here, so it is forwarded if the leader has changed since.
+        // The queued commands were accepted here, so EXEC is forwarded if the leader has changed
+        // since.
         let mut slot = None;
         return multi.queue().try_for_each(|(entry, args)| add_slots(&mut slot, entry, &args));
     }

@@ -1,4 +1,4 @@
-//! Whether a node calls itself a master or a replica, in HELLO, INFO and ROLE.
+//! Whether a node reports itself as a master or a replica in HELLO, INFO and ROLE.
 
 use ferric_config::Announcement;
 
@@ -44,7 +44,7 @@ pub(crate) fn replicas_of(ctx: &Context<'_, '_>) -> Vec<(String, u16, Replica)> 
             _ => {
                 let (host, port) = replica.host_and_port();
                 let port = port.parse().ok().filter(|port| *port != 0);
-                // One without any port still counts as a replica.
+                // A follower without any port still counts as a replica.
                 return Some((host.to_owned(), port.unwrap_or(announced.tls_port), replica));
             }
         };

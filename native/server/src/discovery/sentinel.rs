@@ -18,10 +18,10 @@ use crate::pubsub::Topic;
 use crate::refusal::{self, Refusal};
 use crate::session::Session;
 
-/// What runs the commands on all other ports.
+/// The command handlers on all other ports.
 pub(crate) const FUNCTIONS: Functions = &[("sentinel", unknown)];
 
-/// The commands that a Sentinel runs in its own way, and those that it shares with the store.
+/// The commands with Sentinel-specific handlers, and those shared with the store.
 const OWN: Functions = &[
     ("client|no-evict", switch_without_effect),
     ("client|tracking", tracking),
@@ -47,7 +47,7 @@ const SHARED: &[&str] = &[
     "unsubscribe",
 ];
 
-/// Clients of this port may be anonymous, so what they can make the server keep is small.
+/// Clients of this port may be anonymous, so the memory that they can use is tightly limited.
 const MAX_SUBSCRIPTIONS: usize = 64;
 const MAX_CHANNEL_BYTES: usize = 256;
 
@@ -63,12 +63,12 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     handlers.into()
 });
 
-/// What runs the commands of a Sentinel's client, by their index. It can run no others.
+/// The handlers available to a Sentinel's client, by command index.
 pub(crate) fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
 }
 
-/// Whether a Sentinel's client may run a command. This takes the place of the store's checks.
+/// Whether a Sentinel's client may run a command. Replaces the store's admission checks.
 pub(crate) fn admit(
     session: &Session,
     entry: &CommandEntry,

@@ -8,7 +8,7 @@ use crate::context::Fault;
 use crate::refusal::NO_LEADER;
 use crate::server::Server;
 
-/// What a node knows of its cluster.
+/// A node's view of its cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     /// Grows with every change of leader.
@@ -50,7 +50,7 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// The nodes for which `port` is open. `client` is who asks, if a client does.
+    /// The topology of the nodes that have `port` open. `client` is the requesting client, if any.
     pub(super) fn of(
         server: &Server,
         client: Option<&Peer>,

@@ -40,7 +40,7 @@ pub(super) struct Batch<'c> {
     pub(super) access: Access<'c>,
     pub(super) reply: Encoder,
     pub(super) meter: Meter<'c>,
-    /// What the running command will have sent.
+    /// The events that the running command will publish.
     pub(super) events: Events<'c>,
     pub(super) now_us: u64,
     pub(super) long: bool,
@@ -48,30 +48,30 @@ pub(super) struct Batch<'c> {
     pub(super) start: usize,
     /// Bytes moved when the clock was last read.
     pub(super) clocked: usize,
-    /// A command wants its replies to wait for the disk whatever the durability.
+    /// A command requires the replies to wait for the disk regardless of the durability setting.
     pub(super) sync: bool,
-    /// What messages, and the replies to commands that have waited for a key, depend on.
+    /// The log position that messages and replies to blocked commands depend on.
     pub(super) served: Lsn,
-    /// It may have sent messages that wait for its commit.
+    /// The batch may have published messages that are held until its commit.
     pub(super) has_held_messages: bool,
     /// Why the store accepts no writes, if it does not.
     pub(super) failure: Option<String>,
-    /// An auditor wants to know what administrators do.
+    /// Auditing is enabled.
     pub(super) audited: bool,
     /// HOTKEYS or COMMANDLOG wants the size of each command and reply.
     pub(super) measures: bool,
-    /// The disk is full: the engine refuses the writes it has no room for.
+    /// The disk is full: the engine refuses writes that need space.
     pub(super) full: bool,
     /// See [`crate::gate::Gate::awaits_second_voter`].
     pub(super) is_only_copy: bool,
-    /// What runs commands about the server.
+    /// The handlers of server commands.
     pub(super) functions: &'static [Option<Handler>],
     /// See [`Permit`].
     pub(super) routes: bool,
     pub(super) leads: bool,
-    /// The replies hold only if this node still leads at the end of the call.
+    /// The replies are valid only if this node is still the leader at the end of the call.
     pub(super) needs_lease: bool,
-    /// If commands are routed: how many things it has done other than read here.
+    /// If commands are routed: the number of actions other than local reads.
     pub(super) unrepeatable: usize,
     /// A lease, or the bound on staleness, lets this call read without a barrier.
     pub(super) is_current: bool,
@@ -140,13 +140,13 @@ impl<'c> Batch<'c> {
             follower_reads: 0,
         };
         if batch.access.has_changed() || !batch.events.is_empty() {
-            // Fields have expired, which is no client's doing.
+            // Hash fields have expired, which no client caused.
             batch.follow_up(None);
         }
         batch
     }
 
-    /// Runs the commands of `feed` until they or the call's allowances end.
+    /// Runs the commands of `feed` until the input, the time slice or the reply size is used up.
     pub(super) fn drain(
         &mut self,
         feed: &mut Feed<'_, '_>,
@@ -192,7 +192,7 @@ impl<'c> Batch<'c> {
         }
     }
 
-    /// Finds the command, checks it, runs it and settles its reply.
+    /// Looks up, admits and runs a command, and applies the reply mode.
     pub(super) fn dispatch(&mut self, args: Args<'_>) -> Ran {
         if self.routes
             && let Some(ran) = self.intercept(args)
@@ -232,7 +232,8 @@ impl<'c> Batch<'c> {
         ran
     }
 
-    /// Gives up keys for what is to come; false if their names have to be read where that may be waited for.
+    /// Evicts keys before a command. Returns false if their names have to be read from disk on a
+    /// thread that may block.
     #[cold]
     pub(super) fn make_room(&mut self) -> bool {
         if self.server.pause().is_in_effect(steady_ms()) {
@@ -243,7 +244,8 @@ impl<'c> Batch<'c> {
         let room = eviction.make_room(&mut self.access, &self.events, self.long);
         if self.access.has_changed() || !self.events.is_empty() {
             self.follow_up(None);
-            // What the client had read may be gone: it hears of that before the reply.
+            // Keys that the client tracks may have been evicted. It gets those invalidations before
+            // the reply.
             self.take_mail(usize::MAX);
         }
         room != Room::Cold || self.long
@@ -313,7 +315,7 @@ impl<'c> Batch<'c> {
         Ok(entry)
     }
 
-    /// Whether the command may make the data larger, or those that wait for EXEC more.
+    /// Whether the command may add data, or add to the commands queued for EXEC.
     #[cold]
     pub(super) fn adds_data(&self, entry: &CommandEntry) -> bool {
         let Some(multi) = self.session.multi() else { return entry.has(Flag::DenyOom) };
@@ -327,7 +329,7 @@ impl<'c> Batch<'c> {
         !entry.is(Trait::Immediate)
     }
 
-    /// Has a command wait for EXEC.
+    /// Queues a command for EXEC.
     pub(super) fn queue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         let limit = self.server.config().max_query();
         let Some(multi) = self.session.multi_mut() else { return };
@@ -340,7 +342,7 @@ impl<'c> Batch<'c> {
             }
             Err(fault) => {
                 multi.refused = true;
-                // It cannot stop: nothing has been run.
+                // Nothing has run, so the fault cannot be a rerun.
                 self.settle(fault, None, self.reply.len());
             }
         }
@@ -348,8 +350,8 @@ impl<'c> Batch<'c> {
         self.session.note_multi();
     }
 
-    /// What a refused command means for the transaction it belongs to: EXEC will refuse it, or, if that is
-    /// the one, has ended it and says so.
+    /// Marks the transaction of a refused command as failed, so that EXEC aborts it. If EXEC itself
+    /// is refused, ends the transaction and returns the abort error.
     #[cold]
     pub(super) fn spoil_multi(&mut self, refused: refusal::Refusal) -> refusal::Refusal {
         if refused.index.is_some_and(|index| table::entries()[index].is(Trait::RunsTransaction)) {
@@ -364,7 +366,7 @@ impl<'c> Batch<'c> {
 
     #[cold]
     pub(super) fn refuse(&mut self, refused: Refusal) {
-        // It may have been waiting.
+        // The command may have been waiting.
         self.session.command_done();
         self.access.keep_locked(false);
         if let Some(index) = refused.index {
@@ -408,7 +410,7 @@ impl<'c> Batch<'c> {
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
         let read =
             (self.reading == reads::Reading::Here).then(|| self.access.begin_follower_read());
-        // Also where a command may take long, most do not: only those that ask for it are given
+        // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
         if !entry.command.long {
             self.access.keep_locked(entry.is_quick && args.len() <= QUICK_WORDS);
@@ -438,7 +440,7 @@ impl<'c> Batch<'c> {
             self.events.truncate(0);
         } else {
             let took = self.meter.end();
-            // Who waits for a key is measured when it is served.
+            // A blocked command is measured when it is served.
             if let Some(run) = took
                 && self.session.blocked().is_none()
             {
@@ -468,8 +470,8 @@ impl<'c> Batch<'c> {
         ran
     }
 
-    /// Calls a command's function, which may take long or has to say that it would; a panic in it
-    /// becomes a fault.
+    /// Calls a command's handler. Unless `long`, the handler must ask for a rerun instead of taking
+    /// long. A panic becomes a fault.
     pub(super) fn invoke(
         &mut self,
         entry: &'static CommandEntry,
@@ -477,9 +479,9 @@ impl<'c> Batch<'c> {
         long: bool,
     ) -> (Outcome, Option<Control>) {
         self.access.set_replaying(self.session.is_replaying());
-        // A handler changes nothing after its single write, so what a panic leaves behind is whole:
-        // the reply is cut back, the session's settings are each set at once, and the locks of the
-        // engine are released as the handler's frame unwinds.
+        // A handler changes nothing after its single write, so a panic leaves consistent state: the
+        // reply is truncated, each session setting is set in one step, and the engine's locks are
+        // released by unwinding.
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             let around = Surroundings {
                 access: &mut self.access,
@@ -508,8 +510,7 @@ impl<'c> Batch<'c> {
         (outcome.unwrap_or(Err(Fault::error("ERR internal error"))), control)
     }
 
-    /// What the command at the beginning of `input`, which has stopped, and those after it need from
-    /// disk.
+    /// The disk reads needed by the stopped command at the start of `input`, and by those after it.
     #[cold]
     pub(super) fn missing_of(&mut self, input: &[u8], slices: &mut ArgSlices) -> Missing {
         let limits = self.server.limits(self.session);
@@ -518,7 +519,7 @@ impl<'c> Batch<'c> {
         self.take_missing()
     }
 
-    /// The same for one command.
+    /// The disk reads needed by one command.
     #[cold]
     pub(super) fn missing_of_command(&mut self, args: Args<'_>) -> Missing {
         let keyspace = self.keyspace();
@@ -526,8 +527,8 @@ impl<'c> Batch<'c> {
         self.take_missing()
     }
 
-    /// What has been noted, and how often the command has stopped before: it may need more at a
-    /// time than there is room for.
+    /// Takes the recorded disk reads, with the number of earlier stops: the command may need more
+    /// data at once than fits in memory.
     pub(super) fn take_missing(&mut self) -> Missing {
         let mut missing = self.access.take_missing();
         missing.set_attempts(self.session.stopped_cold());
@@ -538,7 +539,7 @@ impl<'c> Batch<'c> {
         Keyspace { db: self.session.db(), shards: self.server.shards() }
     }
 
-    /// Replies with a fault, or says what the command waits for.
+    /// Writes a fault as the error reply, or returns why the command has to wait.
     #[cold]
     pub(super) fn settle(&mut self, fault: Fault, control: Option<Control>, mark: usize) -> Ran {
         self.reply.truncate(mark);
@@ -577,7 +578,8 @@ impl<'c> Batch<'c> {
         Ran::Done
     }
 
-    /// Ends a command that needs what a script has locked for long; others are run meanwhile.
+    /// Fails a command with a BUSY error if a long-running script holds the lock that it needs.
+    /// Other commands still run.
     #[cold]
     fn give_up_on_script(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
         let is_contended = fault == Fault::Rerun(Rerun::Contended);
@@ -585,13 +587,13 @@ impl<'c> Batch<'c> {
         let script = is_contended.then(|| self.server.scripts().busy(threshold)).flatten();
         let Some(text) = script.map(Kind::busy) else { return fault };
         let refused = Refusal { index: Some(entry.index), text: text.into() };
-        // Clients take any reply to EXEC for the end of their transaction.
+        // Clients treat any reply to EXEC as the end of their transaction.
         Fault::Bytes(self.spoil_multi(refused).text)
     }
 
-    /// What to do when a lock could not be had. A call that has done something lets others run, which is
-    /// what whoever has the lock waits for, if it was interrupted; one that has come to nothing moves to
-    /// a scheduler where waiting hurts nobody.
+    /// Chooses the next step after a lock timeout. A call that has made progress yields, which lets
+    /// a preempted lock holder run. A call without progress moves to a dirty scheduler, where
+    /// waiting is harmless.
     pub(super) fn after_contention(&self, mark: usize) -> Next {
         if mark > self.start { Next::Again } else { Next::Long }
     }
@@ -605,7 +607,7 @@ impl<'c> Batch<'c> {
             ReplyMode::SkipNext => self.session.reply_mode = ReplyMode::Skip,
             ReplyMode::Skip => self.session.reply_mode = ReplyMode::On,
         }
-        // What subscribing answers is sent in any case, as messages are.
+        // Replies to (un)subscribe commands are always sent, like messages.
         let is_message = matches!(self.reply.as_slice().get(mark), Some(b'*' | b'>'));
         let subscribes = find(args).is_ok_and(|entry| entry.command.name.ends_with("subscribe"));
         if !(is_message && subscribes) {
@@ -623,7 +625,8 @@ impl<'c> Batch<'c> {
         written > MAX_REPLY || self.meter.is_used_up()
     }
 
-    /// Hands the replies back and says what they have to wait for, and how long the commands took.
+    /// Returns the replies in `out`, with the log position that they depend on and the commands'
+    /// timing.
     pub(super) fn finish(
         mut self,
         next: &Next,
@@ -635,7 +638,7 @@ impl<'c> Batch<'c> {
             self.session.close();
         }
         self.access.keep_locked(false);
-        // What the last command has published to its own client.
+        // Deliver the messages that the last command published to its own client.
         if !self.take_mail(MAX_REPLY) {
             self.session.client().mailbox().tell(MailNews::Arrived);
         }
@@ -644,7 +647,7 @@ impl<'c> Batch<'c> {
         }
         let (commands, took) = self.meter.finish();
         if self.reply.is_overflown() {
-            // The client gets nothing more, not even what comes before.
+            // The client gets nothing more, not even the earlier replies.
             self.reply.truncate(self.start);
             self.session.client().overflow();
         }
@@ -656,7 +659,7 @@ impl<'c> Batch<'c> {
             self.server.stats().read_on_follower(self.follower_reads);
         }
         let wait = match wait.max(self.served) {
-            // Only what was served while this node led depends on its log.
+            // Only replies served while this node was the leader depend on its log.
             _ if !self.leads => self.served,
             0 if bytes_out == 0 => 0,
             position => self.server.engine().hold_reply(position),
@@ -664,7 +667,8 @@ impl<'c> Batch<'c> {
         (wait, took, Exclusive::of(self.access.locking(), commands, took))
     }
 
-    /// What belongs into the gap of the replies. `server` is the batch's own, borrowed for longer.
+    /// Takes the pinned value for the gap in the replies. `server` is the batch's own, with a
+    /// longer lifetime.
     pub(super) fn take_lent<'s>(&mut self, server: &'s Server) -> Option<Lent<'s>> {
         let at = self.reply.gap()?;
         let value = self.access.take_loan().and_then(|loan| server.engine().extend(loan));

@@ -1,11 +1,11 @@
-//! What cold keys cost: commands that need only names read no values, and scripts and transactions
-//! are run a bounded number of times however many cold keys they meet.
+//! The cost of cold keys: commands that need only names read no values, and scripts and
+//! transactions run a bounded number of times however many cold keys they access.
 
 use super::cold_tests::{KEYS, VALUE, finish, larger_than_memory, wait_until};
 use crate::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
-/// Restarts of a script or transaction before it waits for the disk where it is.
+/// Restarts of a script or transaction before it waits for the disk in place.
 const MAX_STOPS: usize = 3;
 
 fn fixture() -> Fixture {
@@ -23,7 +23,7 @@ fn eval(fixture: &mut Fixture, script: &str) -> (String, usize) {
     send(fixture, &["EVAL", script, "0"])
 }
 
-/// Pushes what has been written out of memory.
+/// Pushes earlier writes out of memory.
 fn cool(fixture: &mut Fixture) {
     for n in 0..300 {
         send(fixture, &["SET", &format!("filler{n}"), &"f".repeat(VALUE)]);

@@ -9,7 +9,7 @@ use super::*;
 use crate::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
-/// Memory for the segment that is written, and little more.
+/// Memory for the open segment, and little more.
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 /// Keys that are written, of [`VALUE`] bytes each: many times what the read cache holds.
 pub(super) const KEYS: usize = 2_000;
@@ -39,8 +39,8 @@ pub(super) fn wait_until(fixture: &Fixture, done: impl Fn(&ferric_engine::Stats)
     wait_until!(done(&fixture.server.engine().stats()), fixture.server.engine().stats());
 }
 
-/// Executes input to its end on a normal scheduler, as a connection's process does; also says how
-/// often it stopped for keys on disk.
+/// Executes all input on a normal scheduler, as a connection's process does. Also returns the
+/// number of stops for cold keys.
 pub(super) fn finish(fixture: &mut Fixture, input: &[u8]) -> (Vec<u8>, usize) {
     let (mut out, mut stops, mut long) = (Vec::new(), 0, false);
     let mut input = input;
@@ -76,8 +76,9 @@ fn a_pipeline_asks_for_all_its_keys_at_once() {
     }
     let (out, stops) = finish(&mut fixture, &input);
     assert_eq!(out, expected);
-    // One, unless an engine's thread holds a shard for longer than the look at the keys waits: that
-    // thread may not be running, on a busy machine. One by one it would be a hundred.
+    // Normally one stop. There are more if an engine thread holds a shard for longer than the
+    // lookahead waits, which happens when it is preempted on a busy machine. Fetching keys one by
+    // one would take a hundred.
     assert!((1..=50).contains(&stops), "{stops}");
     let stats = fixture.run("INFO stats");
     assert!(stats.contains("keyspace_hits:100\r\n") && stats.contains("keyspace_misses:0\r\n"));
@@ -203,7 +204,7 @@ fn a_call_that_stopped_has_done_nothing() {
 
 const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on device\r\n";
 
-/// Runs a command after everything before it is synced. A record that is not could be changed in
+/// Runs a command after all earlier writes are synced. An unsynced record could be changed in
 /// place, which needs no space.
 fn send_after_sync(fixture: &mut Fixture, words: &[&str]) -> String {
     let deadline = Deadline::start();
@@ -313,7 +314,7 @@ fn a_full_disk_accepts_what_redis_accepts_at_maxmemory() {
     assert_eq!(send(&["FLUSHALL"]), "+OK\r\n");
 }
 
-/// Collections of some ten KiB, many more than there is room for.
+/// The collections have tens of KiB each, and far exceed the memory budget together.
 #[test]
 fn collections_leave_memory_and_come_back_as_they_were() {
     const COUNT: usize = 60;

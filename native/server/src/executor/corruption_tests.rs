@@ -37,7 +37,7 @@ fn configure(options: &mut Options, dir: &str) {
     (options.dir, options.segment_size, options.merge_rate) = (dir.into(), SEGMENT, 0);
 }
 
-/// `None` if it refuses to open, and names a file.
+/// Opens a server. `None` if it refuses with an error that names a file.
 fn open(disk: &SimIo, dir: &str) -> Option<Fixture> {
     let mut options = Options::new(dir, Arc::new(disk.snapshot()));
     configure(&mut options, dir);
@@ -100,7 +100,7 @@ fn flip_a_bit(disk: &SimIo, rng: &mut fastrand::Rng) -> (PathBuf, usize) {
     let mut places = Vec::new();
     for path in disk.file_names() {
         let bytes = read(disk, &path);
-        // The padding of the values would else get nearly all flips.
+        // Otherwise the values' padding would get nearly all flips.
         let used = bytes.iter().enumerate().filter(|(at, byte)| match **byte {
             0 => false,
             b'0' => at % 16 == 0,
@@ -113,7 +113,7 @@ fn flip_a_bit(disk: &SimIo, rng: &mut fastrand::Rng) -> (PathBuf, usize) {
     (path, at)
 }
 
-/// Returns whether any key is an error.
+/// Returns whether reading any key fails.
 fn check_reads(fixture: &mut Fixture, contents: &Contents) -> bool {
     let is_error = |(read, expected): &&(String, String)| {
         let reply = fixture.run(read);
@@ -134,7 +134,7 @@ fn check_running_store(disk: &SimIo, contents: &Contents) {
     let (sender, done) = channel();
     engine.backup(Path::new("backup"), Vec::new(), Box::new(move |it| drop(sender.send(it))));
     if done.receive("the backup").is_ok() {
-        // What FERRICSTORE.BACKUP goes by.
+        // The statistics from which FERRICSTORE.BACKUP builds its reply.
         let is_reported = engine.stats().damaged_keys > 0 || engine.stats().corrupt_files > 0;
         let backup = open(&disk.snapshot(), "backup");
         let is_whole = backup.is_some_and(|mut backup| !check_reads(&mut backup, contents));
@@ -210,7 +210,7 @@ fn damage_without_a_hint_is_named_at_once_and_goes_with_its_keys() {
     let disk = fixture.disk;
     let mut fixture = Fixture::over_with(disk.clone(), ServerOptions::default(), |it| {
         configure(it, "store");
-        // So that no copy of the segment in memory hides the damage.
+        // Prevents an in-memory copy of the segment from hiding the corruption.
         (it.max_memory, it.max_index_memory) = (1, Some(u64::MAX));
     });
     marks(&disk).iter().for_each(|(path, at)| disk.corrupt(path, *at, 1).expect("flipped"));

@@ -1,4 +1,4 @@
-//! Commands around keys whose values are damaged on disk.
+//! Commands on a store in which some values are corrupt on disk.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use crate::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
 const KEYS: usize = 300;
-/// Memory for the segment that is written, and little more.
+/// Memory for the open segment, and little more.
 const LITTLE: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 
 fn value(n: usize) -> String {
@@ -20,7 +20,8 @@ fn settings(engine: &mut ferric_engine::Options) {
     (engine.segment_size, engine.max_memory) = (64 << 10, LITTLE);
 }
 
-/// A server over `k0`, `k1` … and a large hash, list and stream, of which `damaged` are.
+/// A server with the keys `k0`, `k1` …, two large hashes and a list. The keys in `damaged` are
+/// corrupted.
 fn with_damage(damaged: &[&str]) -> Fixture {
     let mut fixture = Fixture::with(ServerOptions::default(), settings);
     for at in 0..100 {
@@ -37,7 +38,8 @@ fn with_damage(damaged: &[&str]) -> Fixture {
     Fixture::over_with(fixture.disk, ServerOptions::default(), settings)
 }
 
-/// Flips a bit behind each place where a file has the key as a record has it: behind a header with its length.
+/// Flips a bit in the value of each record of this key, which is found by the key length in its
+/// header.
 fn damage(fixture: &Fixture, key: &[u8]) {
     let is_segment = |path: &PathBuf| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -106,7 +108,7 @@ fn a_damaged_key_is_an_error_and_no_other_command_is() {
     for _ in 0..50 {
         assert_ne!(fixture.run("RANDOMKEY"), "$2\r\nk7\r\n");
     }
-    // Transactions and scripts that do without it.
+    // Transactions and scripts that do not read a damaged key still work.
     fixture.run("MULTI");
     fixture.run("GET k8");
     fixture.run("DBSIZE");
@@ -117,7 +119,7 @@ fn a_damaged_key_is_an_error_and_no_other_command_is() {
     assert_eq!(run_words(&mut fixture, &words), format!(":{}\r\n", all + 1000));
     assert_eq!(fixture.run("BGSAVE"), "+Background saving started\r\n");
 
-    // What takes its place mends it.
+    // Overwriting or deleting a damaged key repairs it.
     assert_eq!(fixture.run("RENAME k8 k7"), "+OK\r\n");
     assert_eq!(fixture.run("STRLEN k7"), ":1000\r\n");
     assert_eq!(fixture.run("DEL h nosuch"), ":1\r\n");
@@ -148,7 +150,7 @@ fn damaged_keys_are_given_up_like_others_and_go_with_their_database() {
     }
     fixture.run("CONFIG SET maxmemory-policy allkeys-lru");
     fixture.run("CONFIG SET maxmemory 1");
-    // Damaged ones go like others, and do not keep others from going.
+    // Damaged keys are evicted like others, and do not block eviction.
     eventually(&mut fixture, |fixture| fixture.run("DBSIZE") == ":0\r\n");
     assert_eq!(fixture.run("FERRICSTORE.DAMAGED"), "*0\r\n");
     fixture.run("CONFIG SET maxmemory 0");

@@ -1,12 +1,13 @@
-//! Looks at the keys of a pipeline before its commands run.
+//! Prefetches the keys of a pipeline before its commands run.
 //!
-//! A lookup in a large store waits for memory twice: for the index slot and for the record. The
-//! commands of a pipeline run one after another, so their waits would add up. Touching the keys of
-//! the next commands together, just before, lets the processor wait for all of them at once.
-//! The elements that commands name in one large collection are requested in the same way.
+//! A lookup in a large store has two cache misses: the index slot and the record. The commands of a
+//! pipeline run one after another, so these stalls would add up. Touching the keys of the next
+//! commands together lets the processor overlap them. The elements that commands name in one large
+//! collection are prefetched in the same way.
 //!
-//! The same goes, a thousand times slower, for keys that are on disk: when a command stops for one,
-//! [`note_keys`] finds what it and the commands after it will need, to be fetched at once.
+//! The same applies, a thousand times slower, to keys on disk: when a command stops for one,
+//! [`note_keys`] finds what it and the following commands need, so that all of it is fetched at
+//! once.
 
 use ferric_commands::{Args, slot};
 use ferric_engine::{Access, Hint, Upcoming};
@@ -18,26 +19,26 @@ use crate::cold::{self, Keyspace, MAX_COMMANDS, MAX_KEYS};
 
 const WINDOW: usize = Upcoming::WINDOW;
 const NEVER: usize = usize::MAX;
-/// Input shorter than this, in bytes, is no pipeline worth looking into.
+/// Minimum input size for lookahead, in bytes.
 const MIN_INPUT: usize = 256;
 /// Keys and elements longer than this, in bytes, are not hashed twice.
 const MAX_KEY: usize = 256;
 
-/// Runs ahead of the executor through the same input. What it finds is only a hint: it need not be
-/// a key, and a command before it may still change everything.
+/// Decodes the same input ahead of the executor. Its findings are only hints: an argument need not
+/// be a key, and an earlier command may still change everything.
 pub(super) struct Lookahead<'d, 'b> {
     feed: Feed<'d, 'b>,
     input: &'b [u8],
-    /// Commands that the executor has begun.
+    /// Number of commands that the executor has begun.
     begun: usize,
-    /// The value of `begun` at which there is something to do.
+    /// The value of `begun` at which to prefetch next.
     next_look: usize,
     /// There are no further keys, or the key space fits the processor's caches.
     skips_keys: bool,
 }
 
 impl<'d, 'b> Lookahead<'d, 'b> {
-    /// Through `input`, which `feed` hands out.
+    /// `feed` decodes `input`.
     pub(super) fn new(feed: Feed<'d, 'b>, input: &'b [u8]) -> Lookahead<'d, 'b> {
         let next_look = if input.len() < MIN_INPUT { NEVER } else { 0 };
         Lookahead { feed, input, begun: 0, next_look, skips_keys: false }
@@ -52,13 +53,13 @@ impl<'d, 'b> Lookahead<'d, 'b> {
         self.begun += 1;
     }
 
-    /// Ends the look; the input it did not get to is the executor's to keep.
+    /// Ends the lookahead. The executor keeps the input that was not reached.
     pub(super) fn end(self) {
         self.feed.discard();
     }
 
-    /// Prefetches keys before the first command of a window, and elements after it: only then is
-    /// it known whether the pipeline works on a large collection, and is that locked.
+    /// Prefetches keys before the first command of a window, and elements after it: only then is it
+    /// known whether the pipeline uses a large collection, and only then is that collection locked.
     fn look(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
         if self.begun.is_multiple_of(WINDOW) {
             self.next_look = self.begun + 1;
@@ -86,7 +87,8 @@ impl<'d, 'b> Lookahead<'d, 'b> {
             }
         }
         access.warm_up(&hints);
-        // What is on disk is noted when a command stops for it: then in the order of need.
+        // Cold keys are recorded later, when a command stops for one, in the order in which they
+        // are needed.
         drop(access.take_missing());
     }
 }
@@ -119,8 +121,9 @@ fn upcoming<'b>(args: ferric_resp::Args<'_>, input: &'b [u8]) -> Option<Upcoming
     Some(Upcoming { key, first: first.unwrap_or_default(), last: last.unwrap_or_default() })
 }
 
-/// Notes in `access` which keys of the commands in `input` have to be fetched from disk. The first
-/// one is the command that has stopped; a later one that selects another database ends the look.
+/// Records in `access` which keys of the commands in `input` have to be fetched from disk. The
+/// first command is the one that stopped. The search ends at a command that selects another
+/// database.
 pub(super) fn note_keys(
     access: &mut Access<'_>,
     keyspace: Keyspace,
@@ -143,7 +146,7 @@ pub(super) fn note_keys(
     feed.discard();
 }
 
-/// The same for the words of one command, and `most` of its keys.
+/// Like `note_keys`, for one command and up to `most` of its keys.
 pub(super) fn note_command(
     access: &mut Access<'_>,
     keyspace: Keyspace,

@@ -1,4 +1,4 @@
-//! Messages to a client that has nothing else to do.
+//! Delivers messages to a client that has no pending commands.
 
 use ferric_resp::Encoder;
 
@@ -8,8 +8,8 @@ use crate::server::Server;
 use crate::session::Session;
 
 impl Server {
-    /// Writes the messages that have come for a client to its replies, about [`MAX_REPLY`] bytes of them, without anything
-    /// that only commands need. `None` if it has commands that are not done.
+    /// Writes about [`MAX_REPLY`] bytes of a client's pending messages to `out`, without the setup
+    /// that commands need. `None` if the client has unfinished commands.
     pub(super) fn deliver(&self, session: &Session, out: &mut Vec<u8>) -> Option<Progress> {
         let waits = session.blocked().is_some() || session.resuming().is_some();
         if waits || session.forward.is_malformed || session.input.decoder.buffered() > 0 {
@@ -21,7 +21,7 @@ impl Server {
         client.mailbox().release(self.commit());
         let all = client.mailbox().take(&mut reply, MAX_REPLY);
         if reply.is_overflown() {
-            // It gets nothing more, not even what comes before.
+            // The client gets nothing more, not even the earlier messages.
             reply.truncate(start);
             client.overflow();
         }

@@ -1,8 +1,9 @@
-//! Times commands and watches the time slice with few readings of the clock.
+//! Times commands and watches the time slice with few clock readings.
 //!
-//! A run of the same command shares one reading: it is made when another command follows, after
-//! [`RUN`] calls, and at the end. The sums are exact; a call's own time is its run's average. Where calls may be
-//! slow, or the slow log wants to know of quick ones, each has a reading of its own.
+//! Consecutive calls of the same command share one reading, which is taken when another command
+//! follows, after [`RUN`] calls, and at the end. The sums are exact; a single call's time is the
+//! average of its run. If calls may be slow, or the slow log threshold is low, each call has its
+//! own reading.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +12,16 @@ use ferric_engine::Locking;
 
 use crate::statistics::Stats;
 
-/// Most calls that share a reading.
+/// Maximum number of calls that share a reading.
 const RUN: u64 = 16;
 
-/// Time that the commands of a call have spent with one and the same shard locked. An estimate: no clock is read for it.
+/// Time that the commands of a call spent with a single shard locked. An estimate: no clock is read
+/// for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exclusive {
     /// The number of the shard, modulo 64.
     pub shard: u8,
-    /// Zero if they have locked none, or different ones.
+    /// Zero if the commands locked no shard, or several.
     pub time: Duration,
 }
 
@@ -39,10 +41,10 @@ impl Exclusive {
 }
 
 pub(super) struct Meter<'c> {
-    /// The lookups of the running command and of those before it that are not booked yet.
+    /// Lookups of the running command and earlier ones that are not yet added to the statistics.
     pub(super) tally: Tally,
     stats: &'c Stats,
-    /// Each call is measured by itself.
+    /// Each call is timed individually.
     exact: bool,
     slice: Duration,
     started: Instant,
@@ -79,13 +81,15 @@ impl<'c> Meter<'c> {
         }
     }
 
-    /// It had stopped, at this time for the first, and is run again: it has been running since then.
+    /// Resumes a command that first stopped at `stopped`. The time since then counts as its running
+    /// time.
     pub(super) fn resume(&mut self, stopped: Instant) {
         self.read_clock();
         self.read = stopped;
     }
 
-    /// It is done. How long it took, if it was measured by itself, as the first of a batch always is.
+    /// Ends a command. Returns its duration if it was timed individually, as the first of a batch
+    /// always is.
     #[inline]
     pub(super) fn end(&mut self) -> Option<Duration> {
         self.tally.settle();
@@ -99,17 +103,17 @@ impl<'c> Meter<'c> {
         alone.then(|| self.read - before)
     }
 
-    /// It has stopped and will be run again.
+    /// The command has stopped and will be run again.
     pub(super) fn stopped(&self) {
         self.tally.forget();
     }
 
-    /// It ends with an error.
+    /// Counts a failed call.
     pub(super) fn failed(&mut self) {
         self.failed += 1;
     }
 
-    /// Books the calls since the last reading.
+    /// Reads the clock and adds the calls since the last reading to the statistics.
     pub(super) fn read_clock(&mut self) {
         if self.calls == 0 {
             return;
@@ -130,7 +134,7 @@ impl<'c> Meter<'c> {
         self.read - self.started > self.slice
     }
 
-    /// Books the rest; the number of commands in all, and how long they took.
+    /// Records the remaining calls. Returns the total number of commands and their duration.
     pub(super) fn finish(&mut self) -> (u64, Duration) {
         self.read_clock();
         (self.total, self.read - self.started)

@@ -1,4 +1,4 @@
-//! What others get to know of a command that is done: the slow log, the latency monitor, hot keys, MONITOR.
+//! Reports a finished command to the slow log, the latency monitor, hot key tracking and MONITOR.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::clock::steady_ms;
 use crate::statistics::monitors::{self, Origin};
 
 impl Batch<'_> {
-    /// Has a command's time noted whose last run took `run`.
+    /// Records a command's duration. `run` is the time of its last run.
     #[inline]
     pub(super) fn note_time(&mut self, entry: &CommandEntry, args: Args<'_>, run: Duration) {
         let took = self.session.took(run);
@@ -19,7 +19,7 @@ impl Batch<'_> {
         self.server.observation().took(client, (entry, args), took, self.now_us, tunables);
     }
 
-    /// Has the sizes of a command and of its reply noted, which begins at `mark`.
+    /// Records the sizes of a command and of its reply, which begins at `mark`.
     #[cold]
     pub(super) fn note_size(
         &self,
@@ -33,7 +33,7 @@ impl Batch<'_> {
         self.server.observation().measured(client, (entry, args), cost, self.now_us, tunables);
     }
 
-    /// Has the keys of some commands counted, while somebody wants to know the hot ones.
+    /// Counts the keys of sampled commands while hot key tracking is active.
     #[inline]
     pub(super) fn sample(&self, entry: &CommandEntry, args: Args<'_>) {
         let hot_keys = &self.server.observation().hot_keys;
@@ -42,7 +42,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Shows a command to those who watch; before it those that EXEC has run, after it those of a script.
+    /// Sends a command to the monitors. The commands that EXEC ran come before it, and those of a
+    /// script after it.
     #[cold]
     pub(super) fn show(&mut self, entry: &CommandEntry, args: Args<'_>) {
         let within = self.session.take_shown();

@@ -9,7 +9,7 @@ use crate::control::Control;
 use crate::transactions::Multi;
 
 impl Batch<'_> {
-    /// Why a command may not run now, if a pause holds it up. A client that is shown all commands is never paused.
+    /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.
     #[inline]
     pub(super) fn postponed(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
         if !self.server.pause().is_active() || self.session.is_monitor() {
@@ -30,8 +30,8 @@ impl Batch<'_> {
         Some(Next::Control(Control::Block(Some(left))))
     }
 
-    /// Whether a command may change data, or what a replica would have to hear of. Scripts may unless they say that they
-    /// only read.
+    /// Whether a command may change data or be replicated. A script may unless it is declared
+    /// read-only.
     fn may_change(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         (entry.has(Flag::Write) || entry.has(Flag::MayReplicate))
             && !self.server.scripts().is_said_to_read(entry, args)

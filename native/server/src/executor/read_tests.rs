@@ -141,7 +141,7 @@ impl Pair {
         feed(&mut self.follower, input)
     }
 
-    /// What a new client in READONLY mode gets, with a read index if it asks for one.
+    /// The replies to a new client in READONLY mode. Grants a read index if it asks for one.
     fn read_alone(&mut self, input: &str) -> String {
         self.follower.session =
             self.follower.server.connect(crate::testing::local_peer(1)).unwrap();

@@ -1,8 +1,8 @@
-//! Makes sure that what a command reads on a cluster node is current.
+//! Ensures that reads on a cluster node are current.
 //!
-//! A leader knows that from its read lease. A follower, and a leader whose lease has lapsed, wait
-//! for a [read barrier](ferric_engine::Engine::read_barrier), which covers all input that the
-//! client had sent by then. Whatever a follower cannot answer at once after that goes to the leader.
+//! A leader relies on its read lease. A follower, and a leader whose lease has lapsed, wait for a
+//! [read barrier](ferric_engine::Engine::read_barrier), which covers all input that the client had
+//! sent by then. A read that a follower cannot answer at once after that goes to the leader.
 
 use ferric_commands::Args;
 use ferric_commands::notifications::Class;
@@ -14,11 +14,11 @@ use crate::context::{Fault, Outcome, Rerun};
 use crate::forward::has_effects;
 use crate::job::Job;
 
-/// With bounded staleness, a follower asks for a read index at least this often while it is read.
-/// That also keeps the leader telling it of each commit at once.
+/// With bounded staleness, a follower that serves reads requests a read index at least this often.
+/// That also keeps the leader notifying it of each commit at once.
 const MAX_REFRESH_MS: u64 = 100;
 
-/// What a session knows about the freshness of its node.
+/// A session's knowledge of how current its node is.
 #[derive(Default)]
 pub(crate) struct Freshness {
     barrier: Option<Barrier>,
@@ -29,7 +29,7 @@ pub(crate) struct Freshness {
 
 struct Barrier {
     job: Job,
-    /// The opening of the store that it was requested of.
+    /// The store generation in which the barrier was requested.
     generation: u64,
     /// Bytes of input that have arrived since.
     later_bytes: usize,
@@ -65,11 +65,11 @@ pub(super) enum Reading {
     #[default]
     No,
     Here,
-    /// It did, and its result must not be used.
+    /// The command read locally, but its result must not be used.
     Rejected,
 }
 
-/// What has become of a barrier.
+/// The state of a barrier.
 enum Passage {
     Passed,
     Waiting,
@@ -77,7 +77,7 @@ enum Passage {
 }
 
 impl Batch<'_> {
-    /// On a leader: how the command stops, if another node could have been elected by now.
+    /// On a leader: stops the command if another node could have been elected by now.
     #[inline]
     pub(super) fn await_leadership(&mut self) -> Option<Ran> {
         self.is_current = self.is_current || self.server.has_read_lease();
@@ -91,7 +91,7 @@ impl Batch<'_> {
         }
     }
 
-    /// On a follower: runs a read after READONLY, or stops it. `None` if it is for the leader.
+    /// On a follower: runs or stops a read after READONLY. `None` if it has to go to the leader.
     pub(super) fn read_here(
         &mut self,
         entry: &'static CommandEntry,
@@ -119,7 +119,7 @@ impl Batch<'_> {
 
     fn may_read_here(&self, entry: &CommandEntry) -> bool {
         let (session, config) = (&*self.session, self.server.config());
-        // Only the leader knows how keys are used, and it evicts by that.
+        // Only the leader has the access statistics of keys, which it uses for eviction.
         let is_about_use = entry.full_name == "touch" || entry.full_name.starts_with("object|");
         // A script could hold locks that replication waits for.
         let is_plain = !entry.has(Flag::Blocking) && !entry.is(Trait::RunsScript) && !is_about_use;
@@ -157,7 +157,8 @@ impl Batch<'_> {
 
     fn pass_barrier(&mut self) -> Passage {
         let (generation, slot) = (self.server.generation(), &mut self.session.freshness.barrier);
-        // The command is among the later bytes if fewer than those follow it.
+        // The barrier does not cover the command if more bytes arrived after the request than
+        // follow the command.
         slot.take_if(|it| it.generation != generation || it.later_bytes > self.unread);
         let barrier = slot.get_or_insert_with(|| {
             let (job, done) = Job::new();
@@ -181,8 +182,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Stops a follower's read whose result is not certain. That includes errors, because the
-    /// leader may have an intact copy of what is damaged here.
+    /// Rejects a follower's read whose result is uncertain. That includes errors, because the
+    /// leader may have an intact copy of data that is corrupt here.
     pub(super) fn validate(&mut self, read: FollowerRead, outcome: Outcome) -> Outcome {
         let is_valid = self.access.end_follower_read(read);
         match outcome {

@@ -1,4 +1,4 @@
-//! Going on with a command that has waited for a key.
+//! Resumes a command that was blocked on a key.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::gate::UNKNOWN;
 use crate::refusal::Refusal;
 
 impl Batch<'_> {
-    /// Replies to a command that has waited for a key, or runs it again; says why the call ends if it
-    /// cannot go on with others.
+    /// Replies to a blocked command, or runs it again. Returns the reason if the call has to end
+    /// before any further command.
     pub(super) fn go_on(&mut self) -> Option<Next> {
         if let Some(waiter) = self.session.blocked().cloned() {
             let Some(ending) = waiter.take_ending() else {
@@ -70,7 +70,7 @@ impl Batch<'_> {
         }
         let waiter = self.session.resuming()?;
         if !self.leads {
-            // The next call gives it back, to be routed.
+            // The next call requeues the command, to be routed.
             return Some(Next::Again);
         }
         (self.needs_lease, self.session.forward.generation) = (true, self.server.generation());
@@ -79,7 +79,7 @@ impl Batch<'_> {
         let (entry, words) = (waiter.command.entry, waiter.command.words());
         let ran = match self.server.permit(self.session, entry, &words, CallOrigin::Top) {
             Ok(()) => self.execute(entry, &words),
-            // The user's rules have changed since it began to wait.
+            // The user's rules have changed since the command blocked.
             Err(text) => {
                 self.refuse(Refusal { index: Some(entry.index), text });
                 Ran::Done
@@ -98,7 +98,7 @@ impl Batch<'_> {
         }
     }
 
-    /// Replies to a command that has waited in vain.
+    /// Replies to a blocked command that has timed out.
     fn reply_in_vain(&mut self, waiter: &Waiter) {
         match waiter.in_vain {
             InVain::Replicas(position) => self.reply.integer(self.server.replicas_with(position)),
@@ -116,7 +116,7 @@ impl Batch<'_> {
         }
     }
 
-    /// Runs a command; or, if one has waited for a key, ends that.
+    /// Runs a command, or resumes the blocked one if there is one.
     pub(super) fn call_or_go_on(&mut self, args: Args<'_>) -> Ran {
         if self.session.blocked().is_none() && self.session.resuming().is_none() {
             return self.dispatch(args);
@@ -128,8 +128,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Writes messages that have been published to the client among its replies, about `limit` bytes of them. False
-    /// if there are more.
+    /// Writes about `limit` bytes of the client's pending messages into its replies. Returns false
+    /// if more remain.
     #[inline]
     pub(super) fn take_mail(&mut self, limit: usize) -> bool {
         let client = self.session.client();
@@ -142,7 +142,7 @@ impl Batch<'_> {
         }
         self.unrepeatable += 1;
         if self.has_held_messages {
-            // They belong among these replies, which wait for a commit anyway.
+            // The held messages belong among these replies, which wait for a commit anyway.
             self.served = self.served.max(client.mailbox().release_early(self.server.commit()));
         } else {
             client.mailbox().release(self.server.commit());
@@ -150,7 +150,7 @@ impl Batch<'_> {
         client.mailbox().take(&mut self.reply, limit)
     }
 
-    /// What a command that is run again after a wait needs from disk.
+    /// The disk reads needed by a resumed command.
     #[cold]
     pub(super) fn missing_of_resumed(&mut self) -> Missing {
         match self.session.resuming() {

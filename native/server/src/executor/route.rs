@@ -24,8 +24,8 @@ const WRITES_IN_DOUBT: &str =
     "ERR the leader has failed since this connection wrote, so those writes may have been lost";
 
 impl Batch<'_> {
-    /// Handles a command that needs no admission: it joins a round, has to wait for one, or has
-    /// been admitted before it asked the leader.
+    /// Handles a command that needs no admission: it joins a round, has to wait for one, or was
+    /// admitted before it queried the leader.
     pub(super) fn intercept(&mut self, args: Args<'_>) -> Option<Ran> {
         self.unrepeatable += 1;
         if self.session.forward.is_remote {
@@ -41,7 +41,7 @@ impl Batch<'_> {
         }
         let index = self.session.running.answer.as_ref()?.index;
         let Some(entry) = find(args).ok().filter(|entry| entry.index == index) else {
-            // An embedded caller has given up its command.
+            // An embedded caller has abandoned its command.
             self.session.command_done();
             return None;
         };
@@ -53,8 +53,8 @@ impl Batch<'_> {
         Some(ran)
     }
 
-    /// The command, if it can go to the leader with those before it. One that this node would
-    /// refuse waits for their replies.
+    /// Returns the command if it can go to the leader with the preceding ones. A command that this
+    /// node would refuse waits for their replies.
     fn may_join(&self, args: Args<'_>) -> Option<&'static CommandEntry> {
         let (server, session, account) = (self.server, &*self.session, self.session.account());
         let is_possible = session.forward.has_space(session.reply_mode)
@@ -73,7 +73,7 @@ impl Batch<'_> {
         })
     }
 
-    /// Runs an admitted command here, sends it to the leader, or has it wait for one.
+    /// Runs an admitted command here, sends it to the leader, or holds it until there is a leader.
     pub(super) fn route(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         let runs = self.runs(entry, args);
         if self.session.has_outdated_login(self.server) {
@@ -104,7 +104,7 @@ impl Batch<'_> {
         Ran::Control(Control::Close)
     }
 
-    /// What the table says, but for calls that turn out to need no leader.
+    /// Where a command runs: as the table says, except for calls that turn out to need no leader.
     fn runs(&self, entry: &CommandEntry, args: Args<'_>) -> Runs {
         let session = &*self.session;
         if self.leads && entry.command.runs == Runs::Node && reads_slot(entry) {
@@ -163,7 +163,8 @@ impl Batch<'_> {
         self.execute(entry, args)
     }
 
-    /// Ends or refuses what cannot go on under this leadership.
+    /// Closes the connection or fails the command if the session cannot continue under this
+    /// leadership.
     fn check_leader(&mut self, entry: &CommandEntry, leadership: u64) -> Option<Ran> {
         let (server, session) = (self.server, &mut *self.session);
         if session.forward.is_remote {
@@ -210,7 +211,8 @@ impl Batch<'_> {
         if self.session.service.rediscovers_on_close() { Ran::Control(Control::Close) } else { ran }
     }
 
-    /// The link to the leader; else how the command waits for one, or `None` if that has timed out.
+    /// The link to the leader. The error says how the command waits for one, or is `None` after a
+    /// timeout.
     fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
         match self.server.route() {
             Route::Link(link) => Ok(link),
@@ -226,7 +228,7 @@ impl Batch<'_> {
     fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
         if has_job || self.session.running.migration.is_some() {
-            // It has begun here, while this node led.
+            // The command began here, while this node was the leader.
             return self.fail(entry, UNKNOWN.as_bytes());
         }
         let link = match self.link() {
@@ -281,8 +283,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Sends commands on the session's stream, possibly none, and stops the one that asks. It is
-    /// dispatched again with the answer, or without one if it has to ask again.
+    /// Sends commands, possibly none, on the session's stream, and stops the current command. That
+    /// is dispatched again with the answer, or without one if it has to ask again.
     fn ask<'a>(
         &mut self,
         entry: &CommandEntry,
@@ -300,7 +302,7 @@ impl Batch<'_> {
             return self.fail(exec, text.as_bytes());
         }
         if self.session.watching().is_some() {
-            // The keys were watched while this node led.
+            // The keys were watched while this node was the leader.
             self.session.forward.watch = RemoteWatch::Lost;
         }
         let Some(multi) = self.session.take_multi() else { return self.execute(exec, args) };
@@ -366,7 +368,8 @@ impl Batch<'_> {
     fn announce(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
         let link = match self.server.route() {
             Route::Link(link) => link,
-            // An application cannot connect elsewhere, and gets messages again with a leader.
+            // An embedded application cannot connect elsewhere. Its messages resume once there is a
+            // leader.
             Route::Down if self.session.peer().transport != Transport::Embedded => {
                 return self.fail_without_leader(entry);
             }
@@ -410,7 +413,7 @@ impl Batch<'_> {
         self.ask(entry, Question::Login, auth)
     }
 
-    /// Sends the round that this call has begun, if any; how the call then ends.
+    /// Sends the round that this call has begun, if any, and returns how the call then ends.
     #[inline]
     pub(super) fn send_round(&mut self) -> Option<Next> {
         if !self.session.forward.is_collecting() {
@@ -421,12 +424,12 @@ impl Batch<'_> {
     }
 }
 
-/// Whether a command about the node works on its files.
+/// Whether a node-local command uses the store's files.
 fn needs_store(entry: &CommandEntry) -> bool {
     entry.command.group == "server" && entry.has(Flag::Admin) && !entry.has(Flag::Loading)
 }
 
-/// Whether it is a command that a follower redirects, and a leader answers from its data.
+/// Whether a follower redirects this command, and a leader answers it from its data.
 fn reads_slot(entry: &CommandEntry) -> bool {
     matches!(entry.full_name.as_str(), "cluster|countkeysinslot" | "cluster|getkeysinslot")
 }

@@ -1,4 +1,4 @@
-//! Running the commands of clients that wait for a key which has just changed.
+//! Runs the commands of clients that are blocked on a key which has just changed.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,16 +19,16 @@ use crate::tracking::{Sending, Written};
 /// Changed keys, with their databases.
 type Ready = VecDeque<(u16, Box<[u8]>)>;
 
-/// What came of looking after one client.
+/// The result of trying to serve one waiter.
 enum Served {
     Ended(WakeReason),
-    /// There is nothing for it.
+    /// The client stays blocked.
     Still,
 }
 
 impl Batch<'_> {
-    /// Tells of what has been done, by this client if by any, and serves the clients that wait for the keys that
-    /// were changed, each key's in the order in which they came.
+    /// Publishes the changes made by `client`, if any, and serves the clients blocked on the
+    /// changed keys, in arrival order per key.
     #[cold]
     pub(super) fn follow_up(&mut self, client: Option<u64>) {
         let mut ready = self.tell(client);
@@ -38,7 +38,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Sends what there is to tell; the keys that were changed and that somebody asks for.
+    /// Sends keyspace events and invalidations. Returns the changed keys that the observer asked
+    /// for.
     fn tell(&mut self, client: Option<u64>) -> Ready {
         let changed = self.access.take_changed();
         let limit = self.server.config().output_limits().pubsub();
@@ -82,7 +83,8 @@ impl Batch<'_> {
                     Served::Still => {}
                 }
             }
-            // Lists and sorted sets are gone when they are empty; a stream serves everybody.
+            // An empty list or sorted set is deleted, which ends the loop. A stream serves all its
+            // waiters.
             if matches!(self.kind_of(db, name), Ok(None)) && waiter.kind != Kind::Stream {
                 break;
             }
@@ -103,7 +105,7 @@ impl Batch<'_> {
             Ok(_) => return Served::Still,
             Err(_) => return Served::Ended(WakeReason::Again),
         }
-        // As for any command: what a panic leaves behind is whole.
+        // As for any command, a panic leaves consistent state.
         let run = catch_unwind(AssertUnwindSafe(|| self.run_waiter(waiter, name)));
         match run {
             Ok(Ok(reply)) => {
@@ -111,7 +113,7 @@ impl Batch<'_> {
                 Served::Ended(WakeReason::Reply(reply, wait))
             }
             Ok(Err(Fault::Blocked(left))) => {
-                // What it waits for may go earlier than its client's process has been told.
+                // The stream may now expire before the client's timer fires.
                 let end = left.map(|left| steady_ms() + left);
                 let is_early =
                     end.is_some_and(|end| waiter.alarm_ms().is_none_or(|alarm| end < alarm));
@@ -125,7 +127,7 @@ impl Batch<'_> {
         }
     }
 
-    /// Runs a waiting client's command in its place, on the key `name`; its reply.
+    /// Runs a blocked client's command on its behalf, for the key `name`, and returns the reply.
     fn run_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Result<Vec<u8>, Fault> {
         let mut session = {
             let server = self.server;
@@ -133,7 +135,7 @@ impl Batch<'_> {
         };
         let mut reply = Encoder::with_buffer(Vec::new(), waiter.protocol);
         let (entry, words) = (waiter.command.entry, waiter.command.words());
-        // Its user's rules may have changed since it began to wait.
+        // The user's rules may have changed since the command blocked.
         if let Err(text) = self.server.permit(&session, entry, &words, CallOrigin::Top) {
             reply.error_bytes(&text);
             return Ok(reply.into_inner());

@@ -38,8 +38,8 @@ fn input_may_be_split_anywhere() {
     }
 }
 
-/// Enough keys that the executor looks ahead, which must change no reply: not for keys that are
-/// missing, that commands before have changed, or whose command is cut short by the end of input.
+/// Uses enough keys to enable lookahead, which must not change any reply: for missing keys, keys
+/// that earlier commands changed, or a command cut short by the end of input.
 #[test]
 fn looking_ahead_in_a_large_store_changes_no_reply() {
     let durability = Durability::Async { interval: Duration::from_secs(3600) };
@@ -78,7 +78,7 @@ fn looking_ahead_in_a_large_store_changes_no_reply() {
     assert_eq!(String::from_utf8_lossy(&out), String::from_utf8_lossy(&expected));
 }
 
-/// A quick command leaves its shard locked for the next one. Whatever that is, it must not wait for it.
+/// A quick command leaves its shard locked for the next one, which must never wait for that lock.
 #[test]
 fn any_command_may_follow_a_quick_one() {
     let fixture = Fixture::asynchronous();
@@ -91,7 +91,7 @@ fn any_command_may_follow_a_quick_one() {
         let input = [encode(&[b"HSET", b"1", b"1", b"1"]), encode(&words)].concat();
         let mut out = Vec::new();
         fixture.server.execute(&mut session, &input, &mut out, false);
-        // CLIENT PAUSE holds up the commands after it for a millisecond.
+        // CLIENT PAUSE delays the following commands for a millisecond.
         let deadline = Deadline::start();
         while out.is_empty() {
             deadline.check("the pause has ended");
@@ -146,7 +146,7 @@ fn a_busy_command_is_kept_and_run_later() {
     let (mut out, mut progress) = fixture.feed(&input);
     assert_eq!(progress.next, Next::Busy);
     assert!(out.len() < 20 * b"+OK\r\n".len());
-    // Nothing of the store changes until there is room.
+    // The store stays unchanged until the backlog has drained.
     assert_eq!(fixture.feed(b"").1.next, Next::Busy);
     drop(stuck);
     let deadline = Deadline::start();
@@ -246,7 +246,7 @@ fn a_panic_becomes_an_error_reply() {
     assert_eq!(fixture.run("SET held 1"), "+OK\r\n");
 }
 
-/// Fails with its second word, from another thread.
+/// Runs a job on another thread that fails with the argument as its error, unless that is `ok`.
 fn background(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let outcome = match args[1] {
         b"ok" => Ok(()),

@@ -12,7 +12,7 @@ use crate::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::pubsub::Topic;
 use crate::server::Server;
 
-/// Bytes of rules that are read on a normal scheduler, and channels that are looked at.
+/// Maximum rule bytes plus subscribed channels processed on a normal scheduler.
 const MANY: usize = 2 << 10;
 
 /// `ACL SETUSER name [rule …]`
@@ -54,7 +54,8 @@ impl Server {
         self.pubsub().subscribers_of(is_denied)
     }
 
-    /// Tells the clients whose user was removed, or is one of the `changed` and has lost a channel.
+    /// Returns a predicate for clients whose user was deleted, or is in `changed` and has lost
+    /// access to a subscribed channel.
     pub(crate) fn revoked_clients(
         &self,
         changed: &[Arc<Account>],
@@ -110,7 +111,7 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Closes the connections of users that are no more.
+/// Closes the connections of deleted users.
 fn disconnect_removed(ctx: &mut Context<'_, '_>) {
     disconnect(ctx, |client| client.account.load().is_closed());
 }
@@ -126,7 +127,7 @@ pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Whether a client is this user.
+/// Whether a client is logged in as this user.
 fn is(client: &Client, account: &Arc<Account>) -> bool {
     Arc::ptr_eq(&client.account.load(), account)
 }

@@ -1,4 +1,4 @@
-//! ACL: who may do what.
+//! The ACL command.
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::table::{self, CommandEntry};
@@ -14,7 +14,7 @@ mod tests;
 
 use ferric_commands::families::{as_c_string, help};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("acl|cat", cat),
     ("acl|deluser", change::deluser),
@@ -31,12 +31,12 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("acl|whoami", whoami),
 ];
 
-/// Random bits of a password that GENPASS makes, and most that it can make.
+/// Default and maximum number of random bits for ACL GENPASS.
 const BITS: i64 = 256;
 const MAX_BITS: i64 = 4096;
-/// Entries that LOG shows.
+/// Default number of entries that ACL LOG shows.
 const SHOWN: i64 = 10;
-/// Users that are described on a normal scheduler.
+/// Maximum number of users listed on a normal scheduler.
 const MANY: usize = 200;
 
 const HELP: &[&str] = &[
@@ -70,7 +70,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "ACL", HELP)
 }
 
-/// The reply to a subcommand with too many words.
+/// The reply to a subcommand with too many arguments.
 fn wrong_arguments(name: &[u8]) -> Fault {
     let text = b"ERR unknown subcommand or wrong number of arguments for '";
     Fault::Bytes([text, as_c_string(name), b"'. Try ACL HELP."].concat())
@@ -164,7 +164,7 @@ fn getuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Three fields about a selector.
+/// Writes a selector's three fields.
 fn describe(ctx: &mut Context<'_, '_>, selector: &Selector) {
     type Part = fn(&Selector, &mut Vec<u8>);
     let parts: [(&str, Part); 3] = [

@@ -1,4 +1,4 @@
-//! ACL over a server.
+//! Tests of ACL commands against a server.
 
 use std::sync::Arc;
 
@@ -135,7 +135,7 @@ fn users_survive_a_restart_when_they_are_saved() {
     assert_eq!(run(&server, &mut session, "ACL LIST"), listed);
     server.engine().close().expect("closed");
 
-    // What the operator says counts more than the file.
+    // The configured password overrides the file.
     let password = Some(b"asked for".to_vec());
     let server = open(ServerOptions { password, ..ServerOptions::default() }).expect("a good file");
     assert!(
@@ -197,7 +197,7 @@ fn a_slow_password_is_there_once_and_can_be_removed() {
     };
     assert_eq!(hashes(">secret"), 1);
     assert_eq!(hashes(">secret"), 1);
-    // The new form takes the place of the old one.
+    // The Argon2id hash replaces the SHA-256 digest.
     assert_eq!(hashes(">old"), 2);
     assert_eq!(hashes("<old"), 1);
     assert_eq!(hashes("<other"), 1);
@@ -332,7 +332,7 @@ fn who_guesses_passwords_waits_before_each() {
         assert!(out.starts_with(expected), "{command}: {}", String::from_utf8_lossy(&out));
     }
     assert_eq!(waits, [10, 20, 40]);
-    // Who has waited does not wait again because the password takes long to compare.
+    // A client that was already delayed is not delayed again when the slow hash forces a rerun.
     let mut other = another(&fixture);
     run(&fixture.server, &mut other, "CONFIG SET password-hash argon2id");
     run(&fixture.server, &mut other, "ACL SETUSER ann on >secret");
@@ -343,7 +343,7 @@ fn who_guesses_passwords_waits_before_each() {
     assert_eq!(reply, "+PONG\r\n");
 }
 
-/// Whether logging in may take long is known without a look at all users.
+/// The server knows whether a login may be slow without scanning all users.
 #[test]
 fn users_with_slow_passwords_are_counted() {
     let fixture = Fixture::new();

@@ -1,11 +1,11 @@
-//! LATENCY DOCTOR: what has been slow, and what to do about it.
+//! LATENCY DOCTOR: reports slow events with advice.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use crate::statistics::latency::Series;
 
-/// What an operator can do about an event.
+/// The operator's remedy for an event.
 fn advice(event: &str) -> &'static str {
     match event {
         "command" => {
@@ -20,7 +20,7 @@ fn advice(event: &str) -> &'static str {
     }
 }
 
-/// The report on these events at this Unix time in seconds.
+/// Formats the report. `now_s` is Unix time in seconds.
 pub(super) fn report(
     threshold: i64,
     events: &BTreeMap<&'static str, Series>,

@@ -2,15 +2,15 @@
 
 use crate::statistics::latency::Series;
 
-/// Samples in a row of the picture, and lines that a column is high.
+/// Samples per row of the graph, and the height of a column in lines.
 const COLUMNS: usize = 80;
 const HEIGHT: u64 = 4;
 
-/// What tops a column, from low to high, and what is below.
+/// The characters for a column's top, from low to high, and for its body.
 const TOPS: [char; 3] = ['_', 'o', '#'];
 const BAR: char = '|';
 
-/// The picture of an event's samples at this Unix time in seconds.
+/// Draws an event's samples. `now_s` is Unix time in seconds.
 pub(super) fn draw(event: &str, series: &Series, now_s: u64) -> String {
     let millis = || series.samples.iter().map(|sample| sample.millis);
     let (low, high) = (millis().min().unwrap_or(0), millis().max().unwrap_or(0));
@@ -41,7 +41,7 @@ pub(super) fn draw(event: &str, series: &Series, now_s: u64) -> String {
     lines.join("\n") + "\n"
 }
 
-/// What a column of so many steps shows in a line, counted from the lowest.
+/// The character that a column of height `step` has in `line`, counted from the bottom.
 fn cell(step: u64, line: u64) -> char {
     let tops = TOPS.len() as u64;
     match step.checked_sub(line * tops) {

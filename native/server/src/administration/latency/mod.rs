@@ -83,7 +83,7 @@ pub(super) fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `LATENCY HISTOGRAM [command ...]`: of a container, its subcommands.
+/// `LATENCY HISTOGRAM [command ...]`. A container command includes its subcommands.
 pub(super) fn histogram(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let entries: Vec<&CommandEntry> = match &args[2..] {
         [] => table::entries().iter().collect(),

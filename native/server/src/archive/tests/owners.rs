@@ -1,4 +1,4 @@
-//! Copies, replacements and the operator's commands, through a server.
+//! Tests of archive ownership through a server: copies, replacements and operator commands.
 
 use ferric_engine::replica::Identity;
 

@@ -45,8 +45,8 @@ impl Node {
     }
 }
 
-/// New strings, among changes of values that are logged as deltas on older records.
-/// A hundred commands write about a megabyte.
+/// Writes new strings, mixed with updates that are logged as deltas on older records. A hundred
+/// commands write about a megabyte.
 fn write(fixture: &mut Fixture, seed: u64, commands: u32) {
     let mut random = fastrand::Rng::with_seed(seed);
     for number in 0..commands {
@@ -69,8 +69,8 @@ fn write(fixture: &mut Fixture, seed: u64, commands: u32) {
     }
 }
 
-/// A restore needs as much disk as the server's log has taken, so that must not depend on how far
-/// the archive and compaction lag.
+/// A restore needs as much disk space as the server's log used, so that size must not depend on how
+/// far the archive and compaction lag.
 fn await_limit(Fixture { server, .. }: &Fixture) {
     assert!(server.archive().is_none() || server.flush_archive(TIMEOUT));
     wait_until!(

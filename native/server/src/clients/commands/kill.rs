@@ -13,7 +13,7 @@ use crate::clock::steady_ms;
 use crate::context::{Args, Context, Fault, Outcome};
 use crate::control::Control;
 
-/// Which connections to close: those that all given filters fit.
+/// Selects the connections that match all given filters.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<u64>,
@@ -89,7 +89,8 @@ pub(super) fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Has the clients' connections closed, and nothing more executed for them; the caller's own after its reply.
+/// Closes the matching clients' connections and stops executing their commands. The caller's own
+/// connection is closed after its reply.
 pub(crate) fn disconnect(ctx: &mut Context<'_, '_>, fits: impl Fn(&Client) -> bool) -> usize {
     let own = ctx.caller.session.id();
     // The embedded API has no connection that could be closed.

@@ -11,13 +11,13 @@ use crate::clients::Client;
 use crate::clock::steady_ms;
 use crate::context::{Args, Context, Fault, Outcome};
 
-/// Connections listed on a normal scheduler.
+/// Maximum number of connections listed on a normal scheduler.
 const MANY: usize = 200;
 
-/// Kinds of clients that CLIENT LIST and CLIENT KILL tell apart.
+/// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Those that are none of the others.
+    /// Clients of no other type.
     Normal,
     /// Subscribers.
     Pubsub,
@@ -35,7 +35,7 @@ impl Kind {
     }
 }
 
-/// Parses a kind of clients.
+/// Parses a client type.
 pub(super) fn kind(word: &[u8]) -> Result<Kind, Fault> {
     if is_option(word, "normal") {
         return Ok(Kind::Normal);

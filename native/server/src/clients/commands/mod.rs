@@ -1,4 +1,4 @@
-//! CLIENT: what clients say about themselves, and what is known about others.
+//! The CLIENT command.
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_resp::Encoder;
@@ -19,7 +19,7 @@ use ferric_commands::families::help;
 
 pub(crate) use kill::disconnect;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("client|caching", tracking::caching),
     ("client|capa", capa),
@@ -138,12 +138,12 @@ fn setname(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Names show in CLIENT LIST, whose fields end at spaces.
+/// Names appear in CLIENT LIST, whose fields are separated by spaces.
 fn is_shown_whole(word: &[u8]) -> bool {
     word.iter().all(u8::is_ascii_graphic)
 }
 
-/// Whether a client may be called this.
+/// Validates a client name.
 pub(super) fn check_name(name: &[u8]) -> Outcome {
     if is_shown_whole(name) {
         return Ok(());

@@ -8,10 +8,10 @@ use crate::clients::Transport;
 use crate::context::{Args, Context, Fault, Outcome};
 use crate::tracking::Options;
 
-/// Prefixes that a client may have: each change of a key is compared with all of them.
+/// Maximum prefixes per client: every key change is compared with all of them.
 const MAX_PREFIXES: usize = 1024;
 
-/// Reads what follows ON or OFF: the options, and the prefixes.
+/// Parses the options and prefixes that follow ON or OFF.
 pub(crate) fn parse<'a>(
     ctx: &Context<'_, '_>,
     mut words: Args<'a>,
@@ -47,7 +47,7 @@ pub(crate) fn parse<'a>(
     }
 }
 
-/// The client that is to get the messages instead, which has to be there.
+/// Parses the id of the redirect target, which must be connected.
 fn redirect(ctx: &Context<'_, '_>, before: u64, word: &[u8]) -> Result<u64, Fault> {
     if before != 0 {
         return Err(Fault::error("ERR A client can only redirect to a single other client"));
@@ -58,7 +58,7 @@ fn redirect(ctx: &Context<'_, '_>, before: u64, word: &[u8]) -> Result<u64, Faul
         .ok_or(Fault::error("ERR The client ID you want redirect to does not exist"))
 }
 
-/// Whether these options fit each other, and those of before.
+/// Checks that the options are compatible with each other and with the previous ones.
 fn check(options: Options, before: Option<Options>, has_prefixes: bool) -> Outcome {
     let refuse = |text| Err(Fault::error(text));
     if has_prefixes && !options.broadcast {
@@ -87,7 +87,7 @@ fn check(options: Options, before: Option<Options>, has_prefixes: bool) -> Outco
     Ok(())
 }
 
-/// Refuses prefixes of which one begins with another: a key would be told of twice.
+/// Refuses overlapping prefixes, which would invalidate a key twice.
 fn check_prefixes(new: &[&[u8]], before: &[Box<[u8]>]) -> Outcome {
     if new.len() + before.len() > MAX_PREFIXES {
         return Err(Fault::error("ERR too many prefixes for one client"));
@@ -109,8 +109,8 @@ fn check_prefixes(new: &[&[u8]], before: &[Box<[u8]>]) -> Outcome {
     Ok(())
 }
 
-/// `CLIENT TRACKING ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN]
-/// [OPTOUT] [NOLOOP]`
+/// `CLIENT TRACKING ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST]
+/// [OPTIN] [OPTOUT] [NOLOOP]`
 pub(super) fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (options, mut prefixes) = parse(ctx, &args[3..])?;
     if !on_or_off(args[2])? {
@@ -126,7 +126,7 @@ pub(super) fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check(options, before, !prefixes.is_empty())?;
     let enabled = ctx.caller.session.track(ctx.caller.server.tracking());
     check_prefixes(&prefixes, &enabled.prefixes())?;
-    // Whoever changes a key without having seen that somebody tracks is done with it when this is over.
+    // Locking every shard waits for writers that have not seen that tracking is enabled.
     drop(ctx.access.acquire_every()?);
     if options.broadcast && prefixes.is_empty() {
         prefixes.push(b"");

@@ -90,7 +90,7 @@ fn a_consumer_finds_its_pages_read_ahead() {
     let mut store = store.reopened();
     store.engine().sweep_now();
     assert_eq!(store.run("LPOP q"), bulk(&element(1)));
-    // Only one page has been asked for.
+    // Only one page was requested.
     store.wait_until(|stats| stats.fetched >= 5);
     assert_eq!(store.number("LLEN q"), 399);
 }
@@ -135,7 +135,7 @@ fn pages_go_however_their_value_does() {
         fill(&mut store, "RPUSH", "q", 50);
         assert_eq!(store.page_records(), 26, "{way}");
         store.run(way);
-        // A new process has to find out by itself.
+        // After a restart the store has to discover the unused pages itself.
         assert_eq!(store.crashed(1).page_records(), 0, "{way}");
         assert_eq!(store.page_records(), 0, "{way}");
     }
@@ -245,7 +245,7 @@ fn popping_frees_a_full_disk() {
 #[test]
 fn a_damaged_page_is_named_and_can_be_trimmed_away() {
     let mut store = Store::new(2000, LITTLE_MEMORY);
-    // Compaction would compress the page, which is looked for below.
+    // Compaction would compress the page, which the test searches for below.
     store.engine().merge_pause(true);
     store.run(&format!("RPUSH q {} {}", "a".repeat(1000), "b".repeat(1000)));
     fill(&mut store, "RPUSH", "q", 500);

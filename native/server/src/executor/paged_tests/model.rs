@@ -168,7 +168,7 @@ fn run(seed: u64) -> Store {
             30..32 => paged.compact(),
             32 => _ = paged.run("DEBUG RELOAD"),
             33..36 => {
-                // Nobody waits for what this writes, so the crash may take any part of it.
+                // These writes are not synced, so the crash may lose any part of them.
                 paged.engine().tidy_pages();
                 paged = paged.crashed(generator.rng.u64(..));
                 paged.run(&configure);

@@ -1,4 +1,4 @@
-//! What values with pages count for against `maxmemory`.
+//! How values with pages count against `maxmemory`.
 
 use super::store::{LITTLE_MEMORY, Store};
 use super::{element, fill};

@@ -10,13 +10,13 @@ use crate::executor::Next;
 use crate::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
-/// Memory for the segment that is written, and little more.
+/// Memory for the open segment, and little more.
 pub(super) const LITTLE_MEMORY: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 
 pub(super) struct Store {
     pub fixture: Fixture,
     page_size: usize,
-    /// The budget of the next opening.
+    /// The memory budget after the next reopening.
     pub memory: u64,
     clock: Arc<ManualClock>,
     pub now_ms: u64,
@@ -73,7 +73,7 @@ impl Store {
 
     /// Pages and holders, once the background work on them is done.
     pub fn page_records(&self) -> u64 {
-        // A round gives up on what it finds locked, so one that changes nothing is awaited.
+        // A round skips locked values, so repeat until a round changes nothing.
         let mut before = None;
         loop {
             self.engine().tidy_pages();
@@ -121,7 +121,7 @@ impl Store {
         out
     }
 
-    /// Runs a command whose words are separated by spaces.
+    /// Runs a command whose arguments are separated by spaces.
     pub fn run(&mut self, command: &str) -> String {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         String::from_utf8_lossy(&self.send(&encode(&words))).into_owned()
