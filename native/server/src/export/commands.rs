@@ -35,10 +35,10 @@ const POLL_MS: u64 = 2;
 /// A replica of Redis reconnects at once when SYNC fails, so its refusal is delayed.
 const REFUSAL_DELAY_MS: u64 = 1000;
 
-/// A session's part in exports.
+/// The export state of a session.
 #[derive(Default)]
 pub(crate) struct Exporting {
-    /// What REPLCONF has said.
+    /// The options received through REPLCONF.
     is_replica: bool,
     reads_eof_mark: bool,
     is_rdb_only: bool,
@@ -62,7 +62,7 @@ struct Stream {
 enum Framing {
     /// Bulk strings, then the summary or an error.
     Replies,
-    /// As a master of Redis sends it. `head` is taken when the first byte is ready.
+    /// The framing of a Redis master. `head` is taken when the first byte is ready.
     Sync { head: Option<String>, tail: String },
 }
 
@@ -82,7 +82,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 return Err(Fault::error("ERR the only rdb-filter-only option is 'functions'"));
             }
             b"listening-port" => state.is_replica = true,
-            // They only describe the client.
+            // These options only describe the client.
             b"ip-address" | b"version" => {}
             b"ack" | b"getack" => return Err(NO_REPLICAS),
             _ => {
@@ -114,7 +114,7 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     };
     let (mut tail, mut destination) = (String::new(), Destination::ClientWithLength);
     if reads_eof_mark {
-        // Nobody who writes values may be able to guess it.
+        // The EOF mark must be unpredictable to clients that write values.
         let mut random = [0; 20];
         getrandom::fill(&mut random).map_err(|error| format!("ERR no random numbers: {error}"))?;
         tail = random.map(|byte| format!("{byte:02x}")).concat();
@@ -171,7 +171,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     Ok(())
 }
 
-/// The file would look like the source's data, and lack some of it.
+/// Refuses during a migration's full sync: the file would look complete but lack data.
 fn refuse_partial_copy(server: &Server) -> Outcome {
     match server.migration_status() {
         Some(status) if status.is_partial() => {
@@ -223,7 +223,7 @@ impl Framing {
             (Framing::Replies | Framing::Sync { head: Some(_), .. }, Event::End(Err(error))) => {
                 reply.error(&Error::reply(error));
             }
-            // The client notices that the file has not ended.
+            // The client detects the truncated file.
             (Framing::Sync { head: None, .. }, Event::End(Err(_))) => {}
             (Framing::Sync { head, .. }, Event::Length(length)) => {
                 let mut line = head.take().unwrap_or_default().into_bytes();
@@ -242,7 +242,7 @@ impl Framing {
 }
 
 impl Server {
-    /// Appends the next piece of a session's export to `out`.
+    /// Appends the next chunk of a session's export to `out`.
     pub(crate) fn send_export(&self, session: &mut Session, out: &mut Vec<u8>) -> Next {
         // With `client-output-buffer-limit normal`, a connection does not wait for its client.
         if session.client().output_bytes() > CHUNK {

@@ -4,8 +4,8 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// Is written as `NAME.partial`, which is removed unless [`OutputFile::commit`] is called. One
-/// that a killed process has left is replaced by the next attempt.
+/// A file that is written as `NAME.partial`, which is removed unless [`OutputFile::commit`] is
+/// called. A partial file left by a killed process is replaced by the next attempt.
 pub struct OutputFile {
     file: File,
     /// The temporary and the final path. A pipe or a device is written directly.
@@ -13,7 +13,7 @@ pub struct OutputFile {
 }
 
 impl OutputFile {
-    /// Begins the file.
+    /// Creates the partial file.
     ///
     /// # Errors
     /// It cannot be created, or another export is writing it.
@@ -45,7 +45,7 @@ impl OutputFile {
         Ok(OutputFile { file, paths: Some((partial.into(), path)) })
     }
 
-    /// Where to write the contents.
+    /// Returns a writer for the contents.
     ///
     /// # Errors
     /// The process has no file descriptor left.
@@ -53,10 +53,10 @@ impl OutputFile {
         Ok(Box::new(self.file.try_clone()?))
     }
 
-    /// Syncs the file and gives it its name, replacing any file that has it.
+    /// Syncs the file and renames it to its final name, replacing any existing file.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// Any file system error.
     pub fn commit(mut self) -> io::Result<()> {
         let Some((partial, path)) = &self.paths else { return Ok(()) };
         self.file.sync_all()?;
@@ -78,7 +78,7 @@ fn lock(file: &File) -> io::Result<()> {
 impl Drop for OutputFile {
     fn drop(&mut self) {
         if let Some((partial, _)) = &self.paths {
-            // The error that has led here says more.
+            // The error that caused the drop is the one to report.
             let _ = fs::remove_file(partial);
         }
     }

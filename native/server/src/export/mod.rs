@@ -1,8 +1,8 @@
 //! Exports: the whole store at one position of its log, as an RDB file.
 //!
-//! Every export reads a [`ReadOnlyStore`]. A running server first makes a temporary copy of its
-//! files, out of hard links, so its writers neither wait nor show through. `walk` encodes the keys,
-//! `transfer` runs that on a thread and hands the bytes to a connection, and `commands` has SYNC
+//! Every export reads a [`ReadOnlyStore`]. A running server first hard-links its files into a
+//! temporary copy, so later writes are neither blocked nor visible. `walk` encodes the keys,
+//! `transfer` runs that on a thread and passes the bytes to a connection, and `commands` has SYNC
 //! and FERRICSTORE.EXPORT.
 
 pub(crate) mod commands;
@@ -28,11 +28,11 @@ use walk::Source;
 /// Memory for reading, besides the index and the largest value.
 const MAX_MEMORY: u64 = 64 << 20;
 
-/// Numbers of databases to open a directory with. A store does not say how many it needs, and
+/// Database counts to try when opening a directory. A store does not record how many it needs, and
 /// each takes memory.
 const DATABASES: [u16; 3] = [16, 256, 10_000];
 
-/// What to export.
+/// The options of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The server that is to load the file.
@@ -43,10 +43,10 @@ pub struct Request {
     pub is_functions_only: bool,
 }
 
-/// Exports a backup or a stopped store, which is not changed.
+/// Exports a backup or a stopped store, without changing it.
 ///
 /// # Errors
-/// See [`Error`]. What `sink` has received is then no complete file.
+/// See [`Error`]. The output written to `sink` is then incomplete.
 pub fn export_directory(
     mut options: Options,
     request: Request,

@@ -30,7 +30,7 @@ impl Drop for Slot {
 }
 
 impl Server {
-    /// In the data directory, because hard links need the store's file system.
+    /// The directory is in the data directory, because hard links need the store's file system.
     fn export_dir(&self, slot: usize) -> PathBuf {
         self.settings_path().with_file_name(format!("export-{slot}"))
     }

@@ -4,11 +4,11 @@ use std::fmt::{self, Display};
 
 use ferric_commands::families::dump::Loss;
 
-/// Keys that are named for each kind of loss, and bytes of each name.
+/// Maximum number of keys listed for each kind of loss, and maximum bytes of each name.
 const MAX_EXAMPLES: usize = 20;
 const MAX_NAME: usize = 200;
 
-/// A complete export.
+/// The result of a successful export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Keys in the file.
@@ -19,10 +19,10 @@ pub struct Summary {
     pub left_out: Vec<String>,
 }
 
-/// Why there is no export.
+/// The cause of a failed export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// The target cannot hold what this text names.
+    /// The target cannot hold the data that this text describes.
     Unsupported(String),
     /// Any other cause.
     Failed(String),
@@ -53,7 +53,7 @@ impl Display for Error {
     }
 }
 
-/// What a target cannot hold: each kind with its number of keys, and the first of them.
+/// The data that a target cannot hold: each kind with its number of keys and the first few keys.
 #[derive(Default)]
 pub(super) struct Losses(Vec<(Loss, u64, Vec<String>)>);
 

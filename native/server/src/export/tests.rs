@@ -27,7 +27,7 @@ struct Download {
 }
 
 impl Download {
-    /// Returns once the first piece of the file, or the end, has arrived.
+    /// Returns once the first chunk of the file, or the end, has arrived.
     fn start(fixture: &Fixture, commands: &str) -> Download {
         let mut session = fixture.server.connect(local_peer(1)).expect("accepted");
         session.set_own_thread(true);

@@ -17,10 +17,10 @@ use super::{Error, MAX_MEMORY, OutputFile, Request, Summary};
 use crate::job::{Done, Job};
 use crate::server::Server;
 
-/// The most bytes in a chunk, and chunks in the queue.
+/// Maximum bytes in a chunk, and maximum chunks in the queue.
 pub(super) const CHUNK: usize = 256 << 10;
 const MAX_CHUNKS: usize = 4;
-/// A client that reads nothing for this long loses its export, which keeps disk space in use.
+/// An export fails if its client reads nothing for this long, because it pins disk space.
 const SEND_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a follower may take to catch up with its leader.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,14 +28,14 @@ const MIN_MEMORY: u64 = 16 << 20;
 
 /// Where the file goes.
 pub(super) enum Destination {
-    /// To the client, as it is.
+    /// Streamed to the client.
     Client,
-    /// The same after its length, which takes another pass to find out.
+    /// Streamed to the client after its length, which takes an extra pass to compute.
     ClientWithLength,
     File(PathBuf),
 }
 
-/// What the client gets next.
+/// The next item for the client.
 pub(super) enum Event {
     Length(u64),
     Chunk(Vec<u8>),
@@ -59,7 +59,7 @@ struct Shared {
 /// The client's end. Dropping it cancels the export.
 pub(crate) struct Transfer(Arc<Shared>);
 
-/// What the thread works with.
+/// The inputs of the export thread.
 struct Task {
     engine: Arc<Engine>,
     needs_barrier: bool,
@@ -95,7 +95,7 @@ impl Transfer {
         Ok(transfer)
     }
 
-    /// The next event, or else a job that is done when there is one.
+    /// Returns the next event, or else a job that completes when one is queued.
     pub(super) fn poll(&self) -> Result<Event, Job> {
         let mut queue = self.0.queue.lock();
         if let Some(event) = queue.events.pop_front() {
@@ -169,7 +169,7 @@ impl Write for CountingSink {
 }
 
 impl Task {
-    /// The copy is gone and the slot is free when it returns.
+    /// Runs the export. On return, the temporary copy is removed and the slot is free.
     fn run(self, shared: &Arc<Shared>) -> Result<Summary, Error> {
         let Task { engine, needs_barrier, databases, slot, request, destination } = self;
         if needs_barrier {

@@ -18,7 +18,7 @@ use crate::scripts::stored;
 /// Redis's default for `list-max-listpack-size`.
 const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
 
-/// A store, and the time at which its keys are looked at.
+/// A store, and the time against which expiry is checked.
 pub(super) struct Source {
     pub store: ReadOnlyStore,
     pub databases: u16,
@@ -35,7 +35,7 @@ struct Walk {
 }
 
 impl Source {
-    /// Writes the same bytes each time.
+    /// Writes the RDB file. Every call produces the same bytes.
     pub(super) fn write(
         &self,
         request: Request,
@@ -107,7 +107,7 @@ impl Source {
 }
 
 impl Walk {
-    /// From now on it only looks for more that the target cannot hold.
+    /// Whether the export must fail. The walk then only collects further losses for the error.
     fn is_refused(&self) -> bool {
         !self.request.skips_unsupported && !self.losses.is_empty()
     }

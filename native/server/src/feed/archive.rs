@@ -1,7 +1,7 @@
-//! Frames that compaction has removed from the log, from the archive.
+//! Reads frames from the archive after compaction has removed them from the log.
 //!
-//! A bucket may take seconds to answer, so the command stops while one of a few threads reads. A
-//! download holds far more than one reply, and is kept for the calls that follow.
+//! A bucket may take seconds to respond, so the command is suspended while a pool thread downloads.
+//! A download holds far more than one reply, and is cached for the following calls.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::job::{Done, Job};
 use crate::server::Server;
 
 const MAX_THREADS: usize = 4;
-/// Downloads are kept up to this size, besides the latest one, and until unused for this long.
+/// The cache's size limit, not counting the latest download, and the idle time before eviction.
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_MS: u64 = 30_000;
 
@@ -26,7 +26,7 @@ const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has 
 /// Reads frames; `None` if the archive does not have them. An error is temporary.
 type Download = Box<dyn FnOnce() -> Result<Option<Archived>, String> + Send>;
 
-/// Where a download leaves its frames.
+/// Receives the frames of a download.
 type Slot = Arc<Mutex<Option<Arc<Archived>>>>;
 
 type Request = (Download, Timeline, Slot, Done);
@@ -42,16 +42,17 @@ pub(super) struct Fetcher(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// At most one for each client that waits.
+    /// At most one request for each waiting client.
     queue: VecDeque<Request>,
     threads: usize,
-    /// With the time of their last use, the most recent last.
+    /// Downloads with the time of their last use, the most recent last.
     cache: VecDeque<(Arc<Archived>, u64)>,
-    /// What they are frames of. A forced recovery begins another, with the same numbers.
+    /// The timeline of the cached frames. A forced recovery starts another that reuses frame
+    /// numbers.
     timeline: Timeline,
 }
 
-/// What downloads the chunk with this frame, if there is an archive.
+/// Prepares the download of the chunk with this frame, if there is an archive.
 fn download(server: &Server, frame: u64) -> Option<Download> {
     let (archive, timeline) = (server.archive()?, server.archive_status()?.timeline);
     // A slow bucket must not keep a closed engine in memory.
@@ -87,8 +88,8 @@ pub(super) fn frames(
         })?;
         return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
     }
-    // A volume snapshot of a store may have its original's timeline, with other changes. So only
-    // frames that the archiver has found to be this store's are read.
+    // A volume snapshot of a store may share the original's timeline but hold different changes. So
+    // only frames that the archiver has verified as this store's are read.
     match server.archive_status().map(|status| (status.phase, status.frame)) {
         None | Some((Phase::Stopped | Phase::Waiting, _)) => return Ok(None),
         Some((_, last)) if frame > last => return Err(UNCHECKED),
@@ -145,7 +146,7 @@ impl Fetcher {
 
     fn run(&self) {
         while let Some((download, timeline, slot, done)) = self.next_request() {
-            // Nobody else has the slot once the client has gone.
+            // The client has disconnected if this is the slot's only reference.
             if Arc::strong_count(&slot) == 1 {
                 continue;
             }
@@ -158,7 +159,7 @@ impl Fetcher {
         }
     }
 
-    /// If there is none, the calling thread ends.
+    /// Takes the next request. On `None` the calling thread must exit, as it is no longer counted.
     fn next_request(&self) -> Option<Request> {
         let mut state = self.0.lock();
         let request = state.queue.pop_front();

@@ -13,9 +13,9 @@ use crate::clock::steady_ms;
 use crate::context::{Args, BlockRequest, Caller, Context, Fault, InVain, Outcome};
 
 const DEFAULT_COUNT: u64 = 100;
-/// A reply takes no further event once it has so many bytes.
+/// No further event is added to a reply of this many bytes.
 const MAX_REPLY: usize = 1 << 20;
-/// The [work](Reader::work) after which a call returns, whatever it has found.
+/// The [work](Reader::work) after which a call returns, even without events.
 const MAX_WORK: u64 = 32 << 20;
 /// The work, and the length of a pattern, beyond which a call leaves an event loop.
 const MAX_QUICK_WORK: u64 = 256 << 10;
@@ -54,9 +54,9 @@ impl<'a> Options<'a> {
 /// The events that one call has found.
 struct Page {
     encoded: Encoder,
-    /// How many there are, with the ends of frames.
+    /// The number of events, including the commit markers.
     len: usize,
-    /// The place after them.
+    /// The position after the last event.
     cursor: Cursor,
     /// The end of the committed log, if that has been reached.
     end: Option<Lsn>,
@@ -68,7 +68,7 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_available(server)?;
     ctx.bound(options.pattern.map_or(0, <[u8]>::len), MAX_QUICK_PATTERN)?;
     let cursor = Cursor::of_argument(ctx, args[1])?;
-    // Also the place that is left behind: the client comes back to it if it misses the reply.
+    // Also lease the starting position: the client retries from it if the reply is lost.
     server.feed().lease(ctx.access, cursor.position.address());
     let (mut page, error) = read(ctx, args, &options, cursor, None)?;
     if let Some(error) = error {
@@ -92,7 +92,8 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if let (0, Some(end), Some(timeout_ms)) = (len, end, options.block_ms)
         && !has_timed_out(ctx)
     {
-        // It resumes after what it has filtered out, on whichever node leads by then.
+        // The client resumes after the events already filtered out, on whichever node leads by
+        // then.
         let words = [&[args[0], &text][..], &args[2..]].concat();
         let request = BlockRequest::new(&words, &[], Kind::String, timeout_ms);
         let fault = ctx.caller.wait(BlockRequest { in_vain: InVain::NoChanges, ..request });
@@ -115,7 +116,8 @@ pub(crate) fn reply_without_events(reply: &mut Encoder, cursor: &[u8]) {
     reply.array(0);
 }
 
-/// Commits without events for this client may wake it so often that its timer never does.
+/// Checks the deadline here: commits without matching events may wake the client so often that its
+/// timer never fires.
 fn has_timed_out(ctx: &Context<'_, '_>) -> bool {
     let deadline_ms = ctx.caller.session.resumed().and_then(|(_, deadline_ms)| deadline_ms);
     deadline_ms.is_some_and(|deadline_ms| steady_ms() > deadline_ms)
@@ -144,7 +146,7 @@ fn read(
     });
     match outcome {
         Ok(()) => Ok((page, None)),
-        // The next call reports it.
+        // The next call reports the error.
         Err(error) if page.len > 0 && !matches!(error, FeedError::WouldBlock) => Ok((page, None)),
         Err(error @ (FeedError::Missing | FeedError::Damaged(_))) => Ok((page, Some(error))),
         Err(error) => Err(fault_of(error)),

@@ -25,14 +25,14 @@ const UNREADABLE: Fault = Fault::error(
 
 pub(super) struct Consumer {
     pub name: Vec<u8>,
-    /// Who created it.
+    /// The user that created the consumer.
     user: Vec<u8>,
     cursor: Vec<u8>,
     updated_ms: u64,
 }
 
 impl Consumer {
-    /// The address from which it needs the log; `None` if it followed another timeline.
+    /// The address from which the consumer needs the log; `None` if it followed another timeline.
     pub(super) fn address(&self, timeline: Timeline) -> Option<Lsn> {
         self.cursor_in(timeline).map(|cursor| cursor.position.address())
     }
@@ -60,7 +60,7 @@ impl Consumer {
     }
 }
 
-/// All consumers, by name, for a thread that may take long.
+/// Reads all consumers, sorted by name. Only for threads that may block.
 pub(super) fn read(access: &mut Access<'_>) -> Result<Vec<Consumer>, Fault> {
     read_as(access, true)
 }
@@ -103,7 +103,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     check_available(server)?;
     let Cursor { position, owes_commit, .. } = Cursor::of_argument(ctx, args[3])?;
-    // A reader moves a cursor whose frame has been compacted to a place that can be pinned.
+    // A reader moves a cursor whose frame has been compacted to a position that can be pinned.
     let position = match server.engine().read_changes(position.clone(), None, ctx.long) {
         Ok(reader) => reader.position().clone(),
         Err(FeedError::Missing) => position,

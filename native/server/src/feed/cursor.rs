@@ -28,20 +28,20 @@ const DIVERGED: Fault = Fault::error(
 const EXPIRED: Fault =
     Fault::error("NOCURSOR the cursor has expired: the changes after it are no longer kept");
 
-/// Where a consumer continues.
+/// The position at which a consumer resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     pub timeline: Timeline,
-    /// Events of the position's frame have been returned, so its end is still to be marked.
+    /// Events of the current frame have been returned, so its commit marker is still due.
     pub owes_commit: bool,
     pub position: Position,
 }
 
 impl Cursor {
-    /// The cursor that an argument stands for.
+    /// Parses and verifies a cursor argument.
     ///
     /// # Errors
-    /// It is not one of this store's history, or finding the end of the log has to block.
+    /// The cursor is not from this store's history, or finding the end of the log would block.
     pub(super) fn of_argument(ctx: &Context<'_, '_>, text: &[u8]) -> Result<Cursor, Fault> {
         let server = ctx.caller.server;
         let (signer, engine) = (Signer::of(server), server.engine());
@@ -61,7 +61,7 @@ impl Cursor {
         if cursor.timeline == signer.timeline { Ok(cursor) } else { Err(DIVERGED) }
     }
 
-    /// Reads a cursor that the store has kept itself, without verifying it.
+    /// Parses a cursor that the store itself saved, without verifying it.
     pub(super) fn of_stored(text: &[u8]) -> Option<Cursor> {
         Cursor::decode(from_hex(text)?.get(SIGNATURE_BYTES..)?)
     }
@@ -75,7 +75,7 @@ impl Cursor {
     }
 }
 
-/// Makes the cursors of one store and timeline.
+/// Signs the cursors of one store and timeline.
 pub(super) struct Signer {
     keyed: Sha256,
     timeline: Timeline,
@@ -87,7 +87,7 @@ impl Signer {
         Signer { keyed, timeline: server.engine().timeline() }
     }
 
-    /// The text of a cursor.
+    /// Returns the signed text of a cursor.
     pub(super) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
         let mut body = self.timeline.0.to_le_bytes().to_vec();
         body.push(owes_commit.into());
@@ -110,7 +110,7 @@ fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
     text.chunks_exact(2).map(|pair| Some((digit(pair[0])? << 4 | digit(pair[1])?) as u8)).collect()
 }
 
-/// What a client is told if no archive makes up for an error.
+/// The error for the client when the archive cannot supply the frame either.
 pub(super) fn fault_of(error: FeedError) -> Fault {
     match error {
         FeedError::WouldBlock => Fault::Rerun(Rerun::Long),

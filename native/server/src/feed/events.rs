@@ -5,7 +5,7 @@ use ferric_engine::feed::Event;
 use ferric_resp::Encoder;
 use ferric_values::{Kind, string, type_name};
 
-/// The key that an event is about, if it is about one.
+/// The key of an event, if it has one.
 pub(super) fn key_of<'e>(event: &Event<'e>) -> Option<&'e [u8]> {
     match *event {
         Event::Put { key, .. } | Event::Changed { key, .. } | Event::Delete { key, .. } => {
@@ -15,7 +15,7 @@ pub(super) fn key_of<'e>(event: &Event<'e>) -> Option<&'e [u8]> {
     }
 }
 
-/// Writes an event; false if there is nothing to tell.
+/// Writes an event; returns false if there is nothing to report.
 pub(super) fn write(out: &mut Encoder, event: &Event<'_>) -> bool {
     match *event {
         Event::Put { space, key, meta, value } if is_plain_string(meta) => {

@@ -1,4 +1,4 @@
-//! Tells the operator of consumers that have fallen too far behind.
+//! Logs and counts consumers that have fallen too far behind.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::clock::steady_ms;
 use crate::server::Server;
 
-/// Least time between two lines about expired cursors, since a client may retry in a loop.
+/// Minimum time between two log lines about expired cursors, since a client may retry in a loop.
 const LOG_INTERVAL_MS: u64 = 10_000;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl Losses {
         }
     }
 
-    /// A client is told that the changes from this frame on are gone.
+    /// Records that a client's cursor has expired because this frame is no longer kept.
     pub(super) fn note_expired(&self, client: u64, frame: u64) {
         let (mut state, now_ms) = (self.0.lock(), steady_ms());
         state.expired += 1;
@@ -54,7 +54,7 @@ impl Losses {
 }
 
 impl Server {
-    /// How often the log has ceased to be kept for a named consumer of the change feed.
+    /// How many times log retention has been dropped for a named consumer of the change feed.
     pub fn feed_dropped_consumers(&self) -> u64 {
         self.feed().losses.0.lock().dropped
     }

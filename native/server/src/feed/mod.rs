@@ -1,8 +1,8 @@
-//! The change feed: committed changes, read from the log that is there anyway.
+//! The change feed: committed changes, read from the store's own log.
 //!
-//! A [cursor] holds all state of a consumer, so any node that leads can continue it. The server
-//! only keeps the log from compaction for those who will come back ([`retention`]), and wakes those
-//! who wait for the next commit ([`sleepers`]).
+//! A [cursor] holds all state of a consumer, so any leader can continue from it. The server only
+//! protects the log from compaction for consumers that will return ([`retention`]), and wakes
+//! consumers that wait for the next commit ([`sleepers`]).
 
 mod archive;
 mod changes;
@@ -26,7 +26,7 @@ pub(crate) use changes::reply_without_events;
 use crate::context::{Fault, Functions, Outcome};
 use crate::server::Server;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.changes", changes::changes),
     ("ferricstore.consumer|del", consumers::delete),
@@ -36,7 +36,7 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.consumer|set", consumers::set),
 ];
 
-/// A node's part in the feed. It outlives the engine, because committed addresses do.
+/// A node's feed state. It outlives the engine, because committed addresses stay valid.
 #[derive(Default)]
 pub(crate) struct Feed {
     leases: Mutex<retention::Leases>,
@@ -51,7 +51,7 @@ impl Server {
     }
 }
 
-/// A node of an earlier release would neither serve a cursor nor keep the log for it.
+/// Requires format 5: a node of an earlier release would neither serve a cursor nor keep its log.
 fn check_available(server: &Server) -> Outcome {
     if server.engine().format() >= Format::V5 {
         return Ok(());

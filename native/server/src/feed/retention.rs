@@ -1,9 +1,9 @@
-//! Which part of the log is kept from compaction.
+//! Decides which part of the log is protected from compaction.
 //!
 //! Every read takes a *lease* on its segment for a minute, and a named consumer *pins* its cursor.
 //! Neither counts once it is more than `feed-retention` behind. Pins are stored, and so is the
-//! oldest lease, which the next leader or the restarted server renews once. The engine asks before
-//! each round of compaction, so there is no moment at which they have yet to be restored.
+//! oldest lease, which the next leader or the restarted server renews once. The engine queries them
+//! before each round of compaction, so no round runs before they are restored.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ use crate::clock::steady_ms;
 use crate::config::Config;
 use crate::context::{Fault, Rerun};
 
-/// In the reserved key space: where the oldest leased segment begins.
+/// The reserved key that holds the start address of the oldest leased segment.
 const KEY: &[u8] = b"feed lease";
 const LEASE_MS: u64 = 60_000;
-/// Bounds the reads of a record that keeps leaving memory.
+/// Bounds the reads of a record that keeps being evicted.
 const MAX_ATTEMPTS: u32 = 100;
 
 #[derive(Default)]
 pub(super) struct Leases {
     /// When each lease ends, by [`steady_ms`], under the address of its segment.
     pub ends_ms: BTreeMap<Lsn, u64>,
-    /// The stored lease has been taken over since the store was opened.
+    /// The stored lease has been renewed since the store was opened.
     is_restored: bool,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn kept_from(access: &Access<'_>, config: &Config, address: Lsn) -> O
 }
 
 impl Feed {
-    /// To be called before the store is opened.
+    /// Must be called before the store is opened.
     pub(crate) fn reopen(&self) {
         self.leases.lock().is_restored = false;
     }
@@ -65,11 +65,11 @@ impl Feed {
     pub(crate) fn needs_log_from(&self, access: &mut Access<'_>, config: &Config) -> Option<Lsn> {
         self.archive.release_unused();
         let (stored, pins) = match (waiting(access, read_lease), waiting(access, consumers::read)) {
-            // What is damaged keeps nothing. The consumer commands report it.
+            // A corrupt record retains no log. The consumer commands report it.
             (stored @ (Ok(_) | Err(Fault::Error(_))), pins @ (Ok(_) | Err(Fault::Error(_)))) => {
                 (stored.unwrap_or_default(), pins.unwrap_or_default())
             }
-            // The next round will know better.
+            // Keep the whole log; the next round reads them again.
             _ => return Some(0),
         };
         self.sleepers.addresses().into_iter().for_each(|address| self.lease(access, address));
@@ -114,7 +114,7 @@ fn write_lease(access: &mut Access<'_>, segment: Option<Lsn>) -> Result<(), Faul
     }?)
 }
 
-/// Runs an operation until it needs nothing more from disk.
+/// Retries an operation, waiting for its disk reads, until it completes.
 fn waiting<T>(
     access: &mut Access<'_>,
     operation: impl Fn(&mut Access<'_>) -> Result<T, Fault>,

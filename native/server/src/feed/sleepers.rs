@@ -19,7 +19,7 @@ pub(super) struct Sleepers(Mutex<State>);
 struct State {
     /// Each client's wait, with the address from which it needs the log.
     by_client: HashMap<u64, (Weak<Waiter>, Lsn)>,
-    /// The opening of the store and the end of its log that the engine has a waiter for.
+    /// The store generation and log end for which a waiter is registered with the engine.
     awaited: Option<(u64, Lsn)>,
 }
 
@@ -30,7 +30,7 @@ impl State {
 }
 
 impl Sleepers {
-    /// Has a client run its command again when the committed log extends past `end`.
+    /// Makes a client rerun its command when the committed log extends past `end`.
     pub(super) fn add(
         self: &Arc<Self>,
         server: &Server,
@@ -39,7 +39,7 @@ impl Sleepers {
         end: Lsn,
     ) {
         let (mut state, awaited) = (self.0.lock(), Some((server.generation(), end)));
-        // Instead of growing, so that the table is bounded by the clients that wait.
+        // Prune before growing, so that the table is bounded by the number of waiting clients.
         if state.by_client.len() == state.by_client.capacity() {
             state.forget_ended();
         }

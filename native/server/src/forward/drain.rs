@@ -1,4 +1,4 @@
-//! Whether a call may run data commands, and how a leader stops without failing any.
+//! Decides whether a call may run data commands, and drains a leader without failing any.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// How long a drain waits for the last expired keys to be reported.
 const MAX_SWEEP: Duration = Duration::from_millis(500);
 
-/// What one call of the executor may do.
+/// The permissions of one call of the executor.
 pub(crate) struct Permit<'s> {
     /// Commands are routed: this is a node of a finalized cluster.
     pub routes: bool,
@@ -37,11 +37,12 @@ impl Drop for Permit<'_> {
 /// While this exists, data commands wait or go to another leader.
 pub struct Drain<'s> {
     server: &'s Server,
-    /// The next leader would not learn of keys that expire here from now on, and report them again.
+    /// Suspends expiry: the next leader would not learn of keys that expire here from now on, and
+    /// would report them again.
     expiry: Option<ExpiryHold>,
 }
 
-/// A command was still running when the time was up.
+/// A command was still running at the timeout.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Busy;
 
@@ -63,7 +64,7 @@ impl Server {
         if !self.forwards() && !session.forward.is_remote {
             return Permit { routes: false, leads: true, counted: None };
         }
-        // Before looking, so that a drain either sees this call or is seen by it.
+        // Count before checking, so that a drain either sees this call or is seen by it.
         self.router().running.fetch_add(1, SeqCst);
         let permit = Permit { routes: true, leads: true, counted: Some(self.router()) };
         if self.leads() && !session.forward.is_recalled {
@@ -89,11 +90,11 @@ impl Server {
         }
     }
 
-    /// Prepares a leadership transfer: takes no more data commands, and waits for up to `timeout`
-    /// until those that have begun are committed. A log that cannot commit is no reason to stay.
+    /// Prepares a leadership transfer: stops accepting data commands, and waits up to `timeout`
+    /// until the running ones are committed. Also succeeds if the log cannot commit.
     ///
     /// # Errors
-    /// See [`Busy`]. The node then goes on as before.
+    /// See [`Busy`]. The node then continues as before.
     pub fn drain(&self, timeout: Duration) -> Result<Drain<'_>, Busy> {
         self.router().drains.fetch_add(1, SeqCst);
         let mut drain = Drain { server: self, expiry: None };

@@ -19,13 +19,13 @@ use crate::server::Server;
 use parts::LargeReplies;
 use streams::{Returned, Stream};
 
-/// Cached scripts are sent to a new peer while fewer bytes than this wait for it.
+/// Cached scripts are sent to a new peer while its outbox holds fewer bytes than this.
 const SCRIPT_BYTES: usize = 1 << 20;
 
 /// Runs a long command on another thread.
 pub type Spawn = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 
-/// What other threads report. A stream waits for one thing at a time, which bounds their number.
+/// An event from another thread. A stream waits for one thing at a time, which bounds their number.
 enum Event {
     Woken(u64),
     Returned(u64, Box<Returned>),
@@ -60,16 +60,16 @@ pub struct Inbound {
     spawn: Spawn,
     streams: HashMap<u64, Stream>,
     large_replies: LargeReplies,
-    /// Streams that go on when the others have had their turn.
+    /// Runnable streams, which continue in turn.
     ready: VecDeque<u64>,
     /// Streams whose replies wait until the log is committed up to here.
     held: Vec<(Lsn, u64)>,
-    /// The position that the log reports when it is committed, or 0.
+    /// The log position for which a commit callback is registered, or 0.
     awaited: Lsn,
     timers: BTreeSet<(u64, u64)>,
-    /// Scripts that the peer has yet to get.
+    /// Scripts that have yet to be sent to the peer.
     scripts: Vec<Arc<Script>>,
-    /// What the peer has been told last.
+    /// The role and leadership ID last sent to the peer.
     status: Option<(Role, u64)>,
     catalog_version: u64,
     now_ms: u64,
@@ -78,7 +78,7 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    /// Begins a link from the node with this name.
+    /// Accepts a link from the node with this name.
     pub fn new(server: &Arc<Server>, name: &str, wake: Wake, spawn: Spawn, now_ms: u64) -> Inbound {
         let outbox = Outbox::new(Arc::clone(&wake));
         Inbound {
@@ -104,7 +104,7 @@ impl Inbound {
         }
     }
 
-    /// Continues with the latest opening of the store.
+    /// Switches to the current server if the store has been reopened.
     fn refresh(&mut self, now_ms: u64) -> Result<(), Broken> {
         self.now_ms = now_ms;
         if self.outbox.is_closed() {
@@ -137,7 +137,7 @@ impl Inbound {
         Ok(())
     }
 
-    /// Tells the peer if this node's role has changed.
+    /// Notifies the peer if this node's role has changed.
     fn announce(&mut self) {
         let (role, leadership) = (self.server.role(), self.server.leadership());
         if role == Role::Leads {
@@ -261,7 +261,7 @@ impl Drop for Inbound {
         self.server.mesh().remove_inbound(self.number);
         self.server.observation().monitors.recount();
         if !self.held.is_empty() {
-            // Nobody else is going to have these writes synced.
+            // No other caller would trigger a sync of these writes.
             self.server.engine().sync_soon();
         }
     }

@@ -1,14 +1,14 @@
 //! Logins that a follower has accepted without asking the leader.
 //!
-//! An operator must be able to log in to a node that is cut off, although its users may be
-//! outdated. Such a login ends as soon as the node learns that it may have been wrong.
+//! An operator must be able to log in to a partitioned node, although its users may be outdated.
+//! Such a login ends as soon as the node learns that it may have been wrong.
 
 use std::sync::Arc;
 
 use crate::server::Server;
 use crate::session::Session;
 
-/// What such a login was checked against.
+/// The state against which an unverified login was checked.
 #[derive(Clone, Copy)]
 pub(crate) struct Unverified {
     /// The revision of the users.
@@ -18,7 +18,8 @@ pub(crate) struct Unverified {
 }
 
 impl Server {
-    /// To be called before this node's users decide about a login. `None` if they are the leader's.
+    /// Must be called before a login is checked against this node's users. `None` if they are the
+    /// leader's.
     pub(crate) fn unverified_login(&self) -> Option<Unverified> {
         (self.forwards() && !self.serves())
             .then(|| Unverified { revision: self.catalog_revision(), is_by_token: false })
@@ -37,11 +38,11 @@ impl Unverified {
 }
 
 impl Session {
-    /// Whether the session must not go on as the user that it is logged in as.
+    /// Whether the session's login is no longer valid.
     #[inline]
     pub(crate) fn has_outdated_login(&mut self, server: &Server) -> bool {
         let Some(login) = self.forward.unverified else { return false };
-        // First, because a leader's users are installed before it becomes known.
+        // Read first, because a leader's users are installed before the leader becomes known.
         let is_current = server.has_current_users();
         let needs_none =
             !server.acl().is_closed() && Arc::ptr_eq(self.account(), server.acl().default());

@@ -1,7 +1,7 @@
 //! Notifications between nodes: published messages, invalidations, MONITOR's lines and scripts.
 //!
-//! Clients subscribe on their own node, which tells all others how many want what. A node that
-//! becomes the leader therefore already knows whom to notify, and sends each message once per node.
+//! Clients subscribe on their own node, which sends its subscriber counts to all other nodes. A new
+//! leader therefore already knows which nodes to notify, and sends each message once per node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,11 +17,12 @@ use crate::pubsub::Topic;
 use crate::tracking::Written;
 use crate::uncommitted::Hold;
 
-/// A forwarded client's ID on the leader is its own, below a number for its link.
+/// On the leader, a forwarded client's ID has its own ID in these low bits and its link's number
+/// above.
 const STREAM_BITS: u32 = 40;
 const LINKS: u64 = 1 << 22;
 
-/// What clients want to be told. The last two have an empty name.
+/// A kind of subscription. `Monitor` and `Tracking` have an empty name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
     Channel,
@@ -110,7 +111,7 @@ fn set(counts: &mut Counts, kind: Interest, name: &[u8], count: u64) {
 }
 
 impl Mesh {
-    /// To be called on a cluster node before it has clients.
+    /// Must be called on a cluster node before it has clients.
     pub(crate) fn enable(&self) {
         self.is_enabled.store(true, Ordering::Relaxed);
     }
@@ -127,7 +128,7 @@ impl Mesh {
         own.outboxes.iter().for_each(|it| it.send(Message::Interest { kind, name, count }));
     }
 
-    /// Sends this node's interests on a new link, and keeps doing so.
+    /// Sends this node's interests on a new link, and registers the link for updates.
     pub(super) fn add_outbound(&self, outbox: &Arc<Outbox>) {
         let mut own = self.own.lock();
         for kind in Interest::ALL {
@@ -142,8 +143,8 @@ impl Mesh {
         self.own.lock().outboxes.retain(|other| !Arc::ptr_eq(other, outbox));
     }
 
-    /// Adds a peer's link and returns its number. Its earlier link is closed: commands that are
-    /// still on their way there must not run after later ones.
+    /// Adds a peer's link and returns its number. The peer's earlier link is closed: commands still
+    /// in flight on it must not run after later ones.
     pub(super) fn add_inbound(&self, name: &str, outbox: &Arc<Outbox>) -> u64 {
         let link = self.links.fetch_add(1, Ordering::Relaxed) % LINKS + 1;
         let (name, outbox) = (name.to_owned(), Arc::clone(outbox));
@@ -185,7 +186,7 @@ impl Mesh {
         Topic::ALL.into_iter().any(|topic| self.len(topic.into()) > 0)
     }
 
-    /// These names.
+    /// The names of this kind that other nodes have.
     pub(crate) fn names(&self, kind: Interest) -> Vec<Arc<[u8]>> {
         let peers = self.peers.read();
         let names = peers.iter().flat_map(|peer| peer.counts[kind as usize].keys());
@@ -202,7 +203,7 @@ impl Mesh {
         self.peers.read().iter().map(|peer| peer.receivers(post) as usize).sum()
     }
 
-    /// Sends it to them, and returns their number.
+    /// Sends a message to the nodes with subscribers, and returns the number of subscribers.
     pub(crate) fn publish(&self, post: Post<'_>, hold: Option<Hold<'_>>) -> usize {
         let (Post { shard, channel, message }, mut total) = (post, 0);
         for peer in self.peers.read().iter() {
@@ -251,7 +252,7 @@ impl Mesh {
         self.peers.read().iter().for_each(|peer| peer.outbox.send(Message::ScriptsFlushed {}));
     }
 
-    /// Has the peers told at once if this node's role or catalog has changed.
+    /// Wakes the inbound links, so that peers learn of a changed role or catalog at once.
     pub(crate) fn wake_inbound(&self) {
         self.peers.read().iter().for_each(|peer| peer.outbox.wake());
     }

@@ -8,9 +8,9 @@
 //!     └─ own subscribers ◄───┘     ◄─ messages ───────   Mesh
 //! ```
 //!
-//! Every node keeps a link to every other one, and says on the links that it accepts whether it
-//! leads. A client has one *round* of commands in flight. A command is sent again only if the
-//! leader has declined it or it changes nothing, so a write runs at most once.
+//! Every node keeps a link to every other one, and announces its role on the links that it accepts.
+//! A client has one *round* of commands in flight. A command is sent again only if the leader has
+//! declined it or it changes nothing, so a write runs at most once.
 
 pub(crate) mod drain;
 mod inbound;
@@ -42,8 +42,8 @@ pub use outbound::Outbound;
 ///
 /// [`Server::review_leader`]: crate::Server::review_leader
 pub const HEARTBEAT_MS: u64 = 100;
-/// After this much silence, a peer's blocked clients are given nothing, a former leader's
-/// replies are no longer awaited, and a follower's tracking clients drop what they have cached.
+/// After this much silence, a peer's blocked clients are no longer served, a former leader's
+/// replies are no longer awaited, and a follower's tracking clients drop their caches.
 const SUSPECT_MS: u64 = 1000;
 
 /// Asks for a call of [`Endpoint::poll`]. It is called while locks are held, so it must not wait.
@@ -60,8 +60,8 @@ pub enum Broken {
     Ended,
 }
 
-/// One end of a link. Times are those of [`steady_ms`](crate::clock::steady_ms). Dropping it
-/// closes the link.
+/// One end of a link. Times come from [`steady_ms`](crate::clock::steady_ms). Dropping it closes
+/// the link.
 pub trait Endpoint {
     /// Handles bytes from the peer.
     ///
@@ -69,7 +69,7 @@ pub trait Endpoint {
     /// See [`Broken`].
     fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken>;
 
-    /// Does what is due, and returns after how many milliseconds to call again.
+    /// Does any work that is due, and returns the milliseconds until the next call.
     ///
     /// # Errors
     /// See [`Broken`].
@@ -89,7 +89,7 @@ pub(crate) fn has_effects(entry: &CommandEntry) -> bool {
     entry.has(Flag::Write) || entry.has(Flag::MayReplicate) || entry.has(Flag::Admin)
 }
 
-/// Whether it is WAIT or WAITAOF.
+/// Whether the command is WAIT or WAITAOF.
 pub(crate) fn waits_for_replicas(entry: &CommandEntry) -> bool {
     entry.command.name.starts_with("wait")
 }
@@ -113,7 +113,7 @@ pub(crate) fn is_for_leader(entry: &CommandEntry, args: Args<'_>) -> bool {
     match entry.command.runs {
         Runs::Leader => true,
         Runs::ByParameter => args.iter().skip(2).step_by(2).any(|name| is_cluster_wide(name)),
-        // It also decides where the commands after it run.
+        // SELECT also sets the database of the following commands on the leader.
         Runs::Node => entry.command.name == "select",
         Runs::Announced | Runs::Login => false,
     }

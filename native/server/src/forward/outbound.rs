@@ -19,9 +19,9 @@ pub struct Outbound {
     server: Current,
     link: Arc<Link>,
     frames: Frames,
-    /// Keys that have changed together, and by whom, until the last one has arrived.
+    /// A batch of changed keys with the IDs of their writers, buffered until it is complete.
     changed: Vec<(Box<[u8]>, u64)>,
-    /// The beginnings of large replies, by stream. A client is only given whole ones.
+    /// Partly received large replies, by stream. A client only gets complete replies.
     parts: HashMap<u64, Vec<u8>>,
     now_ms: u64,
     received_ms: u64,
@@ -32,7 +32,7 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Begins a link.
+    /// Opens a link to another node.
     pub fn new(server: &Arc<Server>, wake: Wake, now_ms: u64) -> Outbound {
         let outbox = Outbox::new(wake);
         server.mesh().add_outbound(&outbox);
@@ -112,8 +112,8 @@ impl Outbound {
                 self.changed.push((key.into(), by));
                 if is_last {
                     let changed = std::mem::take(&mut self.changed);
-                    // Its later reads in that round were registered before the write. With NOLOOP
-                    // no invalidation makes it read again, so the registration has to stay.
+                    // The writer's later reads in that round were registered before the write. With
+                    // NOLOOP no invalidation makes it read again, so the registration has to stay.
                     let is_no_loop =
                         |id| server.clients().get(id).is_some_and(|it| it.tracking().is_no_loop());
                     let written = changed.iter().map(|(key, by)| Written {

@@ -1,4 +1,4 @@
-//! The bytes that wait to be sent on a link, to which any thread may add.
+//! A link's send buffer, to which any thread may append.
 //!
 //! Commands and replies are bounded per client, by its one round and the leader's window.
 
@@ -10,7 +10,7 @@ use super::Wake;
 use super::wire::{KEPT_BYTES, Message};
 use crate::uncommitted::{Commit, HeldQueue, Hold, Holder};
 
-/// Notifications are dropped while more than so many bytes of them wait.
+/// Notifications are dropped while more than this many bytes of them are queued.
 const MAX_NOTIFICATION_BYTES: usize = 128 << 20;
 
 pub(super) struct Outbox {
@@ -75,12 +75,12 @@ impl Outbox {
         self.wake();
     }
 
-    /// Sends a message that nobody has asked for, so that nothing slows its source down.
+    /// Sends an unsolicited message. Its source gets no backpressure, so it may be dropped.
     pub(super) fn notify(&self, message: Message<'_>) {
         self.notify_locked(self.state.lock(), message);
     }
 
-    /// The same for a message that keeps its place among those that wait for a commit.
+    /// Like `notify`, but keeps the message in order with those that wait for a commit.
     pub(super) fn notify_after(self: &Arc<Outbox>, message: Message<'_>, hold: Option<Hold<'_>>) {
         let mut state = self.state.lock();
         if hold.is_none() && state.held.is_empty() || state.is_closed || state.is_full() {
@@ -124,7 +124,7 @@ impl Outbox {
         self.state.lock().bytes.len()
     }
 
-    /// Replaces the contents of `buffer` by everything that waits.
+    /// Replaces the contents of `buffer` with all queued bytes.
     pub(super) fn take(&self, buffer: &mut Vec<u8>) {
         buffer.clear();
         buffer.shrink_to(KEPT_BYTES);

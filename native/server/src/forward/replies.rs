@@ -1,4 +1,4 @@
-//! What becomes of a round on the entry node: replies, another attempt, or an unknown outcome.
+//! Handles a round's outcome on the entry node: replies, a retry, or an unknown result.
 
 use std::time::Duration;
 
@@ -17,26 +17,26 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::tracking::Sending;
 
-/// The buffers of a round that are larger than this are not kept for the next one.
+/// Maximum capacity of a round's buffers that is kept for the next round.
 const KEPT_BYTES: usize = 4 << 10;
 /// Bytes of messages that one call writes.
 const MAX_MAIL: usize = 1 << 20;
 
-/// How a call of the executor goes on.
+/// How a call of the executor continues.
 pub(crate) enum Resumed {
     /// With the session's next command.
     Ready,
-    /// The same, after a round has been answered.
+    /// Like `Ready`, after a round has been answered.
     Answered,
-    /// It ends like this.
+    /// The call ends with this result.
     Stopped(Next),
     /// A command may or may not have run.
     Unknown,
 }
 
 impl Server {
-    /// Appends the replies that have arrived for a session to `out`, after the messages that have
-    /// if `takes_mail`. On a node that has stopped leading, takes back a blocked command.
+    /// Appends a session's received replies to `out`, preceded by its pending messages if
+    /// `takes_mail`. On a node that has stopped leading, requeues a blocked command.
     pub(crate) fn resume_forwarded(
         &self,
         session: &mut Session,
@@ -105,7 +105,8 @@ impl Server {
         }
     }
 
-    /// Counts the commands of a round but for its last `left` bytes, as if they had run here.
+    /// Records statistics for a round's commands, except its last `left` bytes, as if they had run
+    /// here.
     fn note_answered(&self, session: &mut Session, left: usize, took: Duration, bytes_out: usize) {
         let round = &session.forward.round;
         let end = round.bytes.len().saturating_sub(left);
@@ -136,15 +137,15 @@ impl Server {
         }
     }
 
-    /// To be called when the log will never confirm the replies of a session's last call. If that
-    /// only read, and this node no longer leads, has it repeated by the next call and returns true.
+    /// Call when the log will never commit the replies of a session's last call. If that call only
+    /// read and this node no longer leads, requeues its commands and returns true.
     pub fn retry_reads(&self, session: &mut Session) -> bool {
         !self.serves() && session.repeat_reads()
     }
 }
 
 impl Session {
-    /// Gives back the commands of the last call, if they only read.
+    /// Requeues the commands of the last call, if they only read.
     pub(crate) fn repeat_reads(&mut self) -> bool {
         let Some(reads) = self.forward.reads.take() else { return false };
         self.give_back(reads, false, Wait::default());
@@ -163,7 +164,7 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
     }
 }
 
-/// The round has not ended.
+/// Handles an update of a round that has not ended.
 fn go_on(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed {
     let id = session.id();
     let forward = &mut session.forward;
@@ -181,7 +182,7 @@ fn go_on(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed
     session.client().set_blocked(is_blocked);
     Resumed::Stopped(match is_blocked {
         true if session.client().is_revoked() => Next::Control(Control::Close),
-        // The leader keeps the time.
+        // The leader enforces the timeout.
         true => Next::Control(Control::Block(None)),
         false => Next::Waiting,
     })

@@ -1,4 +1,4 @@
-//! A session's part in forwarding: its stream to the leader, and the round that it sends there.
+//! A session's forwarding state: its stream to the leader, and its current round.
 
 use std::sync::Arc;
 
@@ -18,42 +18,42 @@ use crate::clock::steady_ms;
 use crate::server::Server;
 use crate::session::{ReplyMode, Session};
 
-/// No further command joins a round that has so many bytes.
+/// No further command joins a round of this many bytes.
 const MAX_ROUND_BYTES: usize = 256 << 10;
 
-/// What a round is for.
+/// The purpose of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Commands whose replies go to the client.
     #[default]
     Commands,
-    /// Nothing. A reply waits until the leader has received everything that was sent before.
+    /// No commands. A local reply waits until the leader has received everything sent before.
     Confirmation,
     /// The command stays in the input, and is dispatched again with the leader's [`Answer`].
     Question(Question),
 }
 
-/// What a command asks the leader before it runs here.
+/// A request to the leader that a command makes before it runs on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Question {
-    /// To run the transaction.
+    /// Run the transaction.
     Transaction,
-    /// For the current users, and whose token it is if there is an AUTH.
+    /// Send the current users and, if there is an AUTH, the owner of its token.
     Login,
-    /// To set the cluster-wide parameters.
+    /// Set the cluster-wide parameters.
     Parameters,
 }
 
 /// The leader's answer to a [`Question`].
 pub(crate) struct Answer {
     pub question: Question,
-    /// The index of the command that has asked.
+    /// The index of the command that asked.
     pub index: usize,
     /// How many commands were sent, the commands, and their replies.
     pub count: usize,
     pub commands: Vec<u8>,
     pub replies: Vec<u8>,
-    /// Who is logged in after a login.
+    /// The name of the user after a login.
     pub user: Vec<u8>,
     /// The connection is to be closed after the command.
     pub is_revoked: bool,
@@ -80,7 +80,7 @@ pub(super) struct Round {
     pub commands: Vec<(&'static CommandEntry, usize)>,
     /// How many of them are answered.
     pub answered: usize,
-    /// Replies that the client does not get yet.
+    /// Replies that are withheld from the client for now.
     pub kept: Vec<u8>,
     /// CLIENT REPLY has turned the replies off.
     pub is_silent: bool,
@@ -88,12 +88,13 @@ pub(super) struct Round {
     pub is_chosen: bool,
     /// The client's tracking was on for the first command, and wanted its keys.
     pub is_tracked: bool,
-    /// The leader has said that the command waits, and how to send it again if for a key.
+    /// Set once the leader reports that the command waits. If it waits for a key, holds the command
+    /// to send again.
     pub blocked: Option<Vec<u8>>,
     pub wait: Wait,
 }
 
-/// What a blocked command keeps when it is sent to another leader.
+/// The wait state that a blocked command keeps when it is sent to another leader.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Wait {
     pub deadline_ms: Option<u64>,
@@ -122,11 +123,11 @@ pub(crate) enum RemoteWatch {
     #[default]
     None,
     Active,
-    /// It did, in a session that is gone. The next transaction fails.
+    /// The leader's session that watched the keys is gone. The next transaction fails.
     Lost,
 }
 
-/// What the leader's session has been set to.
+/// The settings last sent to the leader's session.
 struct Mirrored {
     account: Arc<Account>,
     settings: (u16, Protocol, [bool; 4]),
@@ -147,27 +148,27 @@ impl Drop for Stream {
     }
 }
 
-/// What a session knows about forwarding.
+/// A session's forwarding state.
 #[derive(Default)]
 pub(crate) struct Forward {
-    /// On the leader: the session stands for a client of another node.
+    /// On the leader: the session represents a client of another node.
     pub is_remote: bool,
-    /// It is to run nothing more of its round.
+    /// The session must run no more commands of its round.
     pub is_recalled: bool,
-    /// The rest of its input has not run, and goes back to that node.
+    /// The rest of the input has not run, and is returned to the entry node.
     pub is_declined: bool,
-    /// The opening of the store in which it has last run a data command.
+    /// The store generation in which the session last ran a data command.
     pub generation: u64,
     /// The leadership ID at its last data command, or 0.
     pub leadership: u64,
-    /// With `async` durability: it has written under that leadership.
+    /// With `async` durability: the session has written under that leadership.
     pub has_written: bool,
-    /// A leader has failed since it wrote, which its next WAIT has to say.
+    /// A leader has failed since the session wrote, which its next WAIT must report.
     pub may_have_lost_writes: bool,
-    /// It has logged in without the leader.
+    /// Set if the session logged in without the leader.
     pub unverified: Option<Unverified>,
     pub watch: RemoteWatch,
-    /// Says when to look for a leader again.
+    /// Signals when to check for a leader again.
     pub held: Option<Arc<Slot>>,
     /// A protocol error follows the round's commands.
     pub is_malformed: bool,
@@ -198,7 +199,7 @@ impl Forward {
         self.round.phase == Phase::Sent && self.round.is_in_doubt()
     }
 
-    /// What says when the session can go on, if it waits for another node.
+    /// The slot that wakes the session, if it waits for another node.
     pub(crate) fn awaited(&self) -> Option<&Arc<Slot>> {
         let stream = self.stream.as_ref().filter(|_| self.round.phase == Phase::Sent);
         self.held.as_ref().or(stream.map(|stream| &stream.slot))
@@ -236,7 +237,7 @@ impl Forward {
         }
     }
 
-    /// Lets no further command join it.
+    /// Closes the round to further commands.
     pub(crate) fn seal(&mut self) {
         self.round.phase = Phase::Full;
     }
@@ -295,7 +296,7 @@ impl Session {
         self.forward.stream = Some(stream);
     }
 
-    /// Tells the leader who the client is and what it has selected, if that has changed.
+    /// Sends the client's identity and settings to the leader, if they have changed.
     fn mirror(&self, server: &Server, stream: &mut Stream) {
         let flags =
             [self.is_authenticated(), self.no_touch(), self.is_replaying(), self.debugs_scripts];
@@ -326,8 +327,8 @@ impl Session {
         });
     }
 
-    /// Whether messages must not get ahead of a reply that has yet to be written: the confirmation
-    /// of a subscription, or a value that an invalidation is about.
+    /// Whether messages must wait for a reply that has yet to be written: the confirmation of a
+    /// subscription, or a value that an invalidation refers to.
     pub(crate) fn holds_mail(&self) -> bool {
         let round = &self.forward.round;
         let is_pending =
@@ -337,7 +338,7 @@ impl Session {
                 && (round.purpose == Purpose::Confirmation || self.client().tracking().is_on())
     }
 
-    /// Has commands that did not run dispatched again.
+    /// Requeues commands that did not run.
     pub(super) fn give_back(&mut self, commands: Vec<u8>, is_silent: bool, wait: Wait) {
         self.command_done();
         (self.running.deadline_ms, self.running.since_us) = (wait.deadline_ms, wait.since_us);
@@ -347,7 +348,7 @@ impl Session {
         self.forward.again = commands;
     }
 
-    /// Puts the commands that were given back in front of the input.
+    /// Puts the requeued commands in front of the input.
     pub(crate) fn requeue(&mut self, limits: &Limits) {
         if self.forward.again.is_empty() {
             return;
@@ -370,7 +371,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, args: Args<'_>) {
     *out = encoder.into_inner();
 }
 
-/// Calls `visit` with the arguments of the first command in what [`encode`] has written.
+/// Calls `visit` with the arguments of the first command in the output of [`encode`].
 pub(crate) fn with_first<T>(bytes: &[u8], visit: impl FnOnce(Args<'_>) -> T) -> T {
     let limits = Limits { max_bulk: usize::MAX, max_query: usize::MAX, ..Limits::authenticated() };
     let mut decoder = Decoder::new();
@@ -386,7 +387,7 @@ pub(super) fn time_until(deadline_ms: Option<u64>) -> u64 {
     deadline_ms.map_or(0, |end| end.saturating_sub(steady_ms()).max(1))
 }
 
-/// The reverse.
+/// The inverse of `time_until`.
 pub(super) fn deadline_after(timeout_ms: u64) -> Option<u64> {
     (timeout_ms > 0).then(|| steady_ms().saturating_add(timeout_ms))
 }
@@ -402,7 +403,7 @@ impl Answer {
     }
 
     /// The reply to EXEC if the leader has refused one of the transaction's commands. The client
-    /// was told that all were queued, so it names the cause, as for a refusal of EXEC itself.
+    /// saw QUEUED for all of them, so the reply names the cause, as for a refusal of EXEC itself.
     pub(crate) fn exec_refusal(&self) -> Option<Vec<u8>> {
         let queued = &self.replies[..self.replies.len() - self.exec_reply().len()];
         let mut lines = queued.split_inclusive(|byte| *byte == b'\n');
@@ -419,12 +420,12 @@ impl Answer {
     }
 }
 
-/// The replies within that to an EXEC.
+/// Splits the reply to an EXEC into the replies of its commands.
 pub(crate) fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]);
     std::iter::from_fn(move || {
         let (start, mut missing) = (rest, 1_usize);
-        // Without recursion or a limit on depth, which `ferric_resp::Value` has.
+        // Unlike `ferric_resp::Value`, this has no recursion and no limit on depth.
         while missing > 0 {
             let line = rest.split_off(..=memchr::memchr(b'\n', rest)?)?;
             let number =

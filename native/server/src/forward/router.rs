@@ -1,6 +1,6 @@
-//! Which node leads, as far as this one knows from its own lease and from its links.
+//! Tracks which node leads, from this node's own lease and from its links.
 //!
-//! This does not depend on the node's store, so its clients are served while that is reopened,
+//! This does not depend on the node's store, so clients are served while the store is reopened,
 //! repaired or replaced.
 
 use std::collections::{HashMap, VecDeque};
@@ -46,10 +46,10 @@ impl Link {
     }
 }
 
-/// Where a command goes that this node cannot run.
+/// The destination of a command that this node cannot run.
 pub(crate) enum Route {
     Link(Arc<Link>),
-    /// No leader is known. The slot says when to ask again.
+    /// No leader is known. The slot signals when to retry.
     Hold(Arc<Slot>),
     /// No leader has been known for too long.
     Down,
@@ -57,7 +57,8 @@ pub(crate) enum Route {
 
 #[derive(Default)]
 pub(crate) struct Router {
-    /// How long commands wait for a leader, and a link for a sign of life. 0 without forwarding.
+    /// How long commands wait for a leader, and how long a link may be silent. 0 without
+    /// forwarding.
     timeout_ms: AtomicU64,
     /// The link to the leader.
     target: ArcSwapOption<Link>,
@@ -69,7 +70,7 @@ pub(crate) struct Router {
 
 #[derive(Default)]
 struct State {
-    /// The peer that has last begun to lead comes last.
+    /// The peer that most recently became leader is last.
     peers: Vec<Peer>,
     /// The current leadership ID.
     leadership: Option<u64>,
@@ -134,7 +135,7 @@ impl Router {
         }
     }
 
-    /// Returns true if that changes anything.
+    /// Records a peer's status. Returns true if it has changed.
     pub(super) fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64) -> bool {
         let (mut state, leads) = (self.state.lock(), role == Role::Leads);
         state.note_role(role, leadership);
@@ -189,8 +190,8 @@ impl Router {
 }
 
 impl Server {
-    /// Has this node forward commands once its cluster is finalized. They wait up to `timeout_ms`
-    /// for a leader, and a link may be silent for as long.
+    /// Enables forwarding, which starts once the cluster is finalized. Commands wait up to
+    /// `timeout_ms` for a leader, and a link may be silent for as long.
     pub fn enable_forwarding(&self, timeout_ms: u64) {
         self.router().timeout_ms.store(timeout_ms.max(1), Ordering::Relaxed);
     }
@@ -201,8 +202,8 @@ impl Server {
         self.router().timeout_ms() != 0 && self.is_finalized()
     }
 
-    /// Sends the commands that sessions [with their own thread] have queued for the leader. One call
-    /// after many clients makes one write of them all.
+    /// Sends the commands that sessions [with their own thread] have queued for the leader. One
+    /// call after many clients makes one write of them all.
     ///
     /// [with their own thread]: crate::Session::set_own_thread
     #[inline]
@@ -232,14 +233,14 @@ impl Server {
         Route::Hold(slot)
     }
 
-    /// Finds out who leads, and tells the clients that this concerns. To be called every
+    /// Determines the current leader and notifies the affected clients. Must be called every
     /// [`HEARTBEAT_MS`](super::HEARTBEAT_MS), and when the node's role changes.
     pub fn review_leader(&self, now_ms: u64) {
         if !self.forwards() {
             return;
         }
         let router = self.router();
-        // The node's thread ends them much sooner, unless its disk blocks it.
+        // The node's thread ends read barriers much sooner, unless it is blocked on its disk.
         self.engine().refuse_barriers_older_than(router.timeout_ms());
         let mut state = router.state.lock();
         if self.is_replaced() {
@@ -260,7 +261,7 @@ impl Server {
         if has_changed {
             // Invalidations may have been lost with the link or the leader.
             self.tracking().invalidate_all_here(Sending::now(self.config()));
-            // Commands may still wait there for `flush_forwarded`.
+            // Commands may still wait on the old link for `flush_forwarded`.
             router.target.swap(link).inspect(|before| before.outbox.wake());
         }
         let is_cut_off = if leadership.is_some() {
@@ -302,7 +303,7 @@ impl Server {
         }
     }
 
-    /// Whether a follower can have a command run: its own replication does not show that.
+    /// Whether this node can get a command to a leader. Its replication state does not show that.
     pub fn can_reach_leader(&self) -> bool {
         !self.forwards() || self.serves() || self.router().target.load().is_some()
     }
@@ -323,7 +324,7 @@ impl Server {
 
 impl Link {
     pub(super) fn end(&self) {
-        // First, so that a round is either refused by the outbox or found below.
+        // Close first, so that a round is either refused by the outbox or found below.
         self.outbox.close();
         let streams = std::mem::take(&mut *self.streams.lock());
         streams.values().for_each(|slot| slot.put(Stage::Lost, |_| {}));

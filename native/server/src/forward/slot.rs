@@ -1,14 +1,14 @@
-//! Where a link's thread leaves what has arrived for one client.
+//! Passes replies from a link's thread to one client.
 
 use parking_lot::Mutex;
 
 use super::wire::Stage;
 use crate::job::Waker;
 
-/// What has arrived since the client last looked.
+/// The data received since the client last polled.
 #[derive(Default)]
 pub(super) struct Update {
-    /// The latest one; `None` if nothing has arrived.
+    /// The latest stage; `None` if nothing has arrived.
     pub stage: Option<Stage>,
     pub replies: Vec<u8>,
     /// Bytes of the round's commands that are unanswered after `replies`.
@@ -33,7 +33,7 @@ struct State {
 }
 
 impl Slot {
-    /// Adds to what has arrived, and wakes the client.
+    /// Adds to the pending update, and wakes the client.
     pub(super) fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
         let mut state = self.0.lock();
         let has_ended =
@@ -56,14 +56,14 @@ impl Slot {
         self.put(Stage::Declined, |_| {});
     }
 
-    /// Also returns a CLIENT UNBLOCK that the round has ended without obeying.
+    /// Takes the pending update, and any CLIENT UNBLOCK that the round ended without applying.
     pub(super) fn take(&self) -> (Update, Option<bool>) {
         let mut state = self.0.lock();
         let unblock = if state.is_blocked { None } else { state.unblock.take() };
         (std::mem::take(&mut state.update), unblock)
     }
 
-    /// Has `waker` called when something arrives. Gives it back if something has.
+    /// Registers `waker` for the next update. Returns it if an update is already pending.
     pub(crate) fn wait(&self, waker: Waker) -> Option<Waker> {
         let mut state = self.0.lock();
         if state.update.stage.is_some() {

@@ -14,8 +14,8 @@ pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> Words<'a> {
     args[..2].iter().chain(shared.flatten()).copied().collect()
 }
 
-/// What the leader gets of a queued command. A CONFIG SET that is invalid in a transaction stays
-/// whole, so that the leader refuses all of it.
+/// The part of a queued command that is sent to the leader. A CONFIG SET that is invalid in a
+/// transaction is sent whole, so that the leader refuses all of it.
 pub(crate) fn leaders_part<'a>(
     entry: &CommandEntry,
     args: Words<'a>,
@@ -29,7 +29,7 @@ pub(crate) fn leaders_part<'a>(
     if is_valid { cluster_wide_part(&args) } else { args }
 }
 
-/// Refuses a transaction that would not do what it does on the leader.
+/// Refuses a transaction that would behave differently than on the leader.
 ///
 /// # Errors
 /// The error line, without its `-`.

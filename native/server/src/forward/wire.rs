@@ -79,23 +79,23 @@ macro_rules! choice {
     };
 }
 
-/// What a node says about itself.
+/// The role that a node announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Follows,
     Leads,
-    /// It has stopped leading, and everything that it has acknowledged is committed.
+    /// The node has stopped leading, and everything that it has acknowledged is committed.
     Drained,
 }
 
-/// How far a round has come.
+/// The progress of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// More replies follow.
     Partial,
     /// More replies follow after [`Message::Resume`].
     Paused,
-    /// The next command waits. If it waits for a key, `extra` is how to send it again.
+    /// The next command waits. If it waits for a key, `extra` is the command to send again.
     Blocked,
     /// All commands are answered. After a login, `extra` is the user.
     Done,
@@ -117,9 +117,9 @@ choice!(Interest: Interest::Channel, Interest::Pattern, Interest::Shard, Interes
 
 macro_rules! messages {
     ($($(#[$doc:meta])* $tag:literal $name:ident { $($field:ident: $type:ty),* })*) => {
-        /// A stream is one client of the entry node, and has that client's ID. A `timeout_ms` is
-        /// what is left for a command that has been blocked before, and `since_us` its place
-        /// among the blocked ones. Both are 0 otherwise.
+        /// A stream is one client of the entry node, and has that client's ID. For a command that
+        /// has been blocked before, `timeout_ms` is its remaining time and `since_us` its position
+        /// among the blocked commands. Both are 0 otherwise.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(super) enum Message<'a> {
             $($(#[$doc])* $name { $($field: $type),* }),*
@@ -152,7 +152,7 @@ macro_rules! messages {
 messages! {
     /// From the entry node, like all messages with a tag below 32.
     1 Heartbeat { takes_parts: Added }
-    /// How many of its clients have this interest now.
+    /// The current number of the entry node's clients with this interest.
     2 Interest { kind: Interest, name: &'a [u8], count: u64 }
     /// Opens a stream, or updates its session.
     3 Open {
@@ -173,7 +173,7 @@ messages! {
     /// The client is gone.
     7 Close { stream: u64 }
 
-    /// Also serves as the heartbeat. The leadership ID differs for every time that a node leads.
+    /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     32 Status { role: Role, leadership: u64 }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     33 Reply {
@@ -227,7 +227,7 @@ impl Frames {
     }
 }
 
-/// Returns the length of the whole frames.
+/// Handles each complete frame, and returns the number of bytes consumed.
 fn each(
     bytes: &[u8],
     handle: &mut impl FnMut(Message<'_>) -> Result<(), Broken>,

@@ -1,4 +1,4 @@
-//! How much memory a store takes when nobody says.
+//! The default memory budget of a store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use ferric_engine::Options;
 use crate::machine::control_groups::{Controller, Read, of_this_process};
 use crate::platform::{Os, Platform};
 
-/// The smallest budget, in bytes: room for the log's buffers and some data.
+/// The smallest budget, in bytes: enough for the log's buffers and some data.
 pub const MIN: u64 = 16 << 20;
 
-/// What a server takes beside its budget while it is idle, in bytes: the Erlang runtime with its
-/// code and tables, thread stacks, and what the kernel charges for them.
+/// Memory that an idle server uses beyond its budget, in bytes: the Erlang runtime with its code
+/// and tables, thread stacks, and the kernel's overhead for them.
 const RUNTIME: u64 = 128 << 20;
-/// A start ends when no more than this is left of the memory limit, in bytes.
+/// Startup fails when less than this is left of the memory limit, in bytes.
 const START_MARGIN: u64 = 24 << 20;
-/// The default budget in percent: of all memory, and of what the runtime leaves. The smaller one
-/// counts. The rest is for connections, compaction, the page cache and other processes.
+/// The default budget in percent of all memory, and of the memory left by the runtime. The smaller
+/// result applies. The rest is for connections, compaction, the page cache and other processes.
 const PERCENT_OF_ALL: u64 = 60;
 const PERCENT_OF_REST: u64 = 75;
 
@@ -27,7 +27,7 @@ pub fn share_of_machine() -> u64 {
     share(available_here())
 }
 
-/// A warning for the operator if a budget of so many bytes is likely to get the process killed.
+/// A warning for the operator if a budget of this many bytes is likely to get the process killed.
 pub fn warning(budget: u64) -> Option<String> {
     warning_under(available_here()?, budget)
 }
@@ -42,7 +42,8 @@ pub fn limit_index(options: &mut Options) {
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
 }
 
-/// Fails for good once the process's `anonymous` memory has come close to `limit`.
+/// Returns a check that fails permanently once the process's `anonymous` memory is close to
+/// `limit`.
 fn start_guard(limit: u64, anonymous: impl Fn() -> u64) -> impl Fn() -> Result<(), String> {
     let (checked_ms, has_failed) = (AtomicU64::new(0), AtomicBool::new(false));
     move || {
@@ -98,7 +99,7 @@ fn warning_under(limit: u64, budget: u64) -> Option<String> {
     })
 }
 
-/// Memory of the machine.
+/// Total memory of the machine, in bytes.
 fn machine_memory(read: Read<'_>) -> Option<u64> {
     let text = read(Path::new("/proc/meminfo"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
@@ -106,16 +107,16 @@ fn machine_memory(read: Read<'_>) -> Option<u64> {
     kilobytes.checked_mul(1024)
 }
 
-/// What limits memory. Above `memory.high` the kernel slows a group down until it is hardly there any more, so that is a
-/// limit as good as `memory.max`.
+/// The cgroup files that limit memory. Above `memory.high` the kernel throttles a group almost to a
+/// halt, so it counts as a limit like `memory.max`.
 const MEMORY: Controller = Controller {
     name: "memory",
     files: &["memory.max", "memory.high"],
     files_of_v1: &["memory.limit_in_bytes", "memory.stat"],
 };
 
-/// The limit in one of these files; `max` is none. In version 1, `memory.stat` also shows the limits
-/// of parent groups that a container cannot see.
+/// Parses the limit in one of these files; `max` means none. In version 1, `memory.stat` also shows
+/// the limits of parent groups that a container cannot see.
 fn limit(text: &str) -> Option<u64> {
     let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     inherited.unwrap_or(text).trim().parse().ok()
@@ -127,7 +128,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// The share of a system with these files.
+    /// The default budget on a system with these files.
     fn share_of(files: &[(&str, &str)]) -> u64 {
         share(available(&|path| {
             let found = files.iter().find(|(name, _)| Path::new(name) == path);

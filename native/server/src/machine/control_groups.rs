@@ -1,22 +1,23 @@
-//! What the control groups of this process allow.
+//! Reads the limits of this process's control groups.
 //!
-//! Sources: proc(5), cgroups(7), and the kernel's documentation of the controllers of both versions of cgroups.
+//! Sources: proc(5), cgroups(7), and the kernel's documentation of the controllers of both versions
+//! of cgroups.
 
 use std::path::{Path, PathBuf};
 
-/// Reads a file of the system as text; `None` if it cannot be read.
+/// Reads a system file as text; `None` if it cannot be read.
 pub(crate) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
 
-/// Where a controller says what it allows.
+/// The files that hold a controller's limits.
 pub(crate) struct Controller {
-    /// In the first version of groups: also the folder where it is.
+    /// In cgroups v1, also the name of the controller's directory.
     pub name: &'static str,
     pub files: &'static [&'static str],
     pub files_of_v1: &'static [&'static str],
 }
 
-/// What `parse` finds in the controller's files, for the process's group and each one above it: a group's limits hold for
-/// the groups in it.
+/// Applies `parse` to the controller's files, for the process's group and each ancestor, whose
+/// limits also apply.
 pub(crate) fn of_this_process<T>(
     read: Read<'_>,
     controller: &Controller,
@@ -27,7 +28,8 @@ pub(crate) fn of_this_process<T>(
     texts.filter_map(|text| parse(&text)).collect()
 }
 
-/// The same of one line of `/proc/self/cgroup`: number, controllers (none: version 2), and path.
+/// Reads the controller's files for one line of `/proc/self/cgroup`: number, controllers (empty in
+/// version 2), and path.
 fn texts_of(read: Read<'_>, controller: &Controller, line: &str) -> Vec<String> {
     let mut fields = line.splitn(3, ':').skip(1);
     let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { return Vec::new() };
@@ -38,7 +40,8 @@ fn texts_of(read: Read<'_>, controller: &Controller, line: &str) -> Vec<String> 
         }
         _ => return Vec::new(),
     };
-    // In a container the path may be the host's, while only what is below it is visible, at the top.
+    // In a container the path may be the host's, while only its subtree is visible, at the mount's
+    // root.
     let group: PathBuf = mount.join(path.trim_start_matches('/'));
     let directories = group.ancestors().take_while(|directory| directory.starts_with(&mount));
     let paths = directories.flat_map(|directory| files.iter().map(|file| directory.join(file)));

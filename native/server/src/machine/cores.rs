@@ -1,25 +1,27 @@
-//! Whether a server has its processor cores for itself, so that its schedulers can be bound to them.
+//! Decides whether a server has its CPU cores to itself, so that its schedulers can be bound to
+//! them.
 //!
-//! A bound scheduler that finds its core taken by somebody else waits for it, while another core may be free.
+//! A bound scheduler waits when another process occupies its core, even if another core is free.
 
 use crate::machine::control_groups::{Controller, Read, of_this_process};
 use crate::platform::{Os, Platform};
 
-/// With as few as these the server shares them with its clients: that was measured to cost up to half of the throughput.
+/// With this many cores or fewer, the server shares them with its clients, and binding was measured
+/// to cost up to half of the throughput.
 const FEW: usize = 2;
 
 const CPU: Controller =
     Controller { name: "cpu", files: &["cpu.max"], files_of_v1: &["cpu.cfs_quota_us"] };
 
-/// Whether nothing is known of anybody who shares the cores with a server that starts now.
+/// Whether a server that starts now has, as far as is known, the cores to itself.
 pub fn are_for_one_server() -> bool {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     cores > FEW && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
 }
 
-/// Whether processor time is measured out to the process's control groups. They then use any core, in turn.
+/// Whether the process's control groups have a CPU quota. They then take turns on all cores.
 pub fn is_limited(read: Read<'_>) -> bool {
-    // "quota period", or the quota alone; "max" and -1 are none.
+    // "quota period", or the quota alone; "max" and -1 mean no quota.
     let quota = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
     !of_this_process(read, &CPU, quota).is_empty()
 }

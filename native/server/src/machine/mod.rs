@@ -1,4 +1,4 @@
-//! What the machine gives to the process: processors and memory, as far as control groups let it.
+//! The processors and memory that are available to the process, within its cgroup limits.
 
 pub mod budget;
 mod control_groups;

@@ -1,4 +1,4 @@
-//! The connection to the server that keys go to: one request, one line for each of its commands.
+//! The connection to MIGRATE's target server: one request, and one reply line for each command.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -8,10 +8,10 @@ const NO_CONNECTION: &str = "IOERR error or timeout connecting to the client";
 const NOT_WRITTEN: &str = "IOERR error or timeout writing to target instance";
 const NOT_READ: &str = "IOERR error or timeout reading from target instance";
 
-/// Longest answer to a command; more is no answer.
+/// Maximum bytes of a reply line. A longer one is a read error.
 const MAX_LINE: u64 = 64 << 10;
 
-/// Commands for another server.
+/// Pipelined commands for the target server.
 #[derive(Default)]
 pub(super) struct Request {
     bytes: Vec<u8>,
@@ -34,10 +34,10 @@ impl Request {
     }
 }
 
-/// The answers to the commands of a request, without their ends of line; or the error for the client.
+/// The replies to the commands of a request, without line endings; or the error for the client.
 pub(super) type Answers = Result<Vec<Vec<u8>>, &'static str>;
 
-/// Sends a request and waits for the answers. `patience` is for each step, not for all of them.
+/// Sends a request and waits for the replies. `patience` applies to each step, not to the total.
 pub(super) fn exchange(host: &str, port: u16, patience: Duration, request: &Request) -> Answers {
     let mut stream = connect(host, port, patience)?;
     let settings = [
@@ -53,7 +53,8 @@ pub(super) fn exchange(host: &str, port: u16, patience: Duration, request: &Requ
     (0..request.commands).map(|_| read_line(&mut reader)).collect()
 }
 
-/// Connects to the first address of `host` that answers. Redis notices a refusal when it writes, and says so.
+/// Connects to the first address of `host` that accepts. A refused connection is reported as a
+/// write error, as in Redis.
 fn connect(host: &str, port: u16, patience: Duration) -> Result<TcpStream, &'static str> {
     let addresses = (host, port).to_socket_addrs().map_err(|_| NO_CONNECTION)?;
     let mut failure = NO_CONNECTION;

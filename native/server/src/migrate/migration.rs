@@ -1,24 +1,24 @@
-//! What is kept of a migration between the runs of its command.
+//! The state that MIGRATE keeps between the runs of its command.
 
 use std::sync::{Arc, OnceLock};
 
 use super::exchange::Answers;
 use crate::transactions::watches::Watch;
 
-/// A migration whose keys are on their way.
+/// A migration whose keys are in flight.
 pub(crate) struct Migration {
-    /// Hears of changes of the keys.
+    /// Detects changes to the keys.
     pub(super) watch: Watch,
     /// The keys that have been sent, in the order of their commands.
     pub(super) sent: Vec<Box<[u8]>>,
-    /// How many commands came before theirs.
+    /// The number of commands (AUTH, SELECT) before those of the keys.
     pub(super) preamble: usize,
     pub(super) round: u32,
     pub(super) answers: Arc<OnceLock<Answers>>,
 }
 
 impl Migration {
-    /// The keys that the other server has taken, into the database and for the user that were asked for.
+    /// The keys that the target has accepted; none if its AUTH or SELECT failed.
     pub(super) fn arrived(&self) -> impl Iterator<Item = &[u8]> {
         let answers = self.answers.get().and_then(|answers| answers.as_ref().ok());
         let split = answers.and_then(|answers| answers.split_at_checked(self.preamble));
@@ -27,7 +27,7 @@ impl Migration {
         self.sent.iter().zip(answers).filter(|(_, answer)| is_fine(answer)).map(|(name, _)| &**name)
     }
 
-    /// The first thing that the other server did not like.
+    /// The target's first error reply.
     pub(super) fn refusal(&self) -> Option<&[u8]> {
         let answers = self.answers.get()?.as_ref().ok()?;
         answers.iter().find_map(|answer| answer.strip_prefix(b"-"))

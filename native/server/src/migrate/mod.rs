@@ -1,7 +1,8 @@
-//! MIGRATE: values go to another server, and their keys from here once they have arrived.
+//! MIGRATE: sends values to another server, and deletes their keys here once they have arrived.
 //!
-//! The other server answers while others go on here, so a key may be changed meanwhile. The keys are watched, as by WATCH;
-//! if one has changed, they are sent again. They are deleted under the locks that say that none has.
+//! Other clients keep running while the target responds, so a key may change meanwhile. The keys
+//! are watched, as by WATCH, and sent again if one has changed. They are checked and deleted under
+//! the same locks.
 
 mod exchange;
 pub(crate) mod migration;
@@ -29,19 +30,19 @@ use crate::job::{Done, Job};
 use crate::migrate::migration::Migration;
 use crate::transactions::watches::Watch;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[("migrate", migrate)];
 
-/// Connections to other servers at a time.
+/// Maximum concurrent connections to target servers.
 const MAX_CONNECTIONS: usize = 32;
-/// What is sent at a time, in bytes.
+/// Maximum size of one request, in bytes.
 const MAX_REQUEST: usize = 1 << 30;
-/// How often keys are sent that are changed again and again.
+/// Maximum number of times that keys are sent while they keep changing.
 const MAX_ROUNDS: u32 = 16;
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
-/// The arguments.
+/// The parsed arguments of MIGRATE.
 struct Options<'a> {
     host: &'a [u8],
     port: &'a [u8],
@@ -49,13 +50,14 @@ struct Options<'a> {
     patience: Duration,
     copy: bool,
     replace: bool,
-    /// The words of AUTH.
+    /// The arguments of AUTH.
     login: &'a [&'a [u8]],
     keys: &'a [&'a [u8]],
 }
 
 impl<'a> Options<'a> {
-    /// `MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]`
+    /// `MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password]
+    /// [KEYS key ...]`
     fn parse(args: Args<'a>) -> Result<Options<'a>, Fault> {
         let (mut copy, mut replace, mut login) = (false, false, &args[..0]);
         let (mut keys, mut words) = (&args[3..4], &args[6..]);
@@ -99,7 +101,7 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match ctx.caller.session.running.migration.take() {
         None => send(ctx, &options, None),
         Some(migration) => match finish(ctx, &options, &migration) {
-            // It is run again.
+            // The command will be rerun, so keep its state.
             Err(
                 fault @ (Fault::Rerun(Rerun::Long)
                 | Fault::Rerun(Rerun::Contended)
@@ -116,7 +118,7 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
 }
 
-/// Sends the keys that are there; `before` is what has been sent of them already.
+/// Sends the keys that exist. `before` is the previous round, if any.
 fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migration>) -> Outcome {
     let mut request = Request::default();
     if !options.login.is_empty() {
@@ -128,7 +130,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::new());
     let mut watch = Watch::new(ctx.caller.server.watches(), false);
     for name in options.keys.iter().copied().filter(|name| seen.insert(*name)) {
-        // First: from here on nothing is missed.
+        // Watch before reading, so that no change is missed.
         watch.add_another(db, name);
         let arrived = arrived.contains(name);
         match payload_of(ctx, &ctx.key(name))? {
@@ -141,7 +143,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
                 let replace = options.replace || arrived;
                 request.add(if replace { &words } else { &words[..4] });
             }
-            // It has been deleted since.
+            // The key has been deleted since it was sent.
             None if arrived => request.add(&[b"DEL", name]),
             None => continue,
         }
@@ -191,7 +193,7 @@ fn finish(
     Ok(true)
 }
 
-/// False if one of the keys has changed since it was sent.
+/// Deletes the keys that have arrived. Returns false if a key has changed since it was sent.
 fn delete_arrived(ctx: &mut Context<'_, '_>, migration: &Migration) -> Result<bool, Fault> {
     let now_ms = ctx.now_ms();
     let watched: Vec<Key<'_>> = migration.watch.keys().map(|(_, name)| ctx.key(name)).collect();
@@ -213,7 +215,7 @@ fn delete_arrived(ctx: &mut Context<'_, '_>, migration: &Migration) -> Result<bo
     Ok(true)
 }
 
-/// Sends the request from a thread of its own, which leaves the answers.
+/// Sends the request on its own thread, which stores the replies in `answers`.
 fn start(
     options: &Options<'_>,
     request: Request,
@@ -223,11 +225,11 @@ fn start(
         Connection::begin().ok_or(Fault::error("ERR too many keys are being migrated"))?;
     let (job, done): (Job, Done) = Job::new();
     let host = from_utf8(options.host).unwrap_or_default().to_owned();
-    // What is no port is none that answers.
+    // An invalid port becomes 0, to which connecting fails.
     let port = from_utf8(options.port).ok().and_then(|port| port.parse().ok()).unwrap_or(0);
     let (patience, answers) = (options.patience, Arc::clone(answers));
     let work = move || {
-        // The lock is set once.
+        // Only this thread sets the cell, so this cannot fail.
         let _ = answers.set(exchange(&host, port, patience, &request));
         drop((request, connection));
         done(Ok(()));
@@ -237,7 +239,7 @@ fn start(
     Ok(job)
 }
 
-/// One of the connections to other servers.
+/// Counts one connection against `MAX_CONNECTIONS`, until dropped.
 struct Connection;
 
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);

@@ -42,7 +42,7 @@ fn migrate(fixture: &mut Fixture, command: &str, mut meanwhile: impl FnMut(&Serv
     String::from_utf8(out).expect("text")
 }
 
-/// Ends the serving of connections that a failed test has not made: else it would be waited for.
+/// On drop, makes the connections that a failed test has not made, so that `serve` returns.
 struct Unserved(u16, usize);
 
 impl Drop for Unserved {
@@ -53,7 +53,7 @@ impl Drop for Unserved {
     }
 }
 
-/// Two servers, and how the second is reached.
+/// Runs a test with a source server, a target server and the target's port.
 fn with_target(connections: usize, test: impl FnOnce(&mut Fixture, &Server, u16)) {
     let (mut source, target) = (Fixture::asynchronous(), Fixture::asynchronous());
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -86,7 +86,7 @@ fn keys_go_once_they_have_arrived() {
             ("$-1\r\n".into(), "$1\r\n1\r\n".into())
         );
 
-        // What one is refused does not keep the others here.
+        // One refused key does not stop the others from moving.
         let command = format!("MIGRATE 127.0.0.1 {port}  0 5000 KEYS b nothing c");
         let refused =
             "-ERR Target instance replied with error: BUSYKEY Target key name already exists.\r\n";

@@ -1,5 +1,5 @@
-//! `min-replicas-to-write`: writes are refused while too few followers are in contact. So are
-//! they while a restored or recovered cluster has only one voter.
+//! `min-replicas-to-write`: writes are refused while too few followers are in contact, and also
+//! while a restored or recovered cluster has only one voter.
 //!
 //! Only a leader or a single server decides, and it does so before a command, transaction or script
 //! begins. CONFIG SET is not a write, so the setting can always be changed back.
@@ -68,7 +68,7 @@ impl Server {
             && self.lacks_replicas()
     }
 
-    /// For the start of a single server, whose configuration may come from a Redis primary.
+    /// Warns at the start of a single server, whose configuration may come from a Redis primary.
     pub(crate) fn warn_if_replicas_are_required(&self) {
         if self.good_replicas().is_some() {
             log::warn!(

@@ -9,7 +9,7 @@ use crate::testing::{CapturedLog, Fixture, encode};
 const OK: &str = "+OK\r\n";
 const REFUSED: &str = "-NOREPLICAS Not enough good replicas to write.\r\n";
 
-/// A leader whose followers have been silent for so many milliseconds.
+/// A leader, with each follower's time since last contact in milliseconds.
 struct Leader(Mutex<Vec<u64>>);
 
 impl Gate for Leader {

@@ -1,5 +1,6 @@
-//! A command that writes does the same alone, in a transaction and in a script: it gives the same reply and leaves the
-//! same data. That holds for small and large values, and for those that the same transaction or script has written.
+//! A command that writes does the same alone, in a transaction and in a script: it gives the same
+//! reply and leaves the same data. That holds for small and large values, and for those that the
+//! same transaction or script has written.
 
 mod examples;
 
@@ -17,8 +18,8 @@ use examples::{DATA, EXAMPLES, LIBRARY, PAYLOADS, UNDUMPED, growth};
 
 const NOW_MS: u64 = 1_700_000_000_000;
 
-/// Lists all keys of the databases that the examples use, with their expiry and, of types that have a dump, their
-/// values.
+/// Lists all keys of the databases that the examples use, with their expiry and, of types that have
+/// a dump, their values.
 const KEYS: &str = "EVAL \"local keys = {} \
     for db = 0, 1 do \
         redis.call('SELECT', db) \
@@ -30,8 +31,8 @@ const KEYS: &str = "EVAL \"local keys = {} \
     end \
     return keys\" 0";
 
-/// Runs the commands that its arguments are, with a semicolon after each. Returns the reply, or all if there are
-/// several.
+/// Runs the commands in its arguments, each terminated by a semicolon. Returns the reply, or all
+/// replies if there are several.
 const SCRIPT: &str = "local words, replies, reply = {}, {} \
     for _, word in ipairs(ARGV) do \
         if word == ';' then \
@@ -43,10 +44,10 @@ const SCRIPT: &str = "local words, replies, reply = {}, {} \
     end \
     return #replies > 1 and replies or reply";
 
-/// What an example finds.
+/// The setup for an example.
 struct Scene<'a> {
     data: &'a [&'a str],
-    /// The transaction or script with the example has written the data. Else they were there before.
+    /// The data is written in the example's own transaction or script, instead of beforehand.
     together: bool,
     protocol: u8,
 }
@@ -62,15 +63,17 @@ impl Way {
     fn is_open_to(self, entry: &CommandEntry) -> bool {
         match self {
             Way::Alone => true,
-            // It waits for another server, which what holds locks must not. No flag of Redis says so.
+            // MIGRATE waits for another server, which is not allowed while locks are held. No Redis
+            // flag expresses that.
             _ if entry.command.name == "migrate" => false,
             Way::Transaction => !entry.has(Flag::NoMulti),
             Way::Script => !entry.has(Flag::NoScript),
         }
     }
 
-    /// What becomes of the replies to so many commands on this way. Lua has one value for all that is missing in
-    /// RESP2, and it is returned as a missing string; everything else that the examples get comes back as it was.
+    /// The expected form of the replies to `commands` commands that run this way. Lua has one value
+    /// for both nulls of RESP2, and returns it as a null string; all other replies of the examples
+    /// are unchanged.
     fn wrapped(self, replies: &str, commands: usize) -> String {
         match self {
             Way::Alone => replies.to_owned(),
@@ -81,7 +84,7 @@ impl Way {
     }
 }
 
-/// A store whose clock stands still.
+/// A store with a frozen clock.
 struct Store(Fixture);
 
 impl Store {
@@ -92,7 +95,7 @@ impl Store {
         Store(Fixture::with(options, |engine| engine.clock = clock))
     }
 
-    /// The reply to a command as somebody types it, with a character for each byte.
+    /// Runs an inline command. The reply has one character for each byte.
     fn run(&mut self, line: &str) -> String {
         let (mut input, mut out) = ([line.as_bytes(), b"\r\n"].concat(), Vec::new());
         let Fixture { server, session, .. } = &mut self.0;
@@ -106,7 +109,7 @@ impl Store {
         }
     }
 
-    /// The replies to what must succeed.
+    /// Runs commands that must succeed, and returns their replies.
     fn prepare(&mut self, commands: &[&str]) -> String {
         let run = |command: &&str| {
             let reply = self.run(command);
@@ -131,7 +134,8 @@ impl Store {
         }
     }
 
-    /// The replies to an example, and to what is run together with it, and the lines that describe the data afterwards.
+    /// The replies to an example and to the commands run with it, and the lines that describe the
+    /// data afterwards.
     fn outcome(
         &mut self,
         scene: &Scene<'_>,
@@ -163,7 +167,7 @@ impl Store {
         replies
     }
 
-    /// An example with the payloads that it asks for.
+    /// Fills in an example's payload placeholders.
     fn fill(&mut self, example: &str) -> String {
         PAYLOADS.iter().fold(example.to_owned(), |filled, (name, command)| {
             let reply = self.run(command);

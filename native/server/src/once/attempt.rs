@@ -18,7 +18,7 @@ use crate::session::Session;
 use crate::transactions::Multi;
 
 pub(super) const PREFIX: &[u8] = b"once/";
-/// Bytes of arguments that are hashed on a normal scheduler.
+/// Maximum bytes of arguments that are hashed on a normal scheduler.
 pub(super) const MAX_HASHED: usize = 64 << 10;
 
 const VERSION: u8 = 1;
@@ -84,7 +84,8 @@ impl Attempt {
         Attempt::new(ctx, call, hash)
     }
 
-    /// An attempt that is identified by a text, because its commands depend on what it has read.
+    /// An attempt that is identified by a request text, because its commands depend on what the
+    /// client has read.
     pub(super) fn of_request(ctx: &Context<'_, '_>, call: &Call<'_>, request: &[u8]) -> Attempt {
         Attempt::new(ctx, call, Sha256::new_with_prefix(b"R").chain_update(request))
     }
@@ -139,8 +140,8 @@ impl Attempt {
         self.record(ctx, multi.entries().any(|entry| entry.has(Flag::DenyOom)), run)
     }
 
-    /// Calls `run` in the open transaction, and stores and sends what it replies. A full store
-    /// accepts the record if it accepts the commands, so that workers can still drain a queue.
+    /// Calls `run` in the open transaction, and stores and sends its reply. A full store accepts
+    /// the record if it accepts the commands, so that workers can still drain a queue.
     pub(super) fn record(
         &self,
         ctx: &mut Context<'_, '_>,
@@ -176,7 +177,7 @@ impl Attempt {
     }
 }
 
-/// What `run` replies, in the form in which it is stored.
+/// Calls `run`, and returns its reply in the stored form.
 fn capture(
     ctx: &mut Context<'_, '_>,
     run: impl FnOnce(&mut Context<'_, '_>) -> Outcome,

@@ -24,11 +24,11 @@ pub(super) struct Call<'a> {
     pub(super) subject: Subject<'a>,
 }
 
-/// What is to run once.
+/// The command or transaction to run once.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     Command(&'static CommandEntry, Args<'a>),
-    /// The transaction that the call begins, and the request that stands for its commands.
+    /// The transaction that the call begins, and the request text that identifies its commands.
     Transaction(Option<&'a [u8]>),
 }
 
@@ -85,7 +85,7 @@ fn find(server: &Server, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8
     check_supported(entry).map(|()| entry)
 }
 
-/// Refuses commands whose effects are not in the log, which a stored reply could not stand for.
+/// Refuses commands whose effects are not in the log, which a stored reply could not represent.
 pub(super) fn check_supported(entry: &CommandEntry) -> Result<(), Vec<u8>> {
     let is_supported = match entry.full_name.as_str() {
         "publish" | "spublish" | "ping" | "echo" | "time" | "dbsize" => true,

@@ -32,7 +32,7 @@ pub(crate) struct IdCount {
     ids: AtomicU64,
     /// By [`steady_ms`].
     next_refresh_ms: AtomicU64,
-    /// What each user has taken from the reserve since the count was last below it.
+    /// The ids that each user has taken from the reserve since the count was last below it.
     reserve: Mutex<HashMap<Vec<u8>, Expiries>>,
 }
 
@@ -45,7 +45,7 @@ fn has_reached_reserve(ctx: &Context<'_, '_>) -> bool {
     ctx.caller.server.once_ids.ids.load(Relaxed) >= limit - limit / 10
 }
 
-/// Reads the count if that is due. To be called while no shard is locked.
+/// Rereads the count if that is due. Must be called while no shard is locked.
 pub(super) fn refresh(ctx: &mut Context<'_, '_>) {
     let (server, now_ms) = (ctx.caller.server, steady_ms());
     let count = &server.once_ids;
@@ -53,7 +53,7 @@ pub(super) fn refresh(ctx: &mut Context<'_, '_>) {
         return;
     }
     count.next_refresh_ms.store(now_ms + REFRESH_MS, Relaxed);
-    // A script that holds some other shard must not hold up this command: the estimate will do.
+    // A script that holds another shard must not delay this command, so keep the estimate then.
     if let Ok(ids) = ctx.access.try_len(server.engine().reserved_space()) {
         count.ids.store(ids, Relaxed);
     }

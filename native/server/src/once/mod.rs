@@ -30,7 +30,7 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::transactions::{Multi, Queued, Shards, is_immediate};
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("once", once),
     ("ferricstore.once|flush", flush),
@@ -44,9 +44,10 @@ const FLUSH_BATCH: usize = 1000;
 /// The state of a ONCE around a blocking command.
 #[derive(Default)]
 pub(crate) struct Wait {
-    /// Set while the command runs and may wait: the whole call, which waits in its place.
+    /// Set while the inner command runs and may block: the whole ONCE call, which blocks in its
+    /// place.
     pub(crate) call: Option<Queued>,
-    /// It has waited as long as it was to.
+    /// The blocking command's timeout has elapsed.
     pub(crate) has_timed_out: bool,
 }
 
@@ -162,7 +163,7 @@ pub(crate) fn admit_queued(
     }
 }
 
-/// To be called by EXEC before it locks anything. Returns the attempt of a marked transaction.
+/// Called by EXEC before it locks anything. Returns the attempt of a marked transaction.
 ///
 /// # Errors
 /// The transaction must not run here, or not at all.

@@ -1,7 +1,7 @@
-//! Stored replies, which a retry may want in either protocol version.
+//! Stored replies, which a retry may request in either protocol version.
 //!
-//! A reply is recorded in RESP3, from which RESP2 can be derived. Two things are kept for that: the
-//! null array of RESP2, and a line in front of a reply that RESP2 nests differently.
+//! A reply is recorded in RESP3, from which RESP2 can be derived. Two additions make that possible:
+//! the null array of RESP2, and a marker line before a reply that RESP2 nests differently.
 
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Malformed;
@@ -14,14 +14,15 @@ const FLAT_PAIRS: u8 = b'F';
 /// The next reply may be a map, which is an array of pairs in RESP2.
 const NESTED_PAIRS: u8 = b'N';
 
-/// To be called before each command whose reply may be recorded.
+/// Must be called before each command whose reply may be recorded.
 #[inline]
 pub(crate) fn prepare_reply(ctx: &mut Context<'_, '_>, entry: &CommandEntry) {
     if !ctx.reply.is_recording() {
         return;
     }
     let name = entry.full_name.as_str();
-    // These reply with other values, not only other types, so they are recorded as they are asked.
+    // These replies differ in values, not only types, so they are recorded in the client's
+    // protocol.
     let differs = name.starts_with("json.") || matches!(name, "bf.info" | "cf.insert");
     ctx.reply.set_protocol(if differs { ctx.caller.session.protocol() } else { Protocol::Resp3 });
     let shape = match name {
@@ -80,15 +81,15 @@ fn nest(reader: &mut Reader<'_>, out: &mut Encoder) -> Result<(), Malformed> {
 /// A scalar, or the header of an aggregate.
 struct Item<'r> {
     kind: u8,
-    /// Of an aggregate or a string that is not null.
+    /// The length of a non-null aggregate or string.
     len: Option<usize>,
     text: &'r [u8],
-    /// All of its bytes.
+    /// The item's complete encoding.
     encoded: &'r [u8],
 }
 
 impl Item<'_> {
-    /// Returns how many values belong to it.
+    /// Writes the item, and returns its number of child values.
     fn write(&self, out: &mut Encoder) -> Result<usize, Malformed> {
         match (self.kind, self.len) {
             (b'*', None) => out.null_array(),
@@ -131,7 +132,7 @@ impl<'r> Reader<'r> {
         Ok(Item { kind, len, text, encoded })
     }
 
-    /// Copies so many whole values.
+    /// Copies this many whole values.
     fn copy(&mut self, mut values: usize, out: &mut Encoder) -> Result<(), Malformed> {
         while values > 0 {
             values = values - 1 + self.next()?.write(out)?;

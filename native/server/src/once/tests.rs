@@ -1,4 +1,4 @@
-//! What ONCE promises. `nested::tests` compares its replies with those of every command.
+//! The guarantees of ONCE. `nested::tests` compares its replies with those of every command.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ fn transaction(fixture: &mut Fixture, commands: &[&str]) -> String {
     fixture.run("EXEC")
 }
 
-/// Runs a line as somebody types it, in another session and so many seconds from now.
+/// Runs an inline command in another session, `later_s` seconds from now.
 fn typed(fixture: &Fixture, session: &mut Session, line: &str, later_s: u64) -> (String, Next) {
     let (mut out, now_us) = (Vec::new(), wall_clock_us() + later_s * 1_000_000);
     let input = format!("{line}\r\n");

@@ -1,4 +1,4 @@
-//! What only macOS's own calls can tell. Test builds compile the parser on every system.
+//! Process information that needs macOS's own calls. Test builds compile the parser everywhere.
 
 /// The strings that a process was started with. Each one ends in NUL, as in Linux's `/proc`.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,7 +27,8 @@ impl StartStrings {
                 _ => Err(Error::last_os_error()),
             }
         };
-        // The kernel cuts off the start of what does not fit, and its estimate can be too low.
+        // The kernel truncates the start if the buffer is too small, and its estimate can be too
+        // low.
         let mut bytes = vec![0; query(std::ptr::null_mut(), 0)? + libc::PATH_MAX as usize];
         let len = query(bytes.as_mut_ptr(), bytes.len())?;
         StartStrings::parse(&bytes[..len]).ok_or_else(|| Error::other("malformed KERN_PROCARGS2"))

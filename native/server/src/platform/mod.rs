@@ -1,4 +1,4 @@
-//! What the operating system says about the machine and this process.
+//! Information from the operating system about the machine and this process.
 //!
 //! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
 //! `Portable`. Test builds compile both.
@@ -17,12 +17,12 @@ pub use linux::Linux as Os;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub use portable::Portable as Os;
 
-/// The questions that each operating system answers in its own way.
+/// The queries that each operating system implements differently.
 pub trait Platform {
     /// The CPU time that this process has used.
     fn cpu_time() -> Option<CpuTime>;
 
-    /// The memory of this process and of the machine. What is not known is 0.
+    /// The memory of this process and of the machine. Unknown values are 0.
     fn memory() -> Memory;
 
     /// The kernel and the processor, such as `Linux 6.1.0-18-amd64 x86_64`.
@@ -31,7 +31,8 @@ pub trait Platform {
     /// A file of Linux's `/proc` or `/sys`; `None` if it cannot be read, and on other systems.
     fn read_system_file(path: &Path) -> Option<String>;
 
-    /// Whether threads can be bound to cores, and no other Erlang virtual machine competes for them.
+    /// Whether threads can be bound to cores, and no other Erlang virtual machine competes for
+    /// them.
     fn may_bind_schedulers() -> bool;
 }
 
@@ -49,9 +50,9 @@ pub struct CpuTime {
 pub struct Memory {
     /// Resident set of the process.
     pub(crate) resident: u64,
-    /// The part of it that belongs to no file.
+    /// The part of the resident set that no file backs.
     pub(crate) anonymous: u64,
-    /// The largest the resident set has been.
+    /// Peak resident set.
     pub(crate) resident_peak: u64,
     /// Memory of the machine.
     pub(crate) machine: u64,

@@ -1,7 +1,7 @@
-//! Messages on their way to one client.
+//! The queue of messages for one client.
 //!
-//! Publishers put them here, and the client's own calls take them out: so they are in order with its
-//! replies, and none comes after the reply to the UNSUBSCRIBE that ended them.
+//! Publishers add messages, and the client's own calls take them. So they are ordered with its
+//! replies, and none follows the reply to the UNSUBSCRIBE that ended the subscription.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,32 +15,33 @@ use smallvec::SmallVec;
 use crate::clients::output_limits::OutputLimit;
 use crate::uncommitted::{Commit, HeldQueue, Hold};
 
-/// Memory that a message takes beside its bytes, about: its place in the queue.
+/// Approximate memory that a message takes beyond its bytes: its queue entry.
 const OVERHEAD: usize = size_of::<Arc<[u8]>>();
-/// So many bytes of short messages are kept in one piece, and one message.
+/// Short messages are packed into chunks of this many bytes, exceeded by at most one message.
 const PIECE: usize = 16 << 10;
-/// A piece that is full gets so many times its length more.
+/// A chunk without spare capacity grows by this multiple of its length.
 const GROWTH: usize = 7;
 
-/// What a client's process is told.
+/// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailNews {
-    /// There are messages, where there were none: the client's next call takes them.
+    /// The mailbox is no longer empty: the client's next call takes the messages.
     Arrived,
-    /// The client has not taken them for so long that it is disconnected: it executes nothing more.
+    /// The client has exceeded its output limit and is disconnected: it executes nothing more.
     Overflow,
-    /// Its connection is to be closed for another reason.
+    /// The connection must be closed for another reason.
     Dismissed,
 }
 
-/// Tells a client's process, from whichever thread publishes. Called while locks are held, so it must not wait.
+/// Notifies a client's process, on the publisher's thread. Called while locks are held, so it must
+/// not block.
 pub type MailNotice = Box<dyn Fn(MailNews) + Send + Sync>;
 
 /// The messages to one client, in order.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     state: Mutex<State>,
-    /// Memory of what is in it, in bytes.
+    /// Memory of the queued messages, in bytes.
     bytes: AtomicUsize,
     notice: OnceLock<MailNotice>,
 }
@@ -48,23 +49,24 @@ pub(crate) struct Mailbox {
 #[derive(Default)]
 struct State {
     pieces: VecDeque<Piece>,
-    /// How many messages are in them.
+    /// The number of messages in the chunks.
     len: usize,
-    /// Later ones, which wait for a commit.
+    /// Later messages, which wait for a commit.
     held: HeldQueue<Arc<[u8]>>,
-    /// The client's process has been told of them.
+    /// The client's process has been notified of the messages.
     told: bool,
-    /// Since when there has been more than the soft limit, in Unix milliseconds.
+    /// When the size rose above the soft limit, in Unix milliseconds.
     over_since_ms: Option<u64>,
     /// The client is being disconnected.
     closed: bool,
 }
 
-/// Messages that follow each other, encoded for RESP2; RESP3 differs in the first byte of an array.
+/// Consecutive messages, encoded for RESP2; RESP3 differs in the first byte of an array.
 enum Piece {
-    /// So many of up to 256 bytes each, behind a byte that says their length, less one.
+    /// A count and that many messages of up to 256 bytes, each after a byte with its length minus
+    /// one.
     Short(u32, Vec<u8>),
-    /// One that several clients get.
+    /// One message that several clients share.
     Shared(Arc<[u8]>),
 }
 
@@ -76,7 +78,7 @@ impl Piece {
         }
     }
 
-    /// Memory that it takes, as it is counted.
+    /// The memory that counts toward the output limit.
     fn size(&self) -> usize {
         match self {
             Piece::Short(count, bytes) => bytes.len() + *count as usize * (OVERHEAD - 1),
@@ -109,13 +111,13 @@ fn write(message: &[u8], reply: &mut Encoder) {
 
 /// A message to be put into a mailbox.
 pub(crate) trait Message {
-    /// Its bytes, encoded for RESP2.
+    /// The message, encoded for RESP2.
     fn bytes(&self) -> &[u8];
 
-    /// The same for who keeps them together with others.
+    /// The same bytes in a buffer that several mailboxes can share.
     fn share(&self) -> Arc<[u8]>;
 
-    /// Whether few get it: then copying it takes less time than counting who has it.
+    /// Whether the message has few receivers, so that copying is cheaper than reference counting.
     fn is_for_few(&self) -> bool;
 }
 
@@ -133,13 +135,13 @@ impl Message for Arc<[u8]> {
     }
 }
 
-/// What has become of a message.
+/// The result of adding a message.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Put {
     Accepted,
-    /// It is held back, and the client has to [register](Hold::register).
+    /// The message is held back, and the client has to [register](Hold::register).
     Held,
-    /// The client has let too many messages wait. They are dropped, and so are all later ones.
+    /// The client has too many pending messages. They are dropped, and so are all later ones.
     Overflow,
 }
 
@@ -156,7 +158,7 @@ impl State {
         }
         let Some(Piece::Short(count, piece)) = self.pieces.back_mut() else { return };
         if piece.capacity() < piece.len() + bytes.len() + 1 {
-            // Many come together, or hardly any.
+            // Grow quickly: messages come either in large bursts or hardly at all.
             piece.reserve((GROWTH * piece.len()).min(PIECE));
         }
         *count += 1;
@@ -166,17 +168,17 @@ impl State {
 }
 
 impl Mailbox {
-    /// Whom to tell; only the first call counts.
+    /// Sets the callback for events; only the first call has an effect.
     pub(crate) fn set_notice(&self, notice: MailNotice) {
         let _ = self.notice.set(notice);
     }
 
-    /// Memory of what is in it, in bytes.
+    /// Memory of the queued messages, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Acquire)
     }
 
-    /// How many messages are in it.
+    /// The number of queued messages, including held ones.
     pub(crate) fn len(&self) -> usize {
         let state = self.state.lock();
         state.len + state.held.len()
@@ -195,7 +197,7 @@ impl Mailbox {
             return Put::Accepted;
         }
         let bytes = self.bytes() + message.bytes().len() + OVERHEAD;
-        // Most often nobody needs the time.
+        // Read the clock only above the soft limit.
         let now_ms = if limit.is_over_soft(bytes) { now_ms() } else { 0 };
         state.over_since_ms =
             limit.is_over_soft(bytes).then(|| state.over_since_ms.unwrap_or(now_ms));
@@ -223,7 +225,8 @@ impl Mailbox {
         self.move_released(&mut self.state.lock(), commit);
     }
 
-    /// Lets it take all messages. Returns the position that its replies have to wait for, or 0.
+    /// Releases all messages. Returns the position that the client's replies have to wait for,
+    /// or 0.
     pub(crate) fn release_early(&self, commit: Commit) -> Lsn {
         let mut state = self.state.lock();
         let needed = state.held.anticipate(commit);
@@ -254,22 +257,22 @@ impl Mailbox {
         }
     }
 
-    /// Whether the client has had more in it than the soft limit for too long.
+    /// Whether the mailbox has been above the soft limit for too long.
     pub(crate) fn is_overdue(&self, limit: OutputLimit, now_ms: u64) -> bool {
         let bytes = self.bytes();
         limit.is_over_soft(bytes)
             && limit.is_exceeded(bytes, self.state.lock().over_since_ms, now_ms)
     }
 
-    /// Tells the client's process.
+    /// Notifies the client's process.
     pub(crate) fn tell(&self, news: MailNews) {
         if let Some(notice) = self.notice.get() {
             notice(news);
         }
     }
 
-    /// Writes messages to the client's replies until there are no more, or those written have about
-    /// `limit` bytes. Returns whether there are no more.
+    /// Writes messages to the client's replies, up to about `limit` bytes. Returns whether none are
+    /// left.
     pub(crate) fn take(&self, reply: &mut Encoder, limit: usize) -> bool {
         if self.bytes() == 0 {
             return true;
@@ -279,7 +282,7 @@ impl Mailbox {
         all
     }
 
-    /// Takes messages of about `limit` bytes; and whether these are all.
+    /// Removes messages of about `limit` bytes. Also returns whether none are left.
     fn pop(&self, limit: usize) -> (SmallVec<[Piece; 1]>, bool) {
         let mut state = self.state.lock();
         let (mut count, mut size) = (0, 0);
@@ -293,12 +296,12 @@ impl Mailbox {
         state.len -= taken.iter().map(Piece::len).sum::<usize>();
         self.bytes.store(self.bytes().saturating_sub(size), Ordering::Release);
         let all = state.pieces.is_empty();
-        // Who takes only some calls again.
+        // A caller that takes only some messages calls again without a notification.
         state.told &= !all;
         (taken, all)
     }
 
-    /// Drops what is in it.
+    /// Drops all messages.
     pub(crate) fn clear(&self) {
         let mut state = self.state.lock();
         state.pieces.clear();

@@ -1,7 +1,7 @@
-//! Pub/Sub: who is subscribed to what, and the way of a message to them.
+//! Pub/Sub: the registry of subscriptions, and message delivery.
 //!
-//! A message is encoded once and put into the mailbox of each receiver, while the channel is locked: all
-//! subscribers of a channel see its messages in the same order.
+//! A message is encoded once and put into the mailbox of each receiver, while the channel is
+//! locked: all subscribers of a channel see its messages in the same order.
 
 pub(crate) mod commands;
 pub(crate) mod mailbox;
@@ -29,28 +29,28 @@ pub use mailbox::{MailNews, MailNotice};
 
 pub(crate) use subscriptions::Subscriptions;
 
-/// Independently locked parts of the channels.
+/// The number of independently locked partitions of the channels.
 const PARTS: usize = 16;
-/// So many bytes at the end of a name say in which part it is.
+/// This many bytes at the end of a name select its partition.
 const HASHED: usize = 16;
-/// Messages to more clients than this are shared by them.
+/// A message to more clients than this is shared instead of copied.
 const FEW: usize = 4;
-/// A buffer for messages larger than this is not kept.
+/// Maximum capacity that a message buffer keeps.
 const KEPT: usize = 16 << 10;
 
-/// What clients subscribe to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
     /// A channel, by its name.
     Channel,
     /// All channels whose names match.
     Pattern,
-    /// A channel of a shard of a cluster.
+    /// A shard channel of Redis Cluster.
     Shard,
 }
 
 impl Topic {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
 }
 
@@ -61,14 +61,14 @@ pub(crate) enum Scope {
     Cluster,
 }
 
-/// Subscribers by name, each name's by the clients' ids.
+/// Subscribers by name, and then by client ID.
 type Subscribers = HashMap<Arc<[u8]>, BTreeMap<u64, Arc<Client>>>;
 
 /// Channels that are locked together.
 #[derive(Default)]
 struct Part {
     names: Subscribers,
-    /// Where their messages are encoded, one at a time.
+    /// The buffer in which this partition's messages are encoded, one at a time.
     message: Vec<u8>,
 }
 
@@ -76,13 +76,14 @@ struct Part {
 #[derive(Default)]
 struct Channels {
     parts: [Mutex<Part>; PARTS],
-    /// How many have subscribers; while there are none, publishing costs nothing.
+    /// The number of channels with subscribers; at 0, publishing costs nothing.
     names: AtomicUsize,
 }
 
 impl Channels {
     fn part(&self, name: &[u8]) -> &Mutex<Part> {
-        // Where a name is found in its part is nobody's to choose; which part it is matters little.
+        // A weak hash is enough for the partition: clients cannot force collisions within its
+        // table.
         let end = &name[name.len().saturating_sub(HASHED)..];
         let add = |hash: usize, &byte: &u8| hash.wrapping_mul(31).wrapping_add(byte.into());
         &self.parts[end.iter().fold(0, add) % PARTS]
@@ -94,10 +95,10 @@ impl Channels {
 pub struct PubSub {
     channels: Channels,
     shard_channels: Channels,
-    /// Locked after a part of the channels.
+    /// Lock order: after a partition of the channels.
     patterns: RwLock<Subscribers>,
     pattern_names: AtomicUsize,
-    /// Subscriptions of all kinds.
+    /// The number of subscriptions of all kinds.
     total: AtomicUsize,
     /// The subscriptions on other nodes.
     mesh: Arc<Mesh>,
@@ -105,7 +106,7 @@ pub struct PubSub {
     order: Mutex<()>,
 }
 
-/// Adds a subscriber; the name as it is kept, and whether it is new.
+/// Adds a subscriber. Returns the stored name, and whether the name is new.
 fn insert(names: &mut Subscribers, name: &[u8], client: &Arc<Client>) -> (Arc<[u8]>, bool) {
     let known = names.get_key_value(name).map(|(name, _)| Arc::clone(name));
     let new = known.is_none();
@@ -126,7 +127,7 @@ impl PubSub {
         PubSub { mesh: Arc::clone(mesh), ..PubSub::default() }
     }
 
-    /// The channels to which this is sent, or subscribed.
+    /// The shard channels or the ordinary channels.
     fn channels(&self, shard: bool) -> &Channels {
         if shard { &self.shard_channels } else { &self.channels }
     }
@@ -158,8 +159,9 @@ impl PubSub {
         self.mesh.note(topic.into(), name, -1);
     }
 
-    /// Sends a message to all who are subscribed now; to how many, a client counting once for its channel and once for
-    /// each of its patterns. Those who have let more come together than `limit` allows are disconnected.
+    /// Sends a message to the current subscribers and returns their number. A client counts once
+    /// for the channel and once for each matching pattern. Clients whose pending messages exceed
+    /// `limit` are disconnected.
     pub fn publish(
         &self,
         post: Post<'_>,
@@ -169,7 +171,7 @@ impl PubSub {
         self.publish_after(post, None, limit, now_ms)
     }
 
-    /// The same for a message that may have to wait for a commit.
+    /// Like `publish`, for a message that may have to wait for a commit.
     pub(crate) fn publish_after(
         &self,
         post: Post<'_>,
@@ -184,7 +186,7 @@ impl PubSub {
         self.mesh.publish(post, hold) + self.publish_here(post, hold, limit, now_ms)
     }
 
-    /// The same for this node's subscribers only.
+    /// Like `publish_after`, for this node's subscribers only.
     pub(crate) fn publish_here(
         &self,
         post: Post<'_>,
@@ -202,7 +204,7 @@ impl PubSub {
         })
     }
 
-    /// How many would get a message.
+    /// The number of subscribers that would receive a message.
     pub fn receivers(&self, post: Post<'_>) -> usize {
         let elsewhere = if self.mesh.has_subscribers() { self.mesh.receivers(post) } else { 0 };
         self.each(post, |_, _, _| {}) + elsewhere
@@ -213,8 +215,8 @@ impl PubSub {
         self.total.load(Ordering::Acquire)
     }
 
-    /// How many subscribers and patterns publishing has to look at: an estimate that costs nothing while there
-    /// are at most `few` subscriptions at all.
+    /// Estimates how many subscribers and patterns publishing has to visit. The estimate costs
+    /// nothing while there are at most `few` subscriptions in total.
     pub fn work(&self, post: Post<'_>, few: usize) -> usize {
         let remote_patterns = self.mesh.len(Interest::Pattern);
         let total = self.total() + remote_patterns;
@@ -224,8 +226,9 @@ impl PubSub {
         self.pattern_names.load(Ordering::Acquire) + remote_patterns + self.each(post, |_, _, _| {})
     }
 
-    /// Visits the subscribers of a message's channel, then those of each pattern that matches it, with the channel locked;
-    /// each time with an empty buffer for the message. How many they are.
+    /// Visits the subscribers of a message's channel, then those of each matching pattern, with the
+    /// channel locked. Each visit gets an empty buffer for the message. Returns the number of
+    /// subscribers.
     fn each(
         &self,
         post: Post<'_>,
@@ -284,7 +287,7 @@ impl PubSub {
         names.load(Ordering::Acquire)
     }
 
-    /// Whether nobody is subscribed to anything.
+    /// Whether there are no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.total() == 0
     }
@@ -328,7 +331,7 @@ impl PubSub {
     }
 }
 
-/// A message in a buffer that is used again.
+/// A message in a reused buffer.
 struct Encoded<'a> {
     bytes: &'a [u8],
     shared: OnceCell<Arc<[u8]>>,

@@ -1,4 +1,4 @@
-//! What one client is subscribed to.
+//! The subscriptions of one client.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(crate) struct Subscriptions {
     client: Arc<Client>,
     names: [BTreeSet<Arc<[u8]>>; 3],
     bytes: usize,
-    /// What a transaction has changed and may have to take back, in order.
+    /// The changes of the open transaction, in order, for a rollback.
     changes: Vec<Change>,
 }
 
@@ -24,13 +24,14 @@ struct Change {
 }
 
 impl Subscriptions {
-    /// Of a client that has none yet.
+    /// An empty set for a client.
     pub(crate) fn new(registry: &Arc<PubSub>, client: &Arc<Client>) -> Subscriptions {
         let (registry, client) = (Arc::clone(registry), Arc::clone(client));
         Subscriptions { registry, client, names: Default::default(), bytes: 0, changes: Vec::new() }
     }
 
-    /// Subscribes, if the client has not; `tentative`: until [`Subscriptions::commit`] says so.
+    /// Subscribes, unless already subscribed. A `tentative` change can be rolled back until
+    /// [`Subscriptions::commit`].
     pub(crate) fn add(&mut self, topic: Topic, name: &[u8], tentative: bool) {
         if self.names[topic as usize].contains(name) {
             return;
@@ -55,13 +56,13 @@ impl Subscriptions {
         self.note(topic);
     }
 
-    /// What was changed stays.
+    /// Makes the tentative changes permanent.
     pub(crate) fn commit(&mut self) {
         self.changes.clear();
     }
 
-    /// Takes back what was changed since the last [`Subscriptions::commit`]. Messages that have come meanwhile to a client
-    /// without subscriptions are dropped: it does not expect any.
+    /// Undoes the changes since the last [`Subscriptions::commit`]. If the client is left without
+    /// subscriptions, its pending messages are dropped, because it expects none.
     pub(crate) fn roll_back(&mut self) {
         for Change { topic, name, added } in std::mem::take(&mut self.changes).into_iter().rev() {
             if added {
@@ -75,17 +76,16 @@ impl Subscriptions {
         }
     }
 
-    /// The names, in order of their bytes.
+    /// The names, in byte order.
     pub(crate) fn names(&self, topic: Topic) -> impl ExactSizeIterator<Item = &Arc<[u8]>> {
         self.names[topic as usize].iter()
     }
 
-    /// How many there are.
     pub(crate) fn len(&self, topic: Topic) -> usize {
         self.names[topic as usize].len()
     }
 
-    /// What they take, in bytes.
+    /// Memory of the subscriptions, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -95,13 +95,13 @@ impl Subscriptions {
         self.names.iter().all(BTreeSet::is_empty)
     }
 
-    /// Shows CLIENT LIST how many there are.
+    /// Publishes the count for CLIENT LIST.
     fn note(&self, topic: Topic) {
         self.client.subscriptions[topic as usize].store(self.len(topic), Relaxed);
     }
 }
 
-/// A name, and its entries here and in the registry.
+/// Memory of a name and of its entries here and in the registry.
 fn size_of_subscription(name: &[u8]) -> usize {
     name.len() + 4 * size_of::<Arc<[u8]>>()
 }

@@ -115,7 +115,7 @@ fn messages_are_taken_in_pieces() {
     let client = client(1);
     let mut own = Subscriptions::new(&registry, &client);
     own.add(Topic::Channel, b"c", false);
-    // Long ones are shared by those who get them; of short ones some are together.
+    // Long messages are shared by their receivers; short ones are packed into chunks.
     for len in [300, 10] {
         for n in 0..2_000 {
             registry.publish(post("c", &format!("{n:0len$}")), limit("0 0 0"), || 0);

@@ -1,7 +1,8 @@
 //! Runs the source's commands through the executor, a batch at a time.
 //!
-//! A batch is the EXEC of a session in replay mode. Unlike a client's, it also writes the position,
-//! and it is rolled back when a command fails, so that the migration stops just before that one.
+//! A batch is the EXEC of a session in replay mode. Unlike a client's EXEC, it also writes the
+//! position, and it is rolled back when a command fails, so that the migration stops just before
+//! that command.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -25,11 +26,11 @@ use crate::transactions::Multi;
 /// A batch locks all shards, so it is kept to about a millisecond of work.
 const MAX_COMMANDS: usize = 512;
 const MAX_BYTES: usize = 1 << 20;
-/// Most bytes of one transaction of the source, which is the engine's limit too.
+/// Maximum bytes of one transaction of the source, which is also the engine's limit.
 const MAX_UNIT_BYTES: usize = 1 << 30;
-/// How long to wait before a batch is tried again that the store could not take.
+/// The delay before retrying a batch that the store could not accept.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Lines that one connection logs about what it has skipped.
+/// Maximum log lines about skipped items, per connection.
 const MAX_LOGGED: u64 = 20;
 
 /// Commands in *units*, each of which is applied as a whole or not at all.
@@ -37,13 +38,13 @@ const MAX_LOGGED: u64 = 20;
 pub(super) struct Batch {
     commands: Multi,
     units: Vec<Unit>,
-    /// What was left out since the last unit ended.
+    /// The number of items skipped since the last unit ended.
     skipped: u64,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Unit {
-    /// The number of commands up to its end, and the source's offset there.
+    /// The number of commands up to the unit's end, and the source's offset there.
     end: usize,
     offset: u64,
     skipped: u64,
@@ -71,7 +72,7 @@ impl Batch {
     }
 }
 
-/// The opening of the store that an attempt belongs to. It does not keep the store alive.
+/// A weak handle to the store generation that an attempt belongs to.
 #[derive(Clone)]
 pub(super) struct Store {
     server: Weak<Server>,
@@ -82,7 +83,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// The server, as long as the attempt is to go on.
+    /// Returns the server, unless the attempt has been cancelled.
     pub(super) fn get(&self) -> Result<Arc<Server>, End> {
         let id = self.state.view.lock().records.as_ref().map(|it| it.position.id);
         let is_open = |server: &Arc<Server>| {
@@ -98,7 +99,7 @@ impl Store {
         server.map_or(0, |server| server.engine().spare_disk_bytes())
     }
 
-    /// Shows a position, unless a command has replaced the records.
+    /// Publishes a position for status reports, unless a command has replaced the records.
     fn show(&self, position: &Position) {
         let mut view = self.state.view.lock();
         if let Some(records) = view.records.as_mut().filter(|it| it.position.id == self.id) {
@@ -111,7 +112,7 @@ impl Store {
     }
 }
 
-/// Applies batches, and knows the position that the store has.
+/// Applies batches, and tracks the store's position.
 pub(super) struct Applier<'h> {
     store: Store,
     source: Arc<Source>,
@@ -155,7 +156,8 @@ impl<'h> Applier<'h> {
         &self.position
     }
 
-    /// Leaves out something that cannot be represented, or stops if that has not been allowed.
+    /// Skips an item that cannot be represented, or stops the migration if no SKIP option allows
+    /// that.
     pub(super) fn skip(&mut self, batch: &mut Batch, name: String, why: String) -> Result<(), End> {
         if !self.source.is_skipped(&name) {
             return Err(End::Stopped { name, message: why });
@@ -181,7 +183,7 @@ impl<'h> Applier<'h> {
         self.apply(&mut batch, &position)
     }
 
-    /// JSON commands are to have the effect that they have in this version of RedisJSON.
+    /// Makes JSON commands behave as in this version of RedisJSON.
     pub(super) fn set_json_version(&mut self, version: u32) {
         self.session.source_json_version = Some(version);
     }
@@ -204,7 +206,7 @@ impl<'h> Applier<'h> {
         }
         let position = Position { link, blocked_by, error, ..old.clone() };
         self.store.show(&position);
-        // If it cannot be stored, the next attempt finds the same.
+        // If this cannot be stored, the next attempt hits the same error.
         let _ = self.record(position);
     }
 
@@ -236,7 +238,7 @@ impl<'h> Applier<'h> {
                 }
                 Err(Failure::Cancelled) => return Err(End::Cancelled),
                 Err(Failure::Temporary(why)) => self.wait_out(why)?,
-                // What comes before the failure is applied, and then the failing unit by itself.
+                // Apply the units before the failure, and then the failing unit alone.
                 Err(Failure::Command { at, .. }) if end - first > 1 => {
                     let failed = at.map(|at| units.partition_point(|unit| unit.end <= at));
                     end = failed.unwrap_or(first.midpoint(end)).max(first + 1);
@@ -276,7 +278,7 @@ impl<'h> Applier<'h> {
             let (server, mut out) = (self.store.get()?, Vec::new());
             let progress = server.call(&mut self.session, &[b"EXEC"], &mut out, true);
             (self.hooks.woken)();
-            // A wait that takes long is begun again, after a look at the store.
+            // A long wait times out, so that the loop rechecks the store.
             let (sender, receiver) = mpsc::channel();
             let wake = move || _ = sender.send(());
             match progress.next {
@@ -292,7 +294,7 @@ impl<'h> Applier<'h> {
                 Next::Again | Next::Long => continue,
                 Next::Cold => server.engine().fetch(progress.missing, Box::new(wake)),
                 Next::Busy => drop(server.engine().wait_room(Box::new(move |_| wake()))),
-                // A script, CLIENT PAUSE or a change of leader is in the way.
+                // A script, CLIENT PAUSE or a change of leader blocks the batch.
                 _ => std::thread::sleep(RETRY_INTERVAL),
             }
             drop(server);
@@ -300,7 +302,7 @@ impl<'h> Applier<'h> {
         }
     }
 
-    /// Has the source told of the present offset as soon as it is committed.
+    /// Acknowledges the current offset to the source as soon as it is committed.
     pub(super) fn acknowledge(&self, connection: &Arc<Connection>, hurry: bool) -> Result<(), End> {
         let (server, offset) = (self.store.get()?, self.position.offset);
         let (engine, weak) = (server.engine(), Arc::downgrade(connection));
@@ -318,22 +320,22 @@ impl<'h> Applier<'h> {
     }
 }
 
-/// What the source's session is to do in its next EXEC, and what came of it.
+/// The input and outcome of the next EXEC in the source's session.
 pub(crate) struct Work {
     commands: Multi,
     range: Range<usize>,
     source: Arc<Source>,
     position: Position,
-    /// The failures that were allowed.
+    /// Messages for the failed commands that were skipped.
     skipped: Vec<String>,
     outcome: Result<(), Failure>,
 }
 
 enum Failure {
     Cancelled,
-    /// It ends by itself.
+    /// A condition that clears without an operator.
     Temporary(&'static str),
-    /// `at` is the number of the command, if one is to blame.
+    /// `at` is the index of the failed command, if known.
     Command {
         at: Option<usize>,
         name: String,
@@ -344,7 +346,7 @@ enum Failure {
 /// EXEC in the source's session.
 ///
 /// # Errors
-/// It has to be run again. Any other outcome is left in the work.
+/// The command has to be rerun. Any other outcome is stored in the work.
 pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
     ctx.bound(usize::MAX, 0)?;
     let mut work =
@@ -393,7 +395,7 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
         ctx.reply.clear();
         nested(ctx, entry, &words)?;
         let error = match ctx.reply.as_slice() {
-            // This is how a stream that is loaded in pieces would lose a pending entry.
+            // With this reply, a stream that is loaded in chunks would lose a pending entry.
             b"*0\r\n" | b":0\r\n"
                 if work.position.link == Link::Syncing
                     && matches!(entry.full_name.as_str(), "xclaim" | "xnack") =>

@@ -68,7 +68,7 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         let skips = std::mem::replace(&mut source.skips, old.skips.clone());
         skips.into_iter().for_each(|name| source.skip(name));
-        // Watching a migration again must not cost a full sync.
+        // Repeating START to watch a migration must not cause a full sync.
         let is_connected = !matches!(position.link, Link::Connecting | Link::Stopped);
         let is_known = is_same && old == source && is_connected;
         Ok((!is_known).then_some(Records { source, position }))
@@ -124,17 +124,17 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     let status = server.migration_status();
     let awaits_snapshot = status.as_ref().is_some_and(Status::awaits_first_snapshot);
     let position = status.map(|it| it.position).unwrap_or_default();
-    // A store with data of its own must be able to back out before the snapshot replaces it.
+    // A store with its own data must be able to cancel before the snapshot replaces that data.
     let has_nothing = awaits_snapshot && {
         ctx.bound(usize::MAX, 0)?;
         super::snapshot::holdings(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;
-    // Whoever ends a stopped migration has been told what is missing.
+    // A stopped migration has already reported what is missing, so it needs no FORCE.
     if !is_complete && !is_forced && position.link != Link::Stopped {
         return Err(INCOMPLETE);
     }
-    // It may have stopped while this command was waiting, which the job then reports.
+    // The migration may have stopped while this command was waiting, which the job then reports.
     let is_running = position.link != Link::Stopped || ctx.caller.session.job().is_some();
     if position.data == Data::Copy && is_running && !is_forced {
         ctx.caller.job(|_, done| server.migration().drain(done))?;
@@ -162,7 +162,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     Ok(())
 }
 
-/// Stores the records that `edit` returns, if any, and has the leader connect again.
+/// Stores the records that `edit` returns, if any, and makes the leader reconnect.
 fn change(
     ctx: &mut Context<'_, '_>,
     edit: impl FnOnce(Option<Records>) -> Result<Option<Records>, Fault>,
@@ -184,14 +184,15 @@ fn change(
     server.engine().set_has_source(true);
     server.migration().publish(Some(records));
     drop(locked);
-    // Those that wait to pop something get READONLY.
+    // Clients blocked in a pop get READONLY.
     server.blocked().recall_all();
     log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
     await_sync(ctx);
     Ok(())
 }
 
-/// A takeover that a crash undid would let the source overwrite what clients have written since.
+/// Delays the reply until the change is synced. A takeover that a crash undid would let the source
+/// overwrite later client writes.
 fn await_sync(ctx: &mut Context<'_, '_>) {
     ctx.caller.session.running.sync = true;
     ctx.caller.server.engine().sync_soon();

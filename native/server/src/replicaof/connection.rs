@@ -1,4 +1,5 @@
-//! The socket to the source, and the two threads that keep it busy while commands are applied.
+//! The socket to the source, and the threads that receive and acknowledge while commands are
+//! applied.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
@@ -24,20 +25,20 @@ const ACK_INTERVAL: Duration = Duration::from_millis(200);
 const READ_SIZE: usize = 256 << 10;
 const MAX_PEM_BYTES: u64 = 4 << 20;
 
-/// How to secure a connection. Certificates and the key are PEM texts.
+/// The TLS options of a connection. Certificates and the key are PEM texts.
 pub struct Tls {
     /// The name that the source's certificate must have.
     pub name: String,
-    /// Without them, those of the system are trusted.
+    /// The trusted CA certificates; the system's if `None`.
     pub authorities: Option<Vec<u8>>,
     /// The client's certificate.
     pub certificate: Option<Vec<u8>>,
-    /// Its key, unless that is in the same text.
+    /// The client's key, unless it is in the certificate's text.
     pub key: Option<Vec<u8>>,
 }
 
 impl Tls {
-    /// What the migration was given, or else the files that Redis would use.
+    /// Uses the migration's own options, or else the files that Redis would use.
     fn of(source: &Source, config: &Config) -> Result<Option<Tls>, String> {
         if !source.is_tls && config.tunables().tls_replication.get() == 0 {
             return Ok(None);
@@ -77,7 +78,7 @@ pub(super) struct Connection {
     pub spool: Spool,
     acks: Mutex<Acks>,
     acks_changed: Condvar,
-    /// A takeover waits for what is in the spool.
+    /// A takeover is waiting for the spool to drain.
     is_draining: AtomicBool,
 }
 
@@ -89,7 +90,7 @@ struct Acks {
 }
 
 impl Connection {
-    /// Also returns the half that [`Connection::run`] reads from.
+    /// Connects to the source. Also returns the half that [`Connection::run`] reads from.
     pub(super) fn open(
         applier: &Applier<'_>,
     ) -> Result<(Arc<Connection>, Box<dyn Read + Send>), End> {
@@ -144,14 +145,14 @@ impl Connection {
         self.writer.lock().write_all(&encode(words))
     }
 
-    /// Tells the source, from now on, that this much is committed.
+    /// Raises the committed offset that is acknowledged to the source.
     pub(super) fn acknowledge(&self, offset: u64) {
         let mut acks = self.acks.lock();
         acks.offset = acks.offset.max(Some(offset));
         self.acks_changed.notify_all();
     }
 
-    /// Lets the spool run empty.
+    /// Stops receiving, so that the spool drains.
     pub(super) fn stop_receiving(&self) {
         self.is_draining.store(true, Relaxed);
         // It fails only if the connection has ended already.
@@ -189,8 +190,8 @@ impl Connection {
         self.spool.end(reason);
     }
 
-    /// Acknowledges every commit at once: a source whose clients are paused does not ask. This
-    /// thread also notices when the store is gone while the source is quiet.
+    /// Acknowledges every commit at once, because a source whose clients are paused does not
+    /// request it. This thread also detects a closed store while the source is idle.
     fn send_acks(&self, store: &Store) {
         let mut sent = None;
         loop {

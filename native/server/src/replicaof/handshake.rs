@@ -1,4 +1,4 @@
-//! From a new connection to the source's answer to PSYNC.
+//! The replication handshake, from a new connection to the source's reply to PSYNC.
 
 use std::io::{BufRead, Read};
 
@@ -8,14 +8,14 @@ use super::records::{Consent, Data, Link, Position};
 use super::spool::Input;
 use super::{End, shown};
 
-/// The longest reply that is expected.
+/// Maximum bytes of a reply.
 const MAX_REPLY: u64 = 1 << 20;
 
 /// The source is about to send a snapshot.
 pub(super) struct FullSync {
     pub replication_id: String,
     pub offset: u64,
-    /// How many keys it has, if it tells.
+    /// The source's number of keys, if it reports them.
     pub keys: Option<u64>,
 }
 
@@ -58,8 +58,9 @@ pub(super) fn run(
         let message = "the source is a node of a Redis Cluster, and has only its own shard's keys";
         return Err(End::Stopped { name: "other-shards".into(), message: message.into() });
     }
-    // As in Redis, a source need not understand these. With the real port, its Sentinels would take
-    // this store for a replica of theirs, and wait for it in every failover.
+    // As in Redis, a source need not support these. Port 0 is sent because with the real port the
+    // source's Sentinels would treat this store as their replica, and wait for it in every
+    // failover.
     let _ = ask(&[b"REPLCONF", b"listening-port", b"0"])?;
     let _ = ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
     // Otherwise Valkey sends an older format, which has no expiry times for hash fields.
@@ -117,7 +118,7 @@ pub(super) fn line(input: &mut Input<'_>) -> Result<Vec<u8>, End> {
     }
 }
 
-/// A string, or the text of an error.
+/// Reads a reply: a string, or the text of an error.
 fn reply(input: &mut Input<'_>) -> Result<Result<String, String>, End> {
     let line = line(input)?;
     let text = String::from_utf8_lossy(&line[1..]).into_owned();
@@ -137,7 +138,8 @@ fn field<'i>(info: Option<&'i str>, name: &str) -> Option<&'i str> {
     info?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// A source that does not say is taken for one that keeps empty documents, which loses no key.
+/// The source's RedisJSON version. If unknown, assumes one that keeps empty documents, which loses
+/// no key.
 fn json_version(info: Option<&str>) -> u32 {
     let mut lines = info.unwrap_or_default().lines();
     let rest = lines.find_map(|line| line.strip_prefix("module:name=ReJSON,ver="));

@@ -6,9 +6,9 @@
 //!     └──────────────── acknowledging thread ◄──────────── committed offset ◄────┘
 //! ```
 //!
-//! Everything that a migration needs is in two [records] of the store. Commands only change them,
-//! and the thread of whichever node leads does what they say. Each batch of the source's commands
-//! is one transaction with the new position, so a restart or a failover applies nothing twice.
+//! All state of a migration is in two [records] of the store. Commands only change the records, and
+//! a thread on the leader acts on them. Each batch of the source's commands is one transaction with
+//! the new position, so a restart or a failover applies nothing twice.
 
 mod apply;
 mod commands;
@@ -50,14 +50,14 @@ use records::{Link, Position, Records};
 /// The reply to a client's write.
 pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
-/// How often a node without a link looks at the records, and the first delay between two attempts.
+/// How often a node without a link polls the records, and the initial delay between attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The two directions of a connection.
 pub type Halves = (Box<dyn Read + Send>, Box<dyn Write + Send>);
 
-/// What the program around the server provides.
+/// Callbacks that the embedding program provides.
 pub struct Hooks {
     /// Completes a TLS handshake as the client.
     pub secure: fn(&TcpStream, &Tls) -> Result<Halves, String>,
@@ -68,11 +68,12 @@ pub struct Hooks {
 /// Why an attempt to follow the source has ended.
 #[derive(Debug, PartialEq, Eq)]
 enum End {
-    /// The records have changed, or this opening of the store is over.
+    /// The records have changed, or the store was closed or replaced.
     Cancelled,
     /// Another attempt may succeed.
     Broken(String),
-    /// An operator has to decide. `name` is what `SKIP` takes, or empty if nothing can be skipped.
+    /// An operator has to intervene. `name` is the argument for `SKIP`, or empty if nothing can be
+    /// skipped.
     Stopped { name: String, message: String },
 }
 
@@ -97,7 +98,7 @@ impl From<ferric_rdb::Error> for End {
     }
 }
 
-/// What a node knows about its migration without reading the store.
+/// A node's in-memory view of its migration.
 #[derive(Default)]
 pub(crate) struct State {
     view: Mutex<View>,
@@ -113,7 +114,8 @@ struct View {
 }
 
 impl State {
-    /// To be called while the records are locked, so that an older state never replaces a newer.
+    /// Must be called while the records are locked, so that an older state never replaces a newer
+    /// one.
     fn publish(&self, records: Option<Records>) {
         let mut view = self.view.lock();
         let id = |records: &Option<Records>| records.as_ref().map(|it| it.position.id);
@@ -139,7 +141,8 @@ impl State {
         }
     }
 
-    /// `obstacle` says why some of what was received has not been applied.
+    /// Completes the waiting takeovers. `obstacle` is the reason why some received data was not
+    /// applied.
     fn forget_connection(&self, obstacle: Option<String>) {
         let mut view = self.view.lock();
         view.connection = None;
@@ -162,8 +165,8 @@ impl State {
 }
 
 impl Server {
-    /// Starts the thread that carries out migrations, also one that the store was in the middle of.
-    /// It ends with the server. In a cluster, call it after [`Server::set_gate`].
+    /// Starts the thread that runs migrations, including one that the store had in progress. It
+    /// ends with the server. In a cluster, call this after [`Server::set_gate`].
     ///
     /// # Errors
     /// The thread cannot be started.
@@ -187,7 +190,7 @@ pub(crate) fn refuses(session: &Session, entry: &CommandEntry) -> bool {
     !session.is_source && !is_about_store(entry)
 }
 
-/// Whether a command is one of ours about the store, such as a consumer's of the change feed.
+/// Whether a command is a `FERRICSTORE.*` command, such as those for change feed consumers.
 fn is_about_store(entry: &CommandEntry) -> bool {
     entry.full_name.starts_with("ferricstore.")
 }
@@ -202,7 +205,8 @@ fn supervise(current: &Current, hooks: &Hooks) {
         let id = records.as_ref().map(|it| it.position.id);
         let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());
         let applier = records.map(|records| Applier::new(&server, records, hooks));
-        // A closed store's memory is freed by whoever lets go of it last.
+        // Hold no reference while waiting: a closed store's memory is freed with its last
+        // reference.
         drop(server);
         let may_hurry = applier.is_none_or(|applier| attempt(applier, &state));
         (hooks.woken)();
@@ -211,7 +215,7 @@ fn supervise(current: &Current, hooks: &Hooks) {
     }
 }
 
-/// Follows the source until something ends that. Returns false if the next attempt is to wait.
+/// Follows the source until the attempt ends. Returns false if the next attempt must back off.
 fn attempt(mut applier: Applier<'_>, state: &State) -> bool {
     let end = catch_unwind(AssertUnwindSafe(|| follow(&mut applier, state)));
     let end = end.unwrap_or_else(|_| End::stopped("internal error"));

@@ -15,7 +15,7 @@ use crate::transactions::{Multi, Words};
 
 /// Commands whose index slots are loaded into the processor's caches together.
 const WINDOW: usize = 16;
-/// Fetching ahead is optional, so it waits no longer than this for a lock or for its reads.
+/// Prefetching is optional, so it waits no longer than this for a lock or for its reads.
 const TIMEOUT: Duration = Duration::from_millis(100);
 
 type Command<'w> = (&'static CommandEntry, Words<'w>);
@@ -37,8 +37,8 @@ pub(super) fn fetch<'w>(
 pub(super) struct Reads(Receiver<()>);
 
 impl Reads {
-    /// Starts as many as a client's pipeline may have at a time, which leaves the rest to
-    /// [`fetch`]. Also returns the database that the commands end in.
+    /// Starts as many reads as a client's pipeline may have at a time, and leaves the rest to
+    /// [`fetch`]. Also returns the database that is selected after the commands.
     pub(super) fn start(server: &Server, db: u16, commands: &Multi) -> (Reads, u16) {
         let mut access = server.engine().enter(wall_clock_us() / 1000);
         access.set_patience(TIMEOUT);
@@ -56,8 +56,8 @@ impl Reads {
     }
 }
 
-/// Notes what the commands need from disk, and calls `when_full` if no more can be noted. Returns
-/// the database that they end in.
+/// Records what the commands need from disk, and calls `when_full` when that list is full. Returns
+/// the database that is selected after the commands.
 fn note<'w>(
     server: &Server,
     access: &mut Access<'_>,

@@ -1,8 +1,8 @@
 //! The two records of a migration, in the reserved key space.
 //!
-//! `source` says whom to follow, in the arguments of `FERRICSTORE.FOLLOW START`. While it exists,
-//! the engine holds expiry. `source/position` says how far the store is, and is written with every
-//! batch. Both are RESP arrays of strings.
+//! `source` holds the server to follow, as the arguments of `FERRICSTORE.FOLLOW START`. While it
+//! exists, the engine suspends expiry. `source/position` holds the progress, and is written with
+//! every batch. Both are RESP arrays of strings.
 
 use ferric_commands::slot;
 use ferric_engine::history::Timeline;
@@ -27,7 +27,7 @@ const UNREADABLE: Fault =
 const RESTORED: &str = "the store has been restored or copied; FERRICSTORE.FOLLOW RESUME follows \
     the source again, and REPLICAOF NO ONE keeps the data as it is";
 
-/// Whom to follow. What is not given here comes from the node's settings.
+/// The server to follow. Unset options come from the node's settings.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Source {
     pub host: String,
@@ -40,7 +40,7 @@ pub(super) struct Source {
     pub certificate: Option<Vec<u8>>,
     pub key: Option<Vec<u8>>,
     pub server_name: Option<Vec<u8>>,
-    /// Patterns for the names of what may be left out.
+    /// Patterns for the names of types and commands that may be skipped.
     pub skips: Vec<Vec<u8>>,
 }
 
@@ -103,7 +103,7 @@ impl Source {
         }
     }
 
-    /// Whether what has this name may be left out. Nothing without a name may.
+    /// Whether an item with this name may be skipped. An item without a name never may.
     pub(super) fn is_skipped(&self, name: &str) -> bool {
         let matches = |pattern: &Vec<u8>| matches_ignoring_case(pattern, name.as_bytes());
         !name.is_empty() && self.skips.iter().any(matches)
@@ -137,9 +137,9 @@ macro_rules! named {
 }
 
 named! {
-    /// What the databases contain.
+    /// The contents of the databases.
     Data {
-        /// What they had before the migration.
+        /// The store's own data from before the migration.
         #[default]
         Own = "own",
         /// A part of the source's snapshot.
@@ -152,14 +152,14 @@ named! {
 }
 
 impl Data {
-    /// Whether a full sync has begun to change them, and has not finished.
+    /// Whether a full sync has begun to change the data, and has not finished.
     pub(super) fn is_partial(self) -> bool {
         matches!(self, Data::Partial | Data::Mixed)
     }
 }
 
 named! {
-    /// What a snapshot of another replication history may replace.
+    /// The data that a snapshot of another replication history may replace.
     Consent {
         #[default]
         Nothing = "nothing",
@@ -170,25 +170,26 @@ named! {
 }
 
 named! {
-    /// What the leader is doing.
+    /// The state of the leader's link to the source.
     Link {
         #[default]
         Connecting = "connecting",
         Syncing = "syncing",
         Streaming = "streaming",
-        /// For disk space.
+        /// Waiting for disk space.
         Waiting = "waiting",
-        /// Until an operator resumes it.
+        /// Stopped until an operator resumes the migration.
         Stopped = "stopped",
     }
 }
 
-/// How far the store is. It includes the progress, so that every node of a cluster can show it.
+/// The store's replication position. It includes the progress, so that every node of a cluster can
+/// report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// Changes with every command about the migration, which ends the link of the earlier one.
+    /// Changes with every migration command, which ends the link of the earlier ID.
     pub id: u64,
-    /// The store's timeline at that command. A restored store has another.
+    /// The store's timeline at that command. A restored store has a different one.
     pub timeline: u64,
     pub data: Data,
     pub consent: Consent,
@@ -196,7 +197,7 @@ pub(super) struct Position {
     pub replication_id: String,
     /// Bytes of the source's command stream that are applied.
     pub offset: u64,
-    /// The database that the stream has selected there.
+    /// The database that the stream has selected at that offset.
     pub db: u16,
     pub lag_bytes: u64,
     pub lag_ms: u64,
@@ -258,13 +259,13 @@ impl Position {
         })
     }
 
-    /// Changes the state of the link, and forgets why it was in the last one.
+    /// Changes the state of the link, and clears the previous state's error.
     pub(super) fn with_link(self, link: Link) -> Position {
         Position { link, blocked_by: String::new(), error: String::new(), ..self }
     }
 }
 
-/// A command, or a record.
+/// Encodes a command or a record as a RESP array.
 pub(super) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut out = Encoder::new(Protocol::Resp2);
     out.array(words.len());
@@ -284,7 +285,7 @@ pub(super) struct Records {
     pub position: Position,
 }
 
-/// Their keys, and the timeline that they are read in.
+/// The keys of both records, and the timeline that they are read in.
 pub(super) struct Keys([Key<'static>; 2], Timeline);
 
 impl Keys {
@@ -303,7 +304,7 @@ impl Keys {
         let source = decode(&entry.image()).and_then(|words| Source::parse(&words).ok());
         let (source, _) = source.ok_or(UNREADABLE)?;
         let mut position = self.read_position(locked)?.ok_or(UNREADABLE)?;
-        // Following again by itself would undo the restore.
+        // Resuming automatically would undo the restore.
         if position.timeline != self.1.0 {
             position = Position { error: RESTORED.into(), ..position.with_link(Link::Stopped) };
         }
@@ -337,12 +338,13 @@ impl Keys {
         }
         let put =
             |at: usize| Op::Put { key: self.0[at], meta: string::meta(0), value: &values[at] };
-        // A follower applies a frame record by record, and must not find the source alone.
+        // A follower applies a frame record by record, and must not see the source without a
+        // position.
         Ok(locked.write(&[put(1), put(0)])?)
     }
 }
 
-/// Reads the records and makes them the node's view. For a thread that may wait.
+/// Reads the records and publishes them as the node's view. Only for threads that may block.
 pub(super) fn load(server: &Server) -> Option<Records> {
     if !server.is_open() || !server.engine().has_source() {
         if server.engine().follows() {
@@ -361,7 +363,7 @@ pub(super) fn load(server: &Server) -> Option<Records> {
             }
             records => records?,
         };
-        // What the record says of the link was true of an earlier process or leader.
+        // The stored link state belongs to an earlier process or leader.
         if let Some(Records { position, .. }) = &mut records
             && position.link != Link::Stopped
             && !server.engine().follows()

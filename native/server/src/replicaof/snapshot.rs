@@ -1,8 +1,8 @@
 //! A full sync: the source's snapshot, turned into commands as it arrives.
 //!
-//! The first copy goes into emptied databases. A later one overwrites the earlier key by key, and
-//! deletes what is left of it at the end. Readers then never miss a key that the source still has,
-//! and a source that fails halfway has not taken the only copy with it.
+//! The first copy goes into emptied databases. A later one overwrites the earlier copy key by key,
+//! and deletes the remaining keys at the end. Readers then never miss a key that the source still
+//! has, and a source that fails halfway does not destroy the only copy.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
@@ -23,14 +23,14 @@ use super::{End, shown};
 use crate::context::{Args, Fault};
 use crate::server::Server;
 
-/// Larger values are written in pieces, which bounds their memory and the time they hold locks.
+/// Larger values are written in chunks, which bounds their memory and the time they hold locks.
 const MAX_WHOLE: usize = 8 << 20;
-/// Commands cannot recreate all of a stream's consumer groups, so more streams are kept whole.
+/// Commands cannot fully recreate a stream's consumer groups, so streams have a higher limit.
 const MAX_WHOLE_STREAM: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 /// Bytes of function libraries, as for FUNCTION LOAD.
 const MAX_LIBRARY_BYTES: usize = 256 << 20;
 const MARK_BYTES: usize = 40;
-/// Names that are compared with the snapshot's at a time.
+/// The number of key names that are scanned and compared with the snapshot's at a time.
 const SCAN_COUNT: usize = 1000;
 
 /// The numbers of keys and of function libraries in the store.
@@ -64,7 +64,7 @@ pub(super) fn load(
         full_syncs: old.full_syncs + 1,
         ..old.clone().with_link(Link::Syncing)
     })?;
-    // Keeps the source from timing out, and has it send its commands to the spool meanwhile.
+    // Keeps the source from timing out, and makes it send its commands to the spool meanwhile.
     connection.acknowledge(0);
     let (len, mark) = header(input)?;
 
@@ -91,7 +91,8 @@ pub(super) fn load(
     if end != mark || len != 0 && len != loader.position.sync_bytes {
         return Err(End::Broken("the source's snapshot does not end where it should".into()));
     }
-    // The source may not have told the number of its keys. Nothing of a tiny one is applied yet.
+    // The source may not have reported its number of keys. Nothing of a tiny snapshot is applied
+    // yet.
     check_replacement(consent, own_keys, Some(loader.position.sync_keys))?;
     loader.delete_leftovers(databases)?;
     loader.replace_libraries(own_libraries)?;
@@ -132,7 +133,7 @@ fn header(input: &mut Input<'_>) -> Result<(u64, Vec<u8>), End> {
     Ok((len.ok_or_else(|| unexpected(&line))?, Vec::new()))
 }
 
-/// The keys of a snapshot, in eight bytes each, which is half of what the index takes for them.
+/// Hashes of a snapshot's keys: eight bytes each, half of what the index takes for a key.
 #[derive(Default)]
 struct Names {
     hasher: RandomState,
@@ -233,7 +234,7 @@ impl Loader<'_, '_> {
                 self.stream_db = db.unwrap_or(0);
                 Ok(())
             }
-            // Redis 6 may go on to send EVALSHA.
+            // Redis 6 may later send EVALSHA for this script.
             b"lua" => self.run(&[b"SCRIPT", b"LOAD", value]),
             b"keydb-subexpire-when" => {
                 self.skip("subexpire", "the source has elements with KeyDB's expiry times".into())
@@ -250,7 +251,7 @@ impl Loader<'_, '_> {
         Ok(())
     }
 
-    /// In one unit, so that callers never miss a function.
+    /// Replaces the libraries in one unit, so that callers never miss a function.
     fn replace_libraries(&mut self, own_libraries: usize) -> Result<(), End> {
         if own_libraries > 0 {
             self.add(&[b"FUNCTION", b"FLUSH"])?;

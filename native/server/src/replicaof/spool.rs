@@ -1,8 +1,8 @@
-//! What has been received from the source and not yet applied.
+//! Buffers the bytes that have been received from the source and not yet applied.
 //!
 //! A source disconnects a replica whose output buffer grows too large, and the next full sync would
-//! end the same way. So its bytes are taken as fast as they come, and what exceeds a small amount
-//! of memory waits in files without a name, which a crash cannot leave behind.
+//! end the same way. So bytes are read as fast as they arrive, and beyond a small amount of memory
+//! they spill to unlinked files, which a crash cannot leave behind.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -19,9 +19,9 @@ const MAX_MEMORY: usize = 8 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// A file is freed when all of it has been read.
 const FILE_BYTES: u64 = 128 << 20;
-/// Bounds the open files, too.
+/// Maximum bytes on disk, which also bounds the open files.
 const MAX_DISK: u64 = 256 * FILE_BYTES;
-/// How long a full spool waits before it looks at the disk again.
+/// How long a full spool waits before it checks the disk space again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 enum Bytes {
@@ -47,7 +47,7 @@ struct Queue {
     /// The length and arrival of the part that is being applied.
     current: Option<(usize, Instant)>,
     last_arrival: Instant,
-    /// Why nothing follows the parts.
+    /// The reason why the input has ended.
     end: Option<String>,
 }
 
@@ -58,13 +58,13 @@ impl Spool {
         Spool { queue: Mutex::new(queue), changed: Condvar::new() }
     }
 
-    /// Adds nothing more. The reader gets what is there, and then the first reason as an error.
+    /// Ends the input. The reader gets the buffered bytes, and then the first reason as an error.
     pub(super) fn end(&self, reason: String) {
         self.queue.lock().end.get_or_insert(reason);
         self.changed.notify_all();
     }
 
-    /// The bytes that wait, and the age of the oldest in milliseconds.
+    /// The number of buffered bytes, and the age of the oldest in milliseconds.
     pub(super) fn lag(&self) -> (u64, u64) {
         let queue = self.queue.lock();
         let (len, arrived) = queue.current.unzip();
@@ -105,7 +105,7 @@ impl Spool {
     }
 }
 
-/// The end that adds bytes.
+/// The writing end of a spool.
 pub(super) struct Writer<'s> {
     spool: &'s Spool,
     directory: PathBuf,
@@ -119,8 +119,9 @@ impl<'s> Writer<'s> {
         Writer { spool, directory, file: None, has_warned: false }
     }
 
-    /// Adds bytes, and waits while there is no space for them. The files take at most as much as
-    /// they leave to the store, which `usable_bytes` tells. Returns false if the spool has ended.
+    /// Adds bytes, and waits while there is no space for them. The files take at most as much space
+    /// as they leave to the store, according to `usable_bytes`. Returns false if the spool has
+    /// ended.
     pub(super) fn push(&mut self, bytes: &[u8], usable_bytes: impl Fn() -> u64) -> bool {
         let arrived = Instant::now();
         let mut queue = self.spool.queue.lock();
@@ -165,7 +166,7 @@ impl<'s> Writer<'s> {
         false
     }
 
-    /// Where the bytes have been written. A failure only makes the source wait.
+    /// Writes the bytes, and returns their file and offset. A failure only makes the source wait.
     fn write(&mut self, bytes: &[u8]) -> Option<(Arc<File>, u64)> {
         let file = match self.file.take().filter(|(_, len)| *len < FILE_BYTES) {
             Some(file) => Ok(file),
@@ -187,7 +188,7 @@ impl<'s> Writer<'s> {
 }
 
 fn nameless_file(directory: &Path) -> io::Result<File> {
-    // Always the same name: the next file replaces one that a crash has left, empty.
+    // Always the same name, so the next file replaces an empty one that a crash has left.
     let path = directory.join("migration.spool");
     let mut options = OpenOptions::new();
     let file =
@@ -195,7 +196,7 @@ fn nameless_file(directory: &Path) -> io::Result<File> {
     std::fs::remove_file(&path).map(|()| file)
 }
 
-/// The end that takes bytes. It never reports an end of file, only the reason for the end.
+/// The reading end of a spool. It never reports EOF, only the reason for the end as an error.
 pub(super) struct Input<'s> {
     spool: &'s Spool,
     part: Vec<u8>,

@@ -1,4 +1,4 @@
-//! What INFO, ROLE, FERRICSTORE.FOLLOW STATUS and the metrics say about a migration.
+//! The status of a migration for INFO, ROLE, FERRICSTORE.FOLLOW STATUS and the metrics.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::discovery::Service;
 use crate::server::Server;
 
-/// A migration at one moment.
+/// A snapshot of a migration's state.
 pub struct Status {
     pub(crate) host: String,
     pub(crate) port: u16,
@@ -62,8 +62,8 @@ impl Server {
     }
 }
 
-/// The migration, if the calling client is to see this server as its source's replica. Cluster and
-/// Sentinel clients would look for the master among our nodes.
+/// The migration's status, if the calling client should see this server as its source's replica.
+/// Cluster and Sentinel clients do not: they would look for the master among our nodes.
 pub(crate) fn as_replica(ctx: &Context<'_, '_>) -> Option<Status> {
     let is_discovered = matches!(ctx.caller.session.service, Service::Cluster | Service::Monitored);
     ctx.caller.server.migration_status().filter(|_| !is_discovered)

@@ -1,7 +1,8 @@
 //! The source's command stream.
 //!
-//! While there is a backlog, a full batch waits for one turn: its cold keys are read while the batch
-//! before it is applied. Otherwise this thread and the fetching one would wait for each other.
+//! While there is a backlog, batches are pipelined: the cold keys of a full batch are read while
+//! the batch before it is applied. Otherwise this thread and the fetch thread would wait for each
+//! other.
 
 use std::io::BufRead;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub(super) fn apply(
     let mut stream =
         Stream { applier, connection, batch, waiting, is_in_multi: false, is_asked: true };
     let Err(end) = stream.run(input);
-    // What came before the end is not asked for again: the source may be gone for good.
+    // Apply what was received before the end instead of requesting it again: the source may never
+    // return.
     stream.flush().err().unwrap_or(end)
 }
 
@@ -35,7 +37,7 @@ struct Stream<'s, 'h> {
     applier: &'s mut Applier<'h>,
     connection: &'s Arc<Connection>,
     batch: Batch,
-    /// The batch before that one, if it is not applied yet.
+    /// The previous batch, if it is not applied yet.
     waiting: Option<Waiting>,
     is_in_multi: bool,
     /// The source waits for an acknowledgement.
@@ -45,7 +47,7 @@ struct Stream<'s, 'h> {
 struct Waiting {
     batch: Batch,
     reads: Reads,
-    /// The database that is selected after it.
+    /// The database that is selected after the batch.
     db: u16,
 }
 
@@ -103,9 +105,9 @@ impl Stream<'_, '_> {
         self.applier.skip(&mut self.batch, name, message)
     }
 
-    /// Starts the reads of the full batch, and applies the one before it meanwhile.
+    /// Starts the reads of the full batch, and applies the previous batch meanwhile.
     fn advance(&mut self) -> Result<(), End> {
-        // If the earlier one fails, this one is dropped.
+        // If the earlier batch fails, this one is dropped.
         let batch = std::mem::take(&mut self.batch);
         let db = self.waiting.as_ref().map_or(self.applier.position().db, |it| it.db);
         let (reads, db) = batch.start_reads(&*self.applier.store().get()?, db);
@@ -138,7 +140,7 @@ impl Stream<'_, '_> {
     }
 }
 
-/// Whether a source has any reason to send the command. It must not administer this server.
+/// Whether a source may legitimately send the command. A source must not administer this server.
 fn is_replicated(entry: &CommandEntry) -> bool {
     let is_own = entry.is(Trait::Wraps) || entry.full_name == "migrate" || entry.has(Flag::Admin);
     let writes = entry.has(Flag::Write) || entry.has(Flag::MayReplicate);

@@ -61,7 +61,7 @@ impl Rig {
         (rig, source)
     }
 
-    /// What kill -9 leaves.
+    /// Reopens the store as after kill -9.
     fn restarted(self) -> Rig {
         let disk = self.disk.snapshot();
         self.server.engine().close().expect("it closes");
@@ -132,7 +132,7 @@ impl Rig {
         source
     }
 
-    /// Expects the server to ask for what follows `offset`.
+    /// Expects the server to request the stream after `offset`.
     fn continued(&self, offset: u64) -> Source {
         let (mut source, seen) = self.accept("");
         assert_eq!(seen.last(), Some(&format!("PSYNC {ID} {}", offset + 1)));
@@ -170,7 +170,7 @@ impl Source {
         self.offset
     }
 
-    /// The same, and waits until they are acknowledged.
+    /// Like `send`, and waits until the commands are acknowledged.
     fn commit(&mut self, commands: &str) -> u64 {
         let offset = self.send(commands);
         while self.acknowledged() != offset {}
@@ -200,7 +200,7 @@ fn encoded(commands: &str) -> Vec<u8> {
     commands.split(", ").flat_map(words).collect()
 }
 
-/// A snapshot without a checksum, of keys with values as `Writer` has them.
+/// A snapshot without a checksum, of keys with values in `Writer`'s encoding.
 fn snapshot(keys: impl IntoIterator<Item = (String, Vec<u8>)>) -> Vec<u8> {
     let mut bytes = b"REDIS0010".to_vec();
     for (name, value) in keys {
@@ -568,7 +568,7 @@ fn a_group_that_has_read_more_than_was_added_does_not_stop_the_migration() {
 }
 
 /// A server with the stream `s`, which these commands have changed, and a snapshot in which it is
-/// large enough to be loaded in pieces.
+/// large enough to be loaded in chunks.
 fn large_stream(commands: &str) -> (Rig, Vec<u8>) {
     let (rig, mut random) = (Rig::new(), fastrand::Rng::with_seed(1));
     let text: String = (0..4000).map(|_| random.alphanumeric()).collect();
@@ -657,7 +657,7 @@ fn a_group_that_has_read_a_trimmed_stream_to_its_end_has_no_lag() {
     assert!(fixture.run("XINFO GROUPS s").ends_with("read\r\n:20\r\n$3\r\nlag\r\n:0\r\n"));
 }
 
-/// The results are those of RedisJSON 2.8.3, but for the one of version 8.
+/// The results are those of RedisJSON 2.8.3, except for the case of version 8.
 #[test]
 fn json_commands_have_the_effect_that_they_have_in_the_sources_version() {
     for (version, document, command, result) in [

@@ -1,4 +1,4 @@
-//! What is run, and with what.
+//! The code and arguments of a script or function call.
 
 use super::Script;
 use super::libraries::Member;
@@ -7,7 +7,7 @@ use super::shebang::Flags;
 use super::source::Hints;
 use ferric_commands::Args;
 
-/// What is run.
+/// The code that a call runs.
 #[derive(Clone, Copy)]
 pub(crate) enum Code<'a> {
     /// A script.
@@ -31,7 +31,7 @@ impl<'a> Code<'a> {
         }
     }
 
-    /// By what its errors call it.
+    /// The name that error messages use for the code.
     pub(super) fn name(self) -> String {
         match self {
             Code::Script(script) => script.digest.to_string(),
@@ -39,7 +39,8 @@ impl<'a> Code<'a> {
         }
     }
 
-    /// Whether an interpreter has it, or soon will: loading a library may take long, and so may compiling a long script.
+    /// Whether an interpreter has the code, or can get it quickly: loading a library or compiling a
+    /// long script may be slow.
     pub(super) fn is_near(self, worker: &Worker) -> bool {
         match self {
             Code::Script(script) => worker.has_compiled(script),
@@ -48,11 +49,11 @@ impl<'a> Code<'a> {
     }
 }
 
-/// A script or a function with what it is called with.
+/// A script or a function with its keys and arguments.
 pub(crate) struct Call<'a> {
     pub(crate) code: Code<'a>,
     pub(crate) keys: Args<'a>,
     pub(crate) arguments: Args<'a>,
-    /// It must not write.
+    /// The call must not write.
     pub(crate) read_only: bool,
 }

@@ -1,7 +1,8 @@
-//! The libraries of functions as commands see and change them.
+//! The function libraries as commands see and change them.
 //!
-//! The store has them in its reserved key space, which no client can select, see [`stored`]. The copy in memory is what
-//! functions are called by. Both have a version: if they differ, a change is being made, and the next one has to wait.
+//! They are stored in the reserved key space, which no client can select; see [`stored`]. Calls use
+//! a copy in memory. Both have a version: if the versions differ, a change is in progress, and the
+//! next one has to wait.
 
 use std::sync::Arc;
 
@@ -24,10 +25,10 @@ pub(crate) fn libraries(ctx: &mut Context<'_, '_>) -> Result<Arc<Libraries>, Fau
     Ok(libraries)
 }
 
-/// Changes the libraries, in the store and for everybody, or for the transaction that is open.
+/// Changes the libraries in the store and for all clients, or only for the open transaction.
 ///
 /// # Errors
-/// The change cannot be made, or the store says why it does not take it.
+/// The change is invalid, or the store refuses the write.
 pub(crate) fn change(ctx: &mut Context<'_, '_>, change: LibraryChange<'_>) -> Outcome {
     let before = libraries(ctx)?;
     let space = ctx.caller.server.engine().reserved_space();

@@ -1,4 +1,4 @@
-//! The commands of a script that runs.
+//! Runs the commands that a script calls.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +15,7 @@ use crate::min_replicas;
 use crate::nested::nested;
 use crate::refusal;
 
-/// Lines for the log that one run of a script may have: room is left for the one that says there were more.
+/// Maximum log lines for one run of a script, leaving one for the line that reports dropped lines.
 const MAX_LOG: usize = 999;
 
 const READ_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
@@ -23,19 +23,20 @@ const READ_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scr
 /// Runs a script's commands in the context of the command that runs the script.
 pub(super) struct Commands<'h, 'c, 'e> {
     pub(super) ctx: &'h mut Context<'c, 'e>,
-    /// The keys that the script was given.
+    /// The script's declared keys.
     keys: Args<'h>,
-    /// They are registered with a client that tracks what it reads, and the script has written nothing since.
+    /// The keys are registered for client tracking, and the script has written nothing since.
     is_registered: bool,
-    /// Where the commands reply.
+    /// The buffer for the commands' replies.
     reply: &'h mut Encoder,
     read_only: bool,
-    /// It must not add data. Once it has written it may: it could not stop in the middle.
+    /// The script must not add data. Cleared by its first write, because it cannot stop midway.
     is_full: bool,
-    /// It must not write, for lack of replicas. That is decided once, so that it never stops in the
-    /// middle. A script with flags was admitted or refused as a whole.
+    /// The script must not write, for lack of replicas. That is decided once, so that it never
+    /// stops midway. A script with flags was admitted or refused as a whole.
     lacks_replicas: bool,
-    /// Its first write is still to come, and decides whether it is accepted on a full disk.
+    /// The script's first write is still to come, and decides whether it is accepted on a full
+    /// disk.
     is_undecided: bool,
     /// Why the script had to stop.
     pub(super) fault: Option<Fault>,
@@ -44,7 +45,8 @@ pub(super) struct Commands<'h, 'c, 'e> {
 }
 
 impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
-    /// `read_only` says that the script must not write, whatever its flags. The commands reply to `reply`, which is empty.
+    /// `read_only` forbids writes regardless of the script's flags. The commands reply to `reply`,
+    /// which must be empty.
     pub(super) fn new(
         ctx: &'h mut Context<'c, 'e>,
         keys: Args<'h>,
@@ -119,7 +121,8 @@ impl Host for Commands<'_, '_, '_> {
         self.is_undecided &= !entry.has(Flag::Write);
         let Context { caller: Invocation { server, session, .. }, events, .. } = &*self.ctx;
         if session.client().tracking().is_on() {
-            // All keys that it was given, as in Redis: what it returns may depend on any of them.
+            // Register all declared keys, as in Redis: the script's result may depend on any of
+            // them.
             if !entry.has(Flag::Readonly) {
                 server.track(session.client(), (entry, words), Some(events));
             } else if !self.is_registered {
@@ -130,7 +133,7 @@ impl Host for Commands<'_, '_, '_> {
         self.reply.clear();
         self.reply.set_protocol(protocol);
         std::mem::swap(self.ctx.reply, self.reply);
-        // What a panic leaves behind is rolled back with the script.
+        // Partial changes after a panic are rolled back with the script.
         let outcome = catch_unwind(AssertUnwindSafe(|| nested(self.ctx, entry, words)));
         std::mem::swap(self.ctx.reply, self.reply);
         match outcome {
@@ -158,7 +161,7 @@ impl Host for Commands<'_, '_, '_> {
 /// Writes the lines of `redis.log` to the server's log.
 ///
 /// The host's logger filters them, not `log::max_level`. `log` has no level between debug and
-/// notice, so Redis's "verbose" is told apart by its target.
+/// notice, so Redis's "verbose" is distinguished by its target.
 pub(super) fn write_log(lines: Vec<(u8, Vec<u8>)>) {
     for (level, line) in lines {
         let (level, target) = match level {

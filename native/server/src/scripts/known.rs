@@ -1,4 +1,5 @@
-//! The scripts that the server knows by their SHA-1. What a new one costs does not depend on how many there are.
+//! The script cache, keyed by SHA-1. The cost of adding a script does not depend on the cache's
+//! size.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -9,20 +10,20 @@ use ferric_lua::{ByDigest, Digest};
 
 use super::{MAX_BYTES, Script};
 
-/// Scripts that EVAL has brought are forgotten when there are more than so many, one that was not used for long first, as
-/// Redis does since 7.4; those of SCRIPT LOAD stay.
+/// Beyond this many scripts from EVAL, one that has not been used recently is evicted, as in Redis
+/// since 7.4. Scripts from SCRIPT LOAD stay.
 const MAX_EVALUATED: usize = 500;
 
 /// Scripts by their digests.
 #[derive(Default)]
 pub(super) struct Known {
     scripts: HashMap<Digest, Arc<Script>, ByDigest>,
-    /// Those that EVAL has brought, with the use that was their last one when they came here; also those that SCRIPT LOAD
-    /// has brought since.
+    /// The eviction queue: scripts from EVAL, each with its last use at the time it was queued. It
+    /// includes those that SCRIPT LOAD has pinned since.
     evaluated: VecDeque<(Arc<Script>, u64)>,
-    /// How many of them nobody has loaded.
+    /// The number of queued scripts that SCRIPT LOAD has not pinned.
     unloaded: usize,
-    /// What all take, in bytes.
+    /// Memory of all scripts, in bytes.
     bytes: usize,
 }
 
@@ -35,15 +36,15 @@ impl Known {
         self.scripts.values().cloned().collect()
     }
 
-    /// How many there are, and what they take, in bytes.
+    /// The number of scripts, and their memory in bytes.
     pub(super) fn figures(&self) -> (usize, usize) {
         (self.scripts.len(), self.bytes)
     }
 
-    /// Adds a script, which may be forgotten again; the one that is there, if others have added it meanwhile.
+    /// Adds an evictable script. Returns the cached one if another thread has added it meanwhile.
     ///
     /// # Errors
-    /// The error line: there is no room for it.
+    /// The error line: the cache is full.
     pub(super) fn add(&mut self, script: Script) -> Result<Arc<Script>, Vec<u8>> {
         if let Some(known) = self.scripts.get(&script.digest) {
             return Ok(Arc::clone(known));
@@ -62,9 +63,10 @@ impl Known {
         Ok(script)
     }
 
-    /// Has a script stay until all are forgotten.
+    /// Pins a script until the cache is flushed.
     pub(super) fn keep(&mut self, script: &Arc<Script>) {
-        // It may have been forgotten since it was found, and another one with its text be here.
+        // The script may have been evicted since it was found, and another with the same text
+        // added.
         if let Some(known) = self.scripts.get(&script.digest) {
             self.unloaded -= usize::from(!known.loaded.swap(true, Relaxed));
             return;
@@ -75,8 +77,8 @@ impl Known {
         self.scripts.insert(script.digest, Arc::clone(script));
     }
 
-    /// Forgets the first script that nobody has loaded, nor used since it came to the end of the line: those that were
-    /// used go there again.
+    /// Evicts the first script that is neither pinned nor used since it was queued. Used scripts go
+    /// to the back of the queue.
     fn forget_one(&mut self) {
         while let Some((script, seen)) = self.evaluated.pop_front() {
             let used = script.used.load(Relaxed);
@@ -102,7 +104,7 @@ impl Drop for Known {
     }
 }
 
-/// The scripts that EVAL has run lately: a text that is one of them needs no digest.
+/// The scripts that EVAL has run recently, which are found by text without computing a digest.
 pub(super) struct Recent([ArcSwapOption<Script>; Recent::PLACES]);
 
 impl Recent {
@@ -112,20 +114,22 @@ impl Recent {
         Recent(std::array::from_fn(|_| ArcSwapOption::empty()))
     }
 
-    /// The only place where a text may be, by its length and its middle: texts begin and end alike.
+    /// The slot for a text, by its length and middle byte, because scripts tend to begin and end
+    /// alike.
     fn place(&self, source: &[u8]) -> &ArcSwapOption<Script> {
         let middle = source.get(source.len() / 2).copied().unwrap_or_default();
         &self.0[(source.len() + 7 * usize::from(middle)) % Recent::PLACES]
     }
 
-    /// The script with this text, if it is here and still known.
+    /// The script with this text, if it is recent and still cached.
     pub(super) fn find(&self, source: &[u8]) -> Option<Arc<Script>> {
         let found = self.place(source).load_full()?;
         (*found.source == *source && !found.forgotten.load(Relaxed)).then_some(found)
     }
 
     pub(super) fn add(&self, script: &Arc<Script>) {
-        /// Longer ones would keep much memory here after they are forgotten, in bytes.
+        /// Maximum bytes of a text. Longer scripts would retain too much memory here after their
+        /// eviction.
         const LONGEST: usize = 64 << 10;
         if script.source.len() <= LONGEST {
             self.place(&script.source).store(Some(Arc::clone(script)));

@@ -1,4 +1,4 @@
-//! Libraries of functions: which there are, and what changes them.
+//! The set of function libraries, and changes to it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use super::MAX_BYTES;
 use super::shebang::Flags;
 use super::source::Hints;
 
-/// A library.
+/// A function library.
 pub(crate) struct Library {
     pub(crate) name: Vec<u8>,
-    /// Its whole text.
+    /// The whole source text.
     pub(crate) code: Vec<u8>,
-    /// By which interpreters know it: a library that was loaded again has functions of its own.
+    /// Identifies the library in interpreters. A reloaded library gets a new ID and new functions.
     pub(super) id: u64,
-    /// How long its first line is, which is none of Lua.
+    /// The length of the shebang line, which is not Lua.
     pub(super) start: usize,
     pub(crate) functions: Vec<Function>,
 }
@@ -62,20 +62,21 @@ pub(crate) struct Libraries {
     by_name: BTreeMap<Vec<u8>, Arc<Library>>,
     /// All functions by their names, in lower case.
     functions: HashMap<Vec<u8>, Member>,
-    /// What their texts take, in bytes.
+    /// The size of the libraries' texts, in bytes.
     bytes: usize,
     pub(super) version: u64,
-    /// The store has all of them in one value.
+    /// The store has all libraries in one value.
     pub(super) is_packed: bool,
 }
 
 /// A change of the libraries.
 pub(crate) enum LibraryChange<'c> {
-    /// Adds some, all or none. `replace` says that those with their names go, `clear` that all others do.
+    /// Adds libraries atomically. `replace` overwrites those with the same names, and `clear`
+    /// removes all existing ones.
     Add { libraries: Vec<Library>, replace: bool, clear: bool },
-    /// Removes the one of this name.
+    /// Removes the library with this name.
     Remove(&'c [u8]),
-    /// Removes all.
+    /// Removes all libraries.
     Clear,
 }
 
@@ -85,12 +86,12 @@ impl Libraries {
         self.by_name.values()
     }
 
-    /// How many functions they have.
+    /// The number of functions in all libraries.
     pub(crate) fn function_count(&self) -> usize {
         self.functions.len()
     }
 
-    /// A function by its name, in whatever case.
+    /// Finds a function by name, ignoring case.
     pub(crate) fn function(&self, name: &[u8]) -> Option<&Member> {
         self.functions.get(&name.to_ascii_lowercase())
     }
@@ -100,7 +101,7 @@ impl Libraries {
         self.by_name.contains_key(name)
     }
 
-    /// Whether a change can be made.
+    /// Checks that a change is valid.
     ///
     /// # Errors
     /// The error line.
@@ -138,7 +139,7 @@ impl Libraries {
         Ok(())
     }
 
-    /// Makes a change that can be made.
+    /// Applies a change that has been checked.
     pub(super) fn apply(&mut self, change: LibraryChange<'_>) {
         match change {
             LibraryChange::Remove(name) => self.remove(name),
@@ -180,7 +181,7 @@ impl Libraries {
         self.bytes = 0;
     }
 
-    /// Their texts in Redis's serialization format, one behind the other.
+    /// The libraries' texts in Redis's serialization format, concatenated.
     pub(crate) fn texts(&self) -> Vec<u8> {
         functions::write(self.all().map(|library| library.code.as_slice()))
     }

@@ -1,19 +1,19 @@
-//! What scripts may take.
+//! Time, memory and work limits of scripts.
 
 use std::time::Duration;
 
 use ferric_lua::Allowance;
 
-/// What a script may take on a normal scheduler, before it is run again on a dirty one.
+/// The limits on a normal scheduler. A script that exceeds them is rerun on a dirty one.
 pub(super) const SHORT: Allowance =
     Allowance { time: Duration::from_micros(300), memory: 2 << 20, work: Some(10_000) };
-/// The same on a thread that serves clients and nothing else. It may have to wait for a processor meanwhile, and running a
-/// script again costs more than what others wait.
+/// The limits on a thread that only serves clients. They are higher because the thread may have to
+/// wait for a CPU, and a rerun costs more than the delay to other clients.
 pub(super) const BRIEF: Allowance =
     Allowance { time: Duration::from_millis(3), memory: 8 << 20, work: Some(30_000) };
-/// What it may take on a dirty scheduler, or a thread for long commands. Nothing limits the time in Redis; but a script that never ends has an end here, since nobody
-/// else could use its scheduler.
+/// The limits on a dirty scheduler, or a thread for long commands. Redis has no time limit, but
+/// here an endless script must end, since it would occupy its scheduler forever.
 pub(super) const LONG: Allowance =
     Allowance { time: Duration::from_secs(60), memory: 512 << 20, work: None };
-/// What a library may take when FUNCTION LOAD brings it; the time is Redis's.
+/// The limits for a library in FUNCTION LOAD; the time limit is Redis's.
 pub(super) const LOAD: Allowance = Allowance { time: Duration::from_millis(500), ..LONG };

@@ -1,4 +1,4 @@
-//! Loading libraries: an interpreter runs them to learn of their functions.
+//! Loads libraries: an interpreter runs them to discover their functions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,20 +11,20 @@ use super::limits::{LOAD, LONG};
 use super::{Scripts, shebang, stored};
 
 impl Scripts {
-    /// These are the libraries from now on; whose replies depend on them depend on this position of the log.
+    /// Replaces the libraries. Replies that depend on them also depend on this position of the log.
     pub(crate) fn install(&self, libraries: Arc<Libraries>, position: Lsn) {
         let old = std::mem::replace(&mut *self.libraries.write(), (libraries, position));
         drop(old);
     }
 
-    /// Makes a change for everybody. Others who use the libraries at this moment go on with the old ones.
+    /// Applies a change for all clients. Calls in progress continue with the old libraries.
     pub(super) fn apply(&self, change: LibraryChange<'_>, position: Lsn) {
         let mut libraries = self.libraries.write();
         Arc::make_mut(&mut libraries.0).apply(change);
         libraries.1 = position;
     }
 
-    /// Runs a library to learn of its functions, if its name is free.
+    /// Runs a library to discover its functions, if its name is free.
     ///
     /// # Errors
     /// The error line.
@@ -58,10 +58,10 @@ impl Scripts {
         Ok(Library { name, code: code.to_vec(), id, start, functions })
     }
 
-    /// Loads the libraries that the store has kept, unless scripts are turned off.
+    /// Loads the stored libraries, unless scripts are turned off.
     ///
     /// # Errors
-    /// Why they cannot be loaded.
+    /// The reason why they cannot be loaded.
     pub(crate) fn restore(&self, engine: &Engine, now_ms: u64, shards: u16) -> Result<(), String> {
         if self.pool.check_enabled().is_err() {
             return Ok(());

@@ -1,8 +1,9 @@
-//! Scripts: which ones the server knows, the interpreters that run them, and those that run.
+//! Lua scripts: the script cache, the interpreter pool, and the running scripts.
 //!
-//! A script is run like a transaction: its commands change nothing before its end, then all of them together. So it can
-//! be ended at any moment, and be run again from its beginning when it meets a key on disk; it sees the same clock and
-//! the same random numbers then. An error ends a script as in Redis: what it has done before stays.
+//! A script runs like a transaction: its writes take effect together at its end. So it can be
+//! killed at any moment, and be rerun from its beginning when it needs a key from disk; the rerun
+//! sees the same clock and the same random numbers. An error ends a script as in Redis: its earlier
+//! writes are kept.
 
 mod call;
 pub(crate) mod commands;
@@ -40,7 +41,7 @@ pub(crate) use libraries::{Function, Libraries, LibraryChange};
 pub(crate) use running::{Kill, Kind, RunningFunction};
 pub(crate) use source::Script;
 
-/// What all scripts may take together, in bytes.
+/// Maximum total size of all scripts, in bytes.
 const MAX_BYTES: usize = 256 << 20;
 
 /// The scripts of a server, and its libraries of functions.
@@ -49,11 +50,11 @@ pub(crate) struct Scripts {
     recent: Recent,
     /// Counts uses of scripts.
     uses: AtomicU64,
-    /// The libraries of functions, and what who sees them depends on.
+    /// The function libraries, and the log position that their readers depend on.
     libraries: RwLock<(Arc<Libraries>, Lsn)>,
     pool: Pool,
     running: Running,
-    /// Whether scripts may call DEBUG, for tests of what they get back.
+    /// Whether scripts may call DEBUG, for tests of the replies that scripts receive.
     may_debug: AtomicBool,
     /// The other nodes get every script, so that EVALSHA works when one of them leads.
     mesh: Arc<Mesh>,
@@ -84,7 +85,7 @@ impl Scripts {
         Some(script)
     }
 
-    /// Whether a command runs a script or a function that says of itself that it writes nothing.
+    /// Whether a command runs a script or a function with the `no-writes` flag.
     pub(crate) fn is_said_to_read(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         self.flags_of(entry, args).is_some_and(|flags| flags.no_writes)
     }
@@ -105,10 +106,10 @@ impl Scripts {
         }
     }
 
-    /// The script with this text, which is known from now on; `keep` if it is not to be forgotten.
+    /// Returns the script with this text, and caches it. `keep` pins it against eviction.
     ///
     /// # Errors
-    /// The error line: it cannot be compiled, or there is no room for it.
+    /// The error line: the script does not compile, or the cache is full.
     pub(crate) fn learn(&self, source: &[u8], keep: bool) -> Result<Arc<Script>, Vec<u8>> {
         if let Some(script) = self.recent.find(source).filter(|_| !keep) {
             script.used.store(self.uses.fetch_add(1, Relaxed), Relaxed);
@@ -132,7 +133,8 @@ impl Scripts {
         Ok(script)
     }
 
-    /// Adds a script that another node has compiled. If it does not fit, clients get NOSCRIPT later.
+    /// Adds a script that another node has compiled. If it does not fit, clients get NOSCRIPT
+    /// later.
     pub(crate) fn adopt(&self, source: &[u8], keep: bool) {
         let Ok(script) = Script::new(source, Digest::of(source)) else { return };
         let mut known = self.known.write();
@@ -146,7 +148,7 @@ impl Scripts {
         self.libraries.read().0.all().len()
     }
 
-    /// All known scripts.
+    /// All cached scripts.
     pub(crate) fn all(&self) -> Vec<Arc<Script>> {
         self.known.read().all()
     }
@@ -160,25 +162,25 @@ impl Scripts {
         self.known.write().add(script)
     }
 
-    /// Whether a script with this digest is known.
+    /// Whether a script with this digest is cached.
     pub(crate) fn knows(&self, digest: &Digest) -> bool {
         self.known.read().get(digest).is_some()
     }
 
-    /// Forgets all scripts.
+    /// Clears the script cache on all nodes.
     pub(crate) fn flush(&self) {
         self.mesh.flush_scripts();
         self.flush_here();
     }
 
-    /// The same on this node only.
+    /// Clears the script cache on this node only.
     pub(crate) fn flush_here(&self) {
         let old = std::mem::take(&mut *self.known.write());
         drop(old);
         self.pool.flush();
     }
 
-    /// Ends the script that has been running longest.
+    /// Kills the script that has been running longest.
     pub(crate) fn kill(&self, kind: Kind) -> Kill {
         self.running.kill(kind)
     }
@@ -188,12 +190,12 @@ impl Scripts {
         self.running.function()
     }
 
-    /// What has been running for so long, if anything.
+    /// The kind of a script that has been running for at least `threshold`, if any.
     pub(crate) fn busy(&self, threshold: Duration) -> Option<Kind> {
         self.running.busy(threshold)
     }
 
-    /// How many scripts are known, the memory of their texts, and that of the interpreters, in bytes.
+    /// The number of cached scripts, their memory, and the interpreters' memory, in bytes.
     pub(crate) fn figures(&self) -> (usize, usize, usize) {
         let (count, bytes) = self.known.read().figures();
         (count, bytes, self.pool.memory())

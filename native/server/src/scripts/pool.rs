@@ -1,4 +1,4 @@
-//! Interpreters that wait for the next script.
+//! The pool of idle Lua interpreters.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,32 +14,32 @@ use super::libraries::Library;
 use super::limits::LONG;
 use crate::options::REDIS_VERSION;
 
-/// Most that wait.
+/// Maximum number of idle interpreters.
 const MAX_IDLE: usize = 16;
-/// Most scripts and libraries that one has compiled; then it is not used again.
+/// An interpreter that has compiled more scripts and libraries than this is not reused.
 const MAX_CHUNKS: usize = 2_000;
-/// Most memory of one that waits, in bytes.
+/// Maximum memory of an idle interpreter, in bytes.
 const MAX_MEMORY: usize = 16 << 20;
 
 /// An interpreter and the scripts that it has compiled.
 pub(super) struct Worker {
     pub(super) interpreter: Interpreter,
     chunks: HashMap<Digest, Chunk, ByDigest>,
-    /// Where the last script and its commands have replied: the next ones need no memory of their own.
+    /// Reusable buffers for the reply of a script and for the replies of its commands.
     pub(super) replies: [Encoder; 2],
-    /// The functions of the libraries that it has loaded, by their names.
+    /// The functions of the loaded libraries, by library ID and function name.
     libraries: HashMap<u64, HashMap<String, Chunk>>,
-    /// Of which generation it is.
+    /// The pool's generation when the interpreter was created.
     generation: u64,
 }
 
 impl Worker {
-    /// Whether it has loaded a library.
+    /// Whether the interpreter has loaded a library.
     pub(super) fn has(&self, library: &Library) -> bool {
         self.libraries.contains_key(&library.id)
     }
 
-    /// A function of a library, which is loaded if it is not yet.
+    /// Returns a function of a library, and loads the library if necessary.
     ///
     /// # Errors
     /// The error line.
@@ -53,7 +53,7 @@ impl Worker {
         function.copied().ok_or_else(other)
     }
 
-    /// Loads a library: its functions, which stay here.
+    /// Loads a library into this interpreter, and returns its functions.
     ///
     /// # Errors
     /// The error line.
@@ -69,9 +69,10 @@ impl Worker {
         Ok(functions)
     }
 
-    /// Whether it has compiled a script, or can while others wait.
+    /// Whether a script is compiled already, or is short enough to compile while other clients
+    /// wait.
     pub(super) fn has_compiled(&self, script: &Script) -> bool {
-        /// Longest text for which that is so, in bytes.
+        /// Maximum bytes of such a short script.
         const SHORT: usize = 16 << 10;
         script.source.len() <= SHORT || self.chunks.contains_key(&script.digest)
     }
@@ -88,12 +89,12 @@ impl Worker {
     }
 }
 
-/// Interpreters that wait.
+/// Idle interpreters.
 pub(super) struct Pool {
     /// Whether scripts may be run at all.
     enabled: bool,
     idle: Mutex<Vec<Worker>>,
-    /// Counts SCRIPT FLUSH: an interpreter of before is not used again.
+    /// Incremented by SCRIPT FLUSH. An interpreter of an earlier generation is not reused.
     generation: AtomicU64,
 }
 
@@ -111,7 +112,7 @@ impl Pool {
         Err(b"ERR scripts are turned off (FERRICSTORE_SCRIPTING)".to_vec())
     }
 
-    /// Takes one, or makes it.
+    /// Takes an idle interpreter, or creates one.
     ///
     /// # Errors
     /// The error line: scripts are turned off.
@@ -131,9 +132,9 @@ impl Pool {
         })
     }
 
-    /// Takes one back.
+    /// Returns an interpreter to the pool.
     pub(super) fn put(&self, mut worker: Worker) {
-        /// Of replies no more memory is kept, in bytes.
+        /// Maximum capacity that a reply buffer keeps, in bytes.
         const KEPT: usize = 16 << 10;
         worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT));
         let chunks = worker.chunks.len() + worker.libraries.len();
@@ -143,18 +144,18 @@ impl Pool {
             idle.push(worker);
             return;
         }
-        // It is freed without the lock.
+        // Free the interpreter outside the lock.
         drop(idle);
     }
 
-    /// Forgets all compiled scripts.
+    /// Discards all compiled scripts.
     pub(super) fn flush(&self) {
         self.generation.fetch_add(1, Relaxed);
         let old = std::mem::take(&mut *self.idle.lock());
         drop(old);
     }
 
-    /// Memory of those that wait, in bytes.
+    /// Memory of the idle interpreters, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.idle.lock().iter().map(|worker| worker.interpreter.memory()).sum()
     }

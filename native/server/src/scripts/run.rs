@@ -14,17 +14,17 @@ use crate::context::{Context, Fault, Outcome, Rerun};
 use crate::refusal;
 use crate::transactions::Shards;
 
-/// The replies to a script that was ended from outside. Nothing that it did has happened.
+/// The replies for a killed script. None of its writes take effect.
 const KILLED: Fault = Fault::Ended("ERR Script killed by user with SCRIPT KILL.");
 const TOO_LONG: Fault = Fault::Ended("ERR Script killed, since it has been running for too long.");
 
 const WITH_WRITES: Fault =
     Fault::error("ERR Can not execute a script with write flag using *_ro command.");
 
-/// Runs a script or a function and replies with what it returns.
+/// Runs a script or a function and replies with its result.
 ///
 /// # Errors
-/// The script's error; or it has to be run again.
+/// The script's error, or a request to rerun it.
 pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     let (flags, hints) = (call.code.flags(), call.code.hints());
     let says_it_writes = !flags.compatible && !flags.no_writes;
@@ -58,7 +58,7 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
                 ctx.events.truncate(0);
                 ctx.caller.session.restore_checkpoint(before);
                 ctx.caller.session.running.control = None;
-                // It has replied already when it turns out that it saw too little.
+                // The script may have replied before its locks turned out to be too narrow.
                 ctx.reply.truncate(mark);
                 if !too_narrow || was_wide {
                     return Err(fault);
@@ -69,7 +69,7 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     }
 }
 
-/// Locks the keys that the script is given, or all.
+/// Locks the shards of the script's declared keys, or all shards if `wide`.
 fn begin(ctx: &mut Context<'_, '_>, call: &Call<'_>, wide: bool) -> Outcome {
     if wide {
         return Ok(ctx.access.begin(None)?);
@@ -79,7 +79,7 @@ fn begin(ctx: &mut Context<'_, '_>, call: &Call<'_>, wide: bool) -> Outcome {
     shards.begin(ctx.access)
 }
 
-/// Runs the script to its end and makes what it has done true; what it replies with.
+/// Runs the script to its end and commits its writes. Returns the script's outcome.
 fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     cold::limit_restarts(ctx)?;
     let outcome = run_once(ctx, call)?;
@@ -90,7 +90,7 @@ fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> 
     Ok(outcome)
 }
 
-/// Runs the script within the transaction that is open: what it replies with, or why it has to be run again.
+/// Runs the script in the open transaction. Returns its outcome, or the reason for a rerun.
 fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     let (code, server, long) = (call.code, ctx.caller.server, ctx.long);
     let scripts = server.scripts();
@@ -138,7 +138,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     }
 }
 
-/// The error reply of a script that has failed: what is wrong, and where.
+/// The error reply of a failed script, with the cause and the source location.
 fn error_of(code: Code<'_>, failure: Failure) -> Fault {
     let Failure { mut text, place, counted } = failure;
     if let Some((source, line)) = place {

@@ -1,4 +1,4 @@
-//! The scripts that have been running for a while, and ending them.
+//! Tracks long-running scripts, and kills them on request.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 
 use super::call::{Call, Code};
 
-/// What is shown of the command that has called a function: so many words, and of each so many bytes.
+/// Maximum arguments shown of the command that called a function, and maximum bytes of each.
 const MAX_WORDS: usize = 32;
 const MAX_WORD: usize = 128;
 
-/// What runs a script, and by which command it can be ended.
+/// How a script was started, which determines the command that can kill it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// EVAL: SCRIPT KILL.
@@ -22,7 +22,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The reply to whom such a script is in the way.
+    /// The reply to a client that such a script blocks.
     pub(crate) fn busy(self) -> &'static str {
         match self {
             Kind::Script => {
@@ -37,21 +37,21 @@ impl Kind {
     }
 }
 
-/// What came of asking for the end of a script.
+/// The result of a request to kill a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kill {
     Done,
-    /// None runs.
+    /// No script is running.
     Idle,
-    /// One runs, of this other kind.
+    /// A script of this other kind is running.
     Other(Kind),
 }
 
-/// A function that runs.
+/// A running function.
 #[derive(Clone)]
 pub(crate) struct RunningFunction {
     pub(crate) name: String,
-    /// The command that has called it, shortened if it is long.
+    /// The command that called the function, truncated if it is long.
     pub(crate) command: Vec<Vec<u8>>,
     pub(crate) started: Instant,
 }
@@ -69,7 +69,7 @@ struct Entry {
 pub(super) struct Running(Mutex<Vec<Entry>>);
 
 impl Running {
-    /// A script begins; it has ended when what is returned is dropped.
+    /// Registers a running script, until the guard is dropped.
     pub(super) fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
         let (watch, started) = (Arc::clone(watch), Instant::now());
         let (kind, function) = match call.code {
@@ -86,7 +86,7 @@ impl Running {
         self.0.lock().iter().find_map(|entry| entry.function.clone())
     }
 
-    /// Ends the one that has run longest.
+    /// Kills the longest-running script of this kind.
     pub(super) fn kill(&self, kind: Kind) -> Kill {
         let mut entries = self.0.lock();
         let mut alive = entries.iter_mut().filter(|entry| !entry.killed).peekable();
@@ -97,7 +97,7 @@ impl Running {
         Kill::Done
     }
 
-    /// The kind of a script that has been running for so long.
+    /// The kind of a script that has been running for at least `threshold`.
     pub(super) fn busy(&self, threshold: Duration) -> Option<Kind> {
         let entries = self.0.lock();
         let first = entries.first()?;
@@ -115,7 +115,7 @@ fn describe(call: &Call<'_>, started: Instant) -> RunningFunction {
     RunningFunction { name, command, started }
 }
 
-/// A script that runs.
+/// Unregisters a running script on drop.
 pub(super) struct Guard<'r> {
     running: &'r Running,
     watch: Arc<Watch>,

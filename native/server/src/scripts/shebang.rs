@@ -1,21 +1,22 @@
-//! The first line of a script or a library, if it begins with `#!`: its engine, and what it says about itself.
+//! Parses the shebang (`#!`) line of a script or a library: its engine and its options.
 
 use ferric_resp::words;
 
-/// What a script says about itself.
+/// The flags that a script declares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flags {
-    /// It says nothing: it is of the time before flags, and what it may do depends on the command that runs it.
+    /// The script has no shebang, so its permissions depend on the command that runs it, as before
+    /// flags existed.
     pub(crate) compatible: bool,
-    /// It only reads.
+    /// The script only reads.
     pub(crate) no_writes: bool,
-    /// It may add data where others must not, see [`ferric_commands::eviction`].
+    /// The script may add data when other commands are refused; see [`ferric_commands::eviction`].
     pub(crate) allow_oom: bool,
 }
 
 impl Flags {
-    /// Adds a flag by its name; false if there is none of this name. Those about replicas and clusters are
-    /// known, and mean nothing here; nor does Upstash's `allow-key-locking`, a hint about locks.
+    /// Adds a flag by its name; returns false for an unknown name. The flags for replicas and
+    /// clusters are accepted and ignored, and so is Upstash's locking hint `allow-key-locking`.
     pub(crate) fn add(&mut self, name: &[u8]) -> bool {
         self.no_writes |= name == b"no-writes";
         self.allow_oom |= name == b"allow-oom";
@@ -31,10 +32,10 @@ impl Flags {
     }
 }
 
-/// The flags of a script for EVAL, and how long its first line is if that is none of Lua.
+/// The flags of a script for EVAL, and the length of its shebang line, or 0.
 ///
 /// # Errors
-/// What is wrong with that line.
+/// The error line for an invalid shebang.
 pub(crate) fn parse(source: &[u8]) -> Result<(Flags, usize), Vec<u8>> {
     if !source.starts_with(b"#!") {
         return Ok((Flags { compatible: true, ..Flags::default() }, 0));
@@ -60,17 +61,17 @@ pub(crate) fn parse(source: &[u8]) -> Result<(Flags, usize), Vec<u8>> {
     Ok((flags, end))
 }
 
-/// The name of a library of functions, and how long its first line is.
+/// The name of a function library, and the length of its shebang line.
 ///
 /// # Errors
-/// What is wrong with that line.
+/// The error line for an invalid shebang.
 pub(crate) fn library(source: &[u8]) -> Result<(Vec<u8>, usize), Vec<u8>> {
     let Some(text) = source.strip_prefix(b"#!") else {
         return Err(b"ERR Missing library metadata".to_vec());
     };
     let invalid = || b"ERR Invalid library metadata".to_vec();
     let end = memchr::memchr(b'\n', text).ok_or_else(invalid)?;
-    // The engine may be empty, which is a word only together with what marks the line.
+    // Include the `#!`, so that an empty engine name still yields a first word.
     let line = words(&source[..end + 2]).map_err(|_| invalid())?;
     let [engine, options @ ..] = line.as_slice() else { return Err(invalid()) };
     let mut name = None;
@@ -96,7 +97,7 @@ pub(crate) fn library(source: &[u8]) -> Result<(Vec<u8>, usize), Vec<u8>> {
     Ok((name, end + 2))
 }
 
-/// What an option `name=…` says.
+/// The value of an option `name=…`.
 fn name_in(option: &[u8]) -> Option<&[u8]> {
     let (head, value) = option.split_at_checked(5)?;
     head.eq_ignore_ascii_case(b"name=").then_some(value)

@@ -1,4 +1,4 @@
-//! A script that the server knows.
+//! A cached script.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -7,40 +7,39 @@ use ferric_lua::{Chunk, Digest, Interpreter};
 
 use super::shebang::{self, Flags};
 
-/// The name by which Lua's errors call a script.
+/// The chunk name that Lua's errors use for a script.
 const CHUNK: &str = "@user_script";
 
-/// A script that the server knows.
+/// A cached script.
 pub(crate) struct Script {
     pub(crate) digest: Digest,
     pub(crate) flags: Flags,
-    /// Its text.
     pub(super) source: Box<[u8]>,
-    /// How long a first line with `#!` is, which is none of Lua.
+    /// The length of the shebang line, which is not Lua, or 0.
     start: usize,
-    /// The server does not know it any more.
+    /// The script has been removed from the cache.
     pub(super) forgotten: AtomicBool,
-    /// SCRIPT LOAD has brought it, and not just EVAL.
+    /// SCRIPT LOAD has pinned the script.
     pub(super) loaded: AtomicBool,
-    /// When it was last used, by a count of uses.
+    /// The value of the use counter at the script's last use.
     pub(super) used: AtomicU64,
     pub(super) hints: Hints,
 }
 
-/// What earlier runs of a script have shown, so that the next one need not find it out again.
+/// Observations from earlier runs of a script, which save the next run a restart.
 #[derive(Default)]
 pub(crate) struct Hints {
-    /// It uses keys that it is not given.
+    /// The script uses undeclared keys.
     pub(super) wide: AtomicBool,
-    /// It takes long.
+    /// The script is slow.
     pub(super) long: AtomicBool,
 }
 
 impl Script {
-    /// A script that is known from now on.
+    /// Creates a script, and parses its shebang line.
     ///
     /// # Errors
-    /// The error line about its first line.
+    /// The error line for an invalid shebang.
     pub(super) fn new(source: &[u8], digest: Digest) -> Result<Script, Vec<u8>> {
         let (flags, start) = shebang::parse(source)?;
         Ok(Script {
@@ -55,12 +54,12 @@ impl Script {
         })
     }
 
-    /// Its text, and whether SCRIPT LOAD has brought it; `None` if it is forgotten.
+    /// The text, and whether SCRIPT LOAD has pinned it; `None` if it is no longer cached.
     pub(crate) fn cached(&self) -> Option<(&[u8], bool)> {
         (!self.forgotten.load(Relaxed)).then(|| (&*self.source, self.loaded.load(Relaxed)))
     }
 
-    /// Compiles it.
+    /// Compiles the script.
     ///
     /// # Errors
     /// The error line.
@@ -70,7 +69,7 @@ impl Script {
             .map_err(|why| format!("ERR Error compiling script (new function): {why}").into_bytes())
     }
 
-    /// Memory it takes, in bytes.
+    /// Memory of the script, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.source.len() + size_of::<Script>()
     }

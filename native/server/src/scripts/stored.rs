@@ -1,5 +1,6 @@
-//! How the store keeps the libraries of functions: the text of each under its name, so that a change costs what it changes,
-//! and beside them a version. Stores of earlier releases have all texts behind the version; the next change parts them.
+//! The storage of function libraries: each text under its own key, so that a change writes only the
+//! affected libraries, and a version key. Stores of earlier releases have all texts after the
+//! version in one value, which the next change splits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,30 +13,31 @@ use super::libraries::{Libraries, LibraryChange};
 
 /// The key of the version.
 const VERSION: &[u8] = b"functions";
-/// What the key of a library begins with.
+/// The prefix of a library's key.
 const LIBRARY: &[u8] = b"functions/";
-/// Names that are read at a time.
+/// Key names that are scanned at a time.
 const BATCH: usize = 1000;
 
 fn key_of(name: &[u8]) -> Vec<u8> {
     [LIBRARY, name].concat()
 }
 
-/// What a store has.
+/// The stored libraries.
 pub(crate) struct Stored {
     pub(super) version: u64,
-    /// All texts are behind the version.
+    /// All texts are in the version key's value.
     pub(super) is_packed: bool,
     pub(crate) texts: Vec<Vec<u8>>,
 }
 
-/// Parts the value with the version into that and the texts behind it; there is none before the first change.
+/// Splits the version key's value into the version and the packed texts. The value is missing
+/// before the first change.
 fn parted(value: &[u8]) -> (u64, &[u8]) {
     let (version, texts) = value.split_first_chunk().unwrap_or((&[0; 8], &[]));
     (u64::from_le_bytes(*version), texts)
 }
 
-/// Reads all libraries; for a thread that may wait.
+/// Reads all libraries. Only for threads that may block.
 ///
 /// # Errors
 /// They cannot be read.
@@ -76,7 +78,7 @@ pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, 
     Ok(Stored { version, is_packed: false, texts })
 }
 
-/// Reads something again until all that it needs is in memory.
+/// Retries a read until all data that it needs is in memory.
 fn patiently<'e, T>(
     access: &mut Access<'e>,
     mut read: impl FnMut(&mut Access<'e>) -> Result<T, ReadError>,
@@ -93,7 +95,7 @@ fn patiently<'e, T>(
 /// Writes a change of these libraries if `check` allows it.
 ///
 /// # Errors
-/// Others are changing them, `check` does not allow it, or the store does not take it.
+/// Another client is changing them, `check` fails, or the store refuses the write.
 pub(super) fn write<C: ?Sized>(
     ctx: &mut Context<'_, '_, C>,
     space: u16,
@@ -101,7 +103,7 @@ pub(super) fn write<C: ?Sized>(
     change: &LibraryChange<'_>,
     check: impl FnOnce(&Libraries) -> Result<(), Vec<u8>>,
 ) -> Outcome {
-    // What each key has afterwards; nothing if it goes.
+    // The new value of each key; `None` deletes it.
     let mut values: BTreeMap<Vec<u8>, Option<&[u8]>> = BTreeMap::new();
     if libraries.is_packed {
         values.extend(libraries.all().map(|it| (key_of(&it.name), Some(it.code.as_slice()))));

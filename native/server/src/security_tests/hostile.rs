@@ -1,5 +1,5 @@
-//! What every command must withstand: lengths, counts and offsets beyond every limit, values of other types, and
-//! patterns that take for ever.
+//! Input that every command must withstand: lengths, counts and offsets beyond every limit, values
+//! of other types, and pathological patterns.
 
 use ferric_commands::table::{CommandEntry, Flag};
 
@@ -23,10 +23,10 @@ const NUMBERS: &[&str] = &[
     "",
 ];
 
-/// A reply that is longer than this is no answer to a call that names values of a few bytes.
+/// A call on values of a few bytes must not produce a longer reply than this.
 const MAX_REPLY: usize = 64 << 20;
 
-/// One small value of each type, of which every call gets another.
+/// One small value of each type, which the calls use in turn.
 const VALUES: &[&str] = &[
     "SET key 10",
     "RPUSH key a b c",
@@ -42,7 +42,7 @@ const VALUES: &[&str] = &[
     "TDIGEST.CREATE key",
 ];
 
-/// Runs a call as a client of its own, who may be made to wait or be disconnected by it.
+/// Runs a call in its own session, because the call may block or disconnect the client.
 pub(super) fn run(fixture: &Fixture, words: &[Vec<u8>]) {
     let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     let mut session = fixture.server.connect(local_peer(1)).expect("accepted");
@@ -82,7 +82,7 @@ fn no_command_takes_a_value_for_another() {
     }
 }
 
-/// Those that only look for a command's keys take any words for it.
+/// Commands that only extract another command's keys accept any arguments for it.
 #[test]
 fn no_number_is_too_much_for_who_looks_for_keys() {
     let mut fixture = Fixture::asynchronous();
@@ -116,7 +116,7 @@ fn no_number_is_too_much_for_any_command() {
             continue;
         }
         let names = 1 + usize::from(entry.full_name.contains('|'));
-        // One more than it needs, if it takes more.
+        // One extra argument if the command is variadic.
         let end = words.len() + usize::from(entry.command.arity < 0);
         for at in names..end {
             for number in NUMBERS {
@@ -132,7 +132,7 @@ fn no_number_is_too_much_for_any_command() {
     assert_eq!(fixture.run("PING"), "+PONG\r\n");
 }
 
-/// A matcher that goes back for each star would need longer than the universe will last.
+/// A matcher that backtracks for each star would take exponential time.
 #[test]
 fn patterns_take_little_time_everywhere() {
     let mut fixture = Fixture::asynchronous();

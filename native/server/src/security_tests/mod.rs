@@ -1,5 +1,5 @@
-//! What every command must withstand, made from the command table: a command that is added is tested without
-//! anybody thinking of it.
+//! Security tests for every command. They are generated from the command table, so a new command is
+//! covered automatically.
 
 mod hostile;
 mod permissions;
@@ -7,7 +7,7 @@ mod published;
 
 use ferric_commands::table::{Begin, CommandEntry, Find, entries};
 
-/// A plausible call of a command: as many words as it needs, with keys called `key` where it looks for them.
+/// A plausible call of a command: the minimum number of arguments, with `key` at each key position.
 fn call_of(entry: &CommandEntry) -> Vec<Vec<u8>> {
     let mut words: Vec<Vec<u8>> = entry.full_name.split('|').map(|name| name.into()).collect();
     let mut end = entry.command.arity.unsigned_abs() as usize;
@@ -35,7 +35,7 @@ fn call_of(entry: &CommandEntry) -> Vec<Vec<u8>> {
         put(key, "key");
         end = end.max(key + 1);
         if let Find::Range { limit: 2.., .. } = spec.find {
-            // Half of the rest are keys, the others belong to them.
+            // Half of the remaining arguments are keys, and the other half belong to them.
             put(end, "1");
             end += 1;
         }

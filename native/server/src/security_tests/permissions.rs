@@ -1,4 +1,4 @@
-//! Nobody runs a command, or gets at a key or a channel, without the right to.
+//! No user can run a command, or access a key or a channel, without permission.
 
 use ferric_commands::table::{CommandEntry, Flag, keys_of};
 
@@ -20,7 +20,7 @@ fn server_for(rules: &[&[u8]]) -> Fixture {
     fixture
 }
 
-/// Commands that everybody may run, and those that are not even looked at in a transaction.
+/// Commands that need no login, and those that a transaction refuses before the permission check.
 fn is_exempt(entry: &CommandEntry, multi: bool) -> bool {
     entry.has(Flag::NoAuth) || (multi && entry.has(Flag::NoMulti))
 }
@@ -32,7 +32,7 @@ fn no_command_runs_before_authentication() {
     let mut fixture = Fixture::with(options, |_| {});
     for (_, words) in calls().filter(|(entry, _)| !is_exempt(entry, false)) {
         let reply = run(&mut fixture, &words);
-        // EXEC says besides that its transaction is over.
+        // EXEC also reports that its transaction is discarded.
         assert!(reply.ends_with("NOAUTH Authentication required.\r\n"), "{words:?}: {reply}");
     }
 }
@@ -66,7 +66,7 @@ fn no_command_runs_that_is_not_allowed() {
 fn no_key_is_read_or_written_that_is_not_allowed() {
     let expected =
         "-NOPERM this user has no permissions to access one of the keys used as arguments\r\n";
-    // Who may not use the key at all, only read it, only write it.
+    // Users with no access to the key, with read access only, and with write access only.
     for (rule, missing) in [
         (&b"~other"[..], &["access", "update", "insert", "delete", ""][..]),
         (b"%R~key", &["update", "insert", "delete"]),
@@ -95,7 +95,7 @@ fn no_channel_is_used_that_is_not_allowed() {
         "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
     let mut denied = 0;
     for (entry, words) in calls().filter(|(entry, _)| entry.has(Flag::Pubsub)) {
-        // Anybody may look, and go.
+        // Any user may inspect subscriptions, and unsubscribe.
         if entry.full_name.starts_with("pubsub|") || entry.command.name.contains("unsubscribe") {
             continue;
         }

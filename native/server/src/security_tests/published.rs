@@ -1,11 +1,12 @@
-//! The calls behind published weaknesses of Redis, under their names. Each has to be answered, by whatever it deserves, and
-//! nobody else may notice. [`super::hostile`] asks the same of every command with every number, and `docs/operations/security.md` says
-//! where weaknesses of other kinds are tried: those of scripts, of connections, of files.
+//! The calls behind published vulnerabilities of Redis, by CVE. Each must get a reply, possibly an
+//! error, without affecting other clients. [`super::hostile`] requires the same of every command
+//! with every number, and `docs/operations/security.md` lists the tests for vulnerabilities in
+//! scripts, connections and files.
 
 use super::hostile::run;
 use crate::testing::{Fixture, encode};
 
-/// What it is called, what is there before, and what is called.
+/// The name, the setup commands, and the calls.
 type Weakness = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 const WEAKNESSES: &[Weakness] = &[
@@ -161,7 +162,8 @@ fn published_calls_do_no_harm() {
 const ALL_ZERO: [u8; 2] = [0x7f, 0xff];
 const ONE: u8 = 0x80;
 
-/// CVE-2019-10192, CVE-2019-10193, CVE-2025-32023: a HyperLogLog is a string, which anybody can change.
+/// CVE-2019-10192, CVE-2019-10193, CVE-2025-32023: a HyperLogLog is a string, which clients can
+/// change arbitrarily.
 #[test]
 fn a_corrupted_hyperloglog_does_no_harm() {
     let mut fixture = Fixture::asynchronous();
@@ -174,7 +176,7 @@ fn a_corrupted_hyperloglog_does_no_harm() {
         of_runs(&[ONE; 20_000]),
         of_runs(&[&[ONE; 3][..], &ALL_ZERO, &[0xff; 40]].concat()),
     ];
-    // What two real ones, one of each encoding, become when some of their bytes are others.
+    // Two real HyperLogLogs, one of each encoding, with some bytes changed.
     for elements in [30, 20_000] {
         fixture.run("DEL real");
         for part in 0..elements / 10 {
@@ -189,7 +191,7 @@ fn a_corrupted_hyperloglog_does_no_harm() {
             let mut image = real.to_vec();
             for _ in 0..4 {
                 dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                // Most of them after the head, whose first letters are asked for.
+                // Keep the four magic bytes, which are checked first.
                 let at = 4 + (dice >> 33) as usize % (image.len() - 4);
                 image[at] = (dice >> 20) as u8;
             }

@@ -1,7 +1,8 @@
 //! The keys that commands name most often (`FERRICSTORE.HOTKEYS`).
 //!
-//! Commands are sampled only for a while after somebody has asked; else they cost one load. The counts are a Misra-Gries
-//! summary: memory is bounded, and a key that has more than one in [`KEYS`] of the samples is always among them.
+//! Commands are sampled only for a while after a query; otherwise they cost one atomic load. The
+//! counts are a Misra-Gries summary: memory is bounded, and a key that has more than one in
+//! [`KEYS`] of the samples is always among them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,22 +11,22 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, keys_of};
 use parking_lot::Mutex;
 
-/// One command in so many is looked at.
+/// One in this many commands is sampled.
 const ONE_IN: u8 = 8;
-/// Keys that are counted at a time.
+/// Maximum number of keys that are counted at a time.
 const KEYS: usize = 1024;
-/// Words of a command among which keys are looked for, and bytes that are kept of a key.
+/// Maximum arguments of a sampled command, and maximum bytes that are kept of a key.
 const WORDS: usize = 256;
 const KEY_BYTES: usize = 256;
-/// For how long commands are sampled after a question.
+/// How long commands are sampled after a query.
 const SAMPLED_MS: u64 = 60_000;
-/// Counts that span more time than this are scaled down to half of it, so that what was hot long ago fades.
+/// Counts that span more time than this are scaled down to half of it, so that old hot keys fade.
 const SPAN_MS: u64 = 10_000;
 
 /// A database and a key in it.
 type Name = (u16, Box<[u8]>);
 
-/// The counts, and whether anybody wants them.
+/// The counts, and whether sampling is on.
 #[derive(Default)]
 pub(crate) struct HotKeys {
     on: AtomicBool,
@@ -40,7 +41,7 @@ struct Samples {
 }
 
 impl HotKeys {
-    /// Whether the command at hand is one to give to [`HotKeys::count`].
+    /// Whether to pass the current command to [`HotKeys::count`].
     #[inline]
     pub(crate) fn wants_sample(&self) -> bool {
         self.on.load(Relaxed) && fastrand::u8(..ONE_IN) == 0
@@ -61,7 +62,7 @@ impl HotKeys {
         }
     }
 
-    /// The hottest keys with their commands a second, and has commands sampled from now on.
+    /// Returns the hottest keys with their commands per second, and starts or extends sampling.
     pub(crate) fn hottest(&self, count: usize, now_ms: u64) -> Vec<(Name, u64)> {
         let mut samples = self.samples.lock();
         if now_ms > samples.until_ms {

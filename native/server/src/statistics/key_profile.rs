@@ -1,7 +1,7 @@
-//! What keys cost during a session of HOTKEYS: the time of their commands, and their traffic.
+//! The cost of keys during a HOTKEYS session: the time of their commands, and their traffic.
 //!
-//! Without a session, a batch of commands pays one load. Each metric is a weighted Misra-Gries
-//! summary: exact up to [`MAX_KEYS`] keys, and a lower bound beyond.
+//! Without a session, a batch of commands costs one atomic load. Each metric is a weighted
+//! Misra-Gries summary: exact up to [`MAX_KEYS`] keys, and a lower bound beyond.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -44,23 +44,24 @@ impl Cost {
 /// The settings and results of a session.
 #[derive(Default)]
 pub(crate) struct Profile {
-    /// Nanoseconds and bytes by key, where they are wanted.
+    /// Nanoseconds and bytes by key, if requested.
     pub(crate) by_time: Option<Summary>,
     pub(crate) by_bytes: Option<Summary>,
     /// How many keys are reported.
     pub(crate) count: usize,
-    /// One command in so many is counted by key.
+    /// One in this many commands is counted by key.
     pub(crate) ratio: u32,
     /// Only keys of these slots count; all if there are none.
     pub(crate) slots: BTreeSet<u16>,
-    /// Unix milliseconds. While it runs, the end is when it stops by itself.
+    /// Unix milliseconds. While the session runs, the end is its scheduled stop time.
     pub(crate) start_ms: u64,
     pub(crate) end_ms: u64,
-    /// The process's user and system seconds: at the start while it runs, then those in between.
+    /// The process's user and system seconds: the values at the start while the session runs, and
+    /// the totals for the session afterwards.
     pub(crate) cpu: (f64, f64),
     pub(crate) is_running: bool,
     pub(crate) all: Cost,
-    /// Of the commands on the selected slots, and of those of them that were sampled.
+    /// The cost of the commands on the selected slots, and of the sampled ones among them.
     pub(crate) selected: Cost,
     pub(crate) sampled: Cost,
 }
@@ -114,13 +115,13 @@ impl Summary {
 }
 
 impl KeyProfile {
-    /// Whether commands are to be given to [`KeyProfile::count`].
+    /// Whether to pass commands to [`KeyProfile::count`].
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.on.load(Relaxed)
     }
 
-    /// The session, which has stopped if its time is over.
+    /// Returns the session, after stopping it if its time is over.
     pub(crate) fn session(&self, now_ms: u64) -> MutexGuard<'_, Option<Profile>> {
         let mut session = self.session.lock();
         if let Some(profile) = session.as_mut().filter(|it| it.is_running && it.end_ms <= now_ms) {
@@ -133,13 +134,14 @@ impl KeyProfile {
         session
     }
 
-    /// Puts a new session in place of the one that [`KeyProfile::session`] has returned.
+    /// Replaces the session that [`KeyProfile::session`] has returned with a new one.
     pub(crate) fn start(&self, session: &mut Option<Profile>, profile: Profile) {
         *session = Some(Profile { cpu: cpu_now(), is_running: true, ..profile });
         self.on.store(true, Relaxed);
     }
 
-    /// Divides a command's cost among its keys. One that `is_nested` is part of the sum of its EXEC.
+    /// Divides a command's cost among its keys. One that `is_nested` is part of the sum of its
+    /// EXEC.
     #[cold]
     pub(crate) fn count(
         &self,

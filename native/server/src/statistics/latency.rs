@@ -1,22 +1,22 @@
-//! The latency monitor: what took longer than `latency-monitor-threshold`, by kind of event.
+//! The latency monitor: events that took longer than `latency-monitor-threshold`, by kind.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
 
-/// Most samples of an event that are kept, as in Redis.
+/// Maximum samples that are kept of an event, as in Redis.
 const MAX_SAMPLES: usize = 160;
 
-/// The slowest of an event within one second.
+/// The slowest occurrence of an event within one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sample {
     /// Seconds since 1970.
     pub(crate) at_s: u64,
-    /// How long it took, in milliseconds.
+    /// The duration, in milliseconds.
     pub(crate) millis: u64,
 }
 
-/// What is kept of one event.
+/// The history of one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Series {
     /// Oldest first; never empty.
@@ -46,18 +46,18 @@ impl LatencyMonitor {
         }
     }
 
-    /// What is kept, by event.
+    /// The history of every event.
     pub(crate) fn events(&self) -> BTreeMap<&'static str, Series> {
         self.events.lock().clone()
     }
 
-    /// What is kept of one event.
+    /// The history of one event.
     pub(crate) fn series(&self, event: &[u8]) -> Option<Series> {
         let events = self.events.lock();
         events.iter().find(|(name, _)| name.as_bytes() == event).map(|(_, series)| series.clone())
     }
 
-    /// Forgets the events that `chosen` says; how many they are.
+    /// Removes the events that `chosen` selects, and returns their number.
     pub(crate) fn reset(&self, chosen: impl Fn(&str) -> bool) -> usize {
         let mut events = self.events.lock();
         let before = events.len();

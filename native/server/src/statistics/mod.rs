@@ -1,4 +1,4 @@
-//! Counters of the command layer: what INFO, the metrics exporter and CONFIG RESETSTAT work on.
+//! Counters of the command layer, for INFO, the metrics exporter and CONFIG RESETSTAT.
 //!
 //! All counters are relaxed atomics: each is exact, but two of them read together need not belong
 //! to the same instant.
@@ -22,18 +22,18 @@ use parking_lot::Mutex;
 /// Number of latency buckets: four to an octave from 1 µs to 2²² µs (4 s), one below, one above.
 pub const BUCKETS: usize = 22 * 4 + 2;
 
-/// Most kinds of errors counted by name; an error's first word is chosen by whoever wrote the
-/// error, some of which quote the client.
+/// Maximum kinds of errors that are counted by name. The kind is an error's first word, which can
+/// be arbitrary, since some errors quote the client.
 const MAX_ERROR_KINDS: usize = 128;
 
-/// Longest name of a kind; scripts write their errors themselves.
+/// Maximum bytes of a kind's name; scripts can return arbitrary errors.
 const MAX_KIND: usize = 31;
 
-/// Samples of the recent rate, and how far they are apart in milliseconds.
+/// The number of samples for the recent rates, and their interval in milliseconds.
 const RATE_SAMPLES: usize = 16;
 const RATE_INTERVAL_MS: u64 = 100;
 
-/// The word that an error begins with, as it can stand in a line of INFO; `ERR` if that is none.
+/// An error's first word, sanitized for a line of INFO; `ERR` if it has no usable one.
 fn kind_of(text: &[u8]) -> Cow<'_, str> {
     let end = text.iter().take(MAX_KIND + 1).position(|&byte| byte == b' ');
     let Some(word) = end.map(|end| &text[..end]) else { return "ERR".into() };
@@ -72,14 +72,14 @@ pub fn bucket_limit(bucket: usize) -> Option<u64> {
     }
 }
 
-/// Figures of one command.
+/// The statistics of one command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandFigures {
     /// Full name: `get`, `client|list`.
     pub name: &'static str,
     /// Executions.
     pub calls: u64,
-    /// Time they took together, in nanoseconds.
+    /// Total execution time, in nanoseconds.
     pub nanos: u64,
     /// Executions that ended with an error.
     pub failed: u64,
@@ -123,19 +123,19 @@ pub struct Totals {
     pub connections: u64,
     /// Connections refused for `maxclients` or protected mode.
     pub refused: u64,
-    /// Connections closed because all together took too much memory.
+    /// Connections closed because all clients together used too much memory.
     pub evicted_clients: u64,
     /// Bytes received from clients.
     pub bytes_in: u64,
     /// Bytes of replies.
     pub bytes_out: u64,
-    /// Pieces of input executed.
+    /// Chunks of input executed.
     pub reads: u64,
     /// Error replies.
     pub errors: u64,
     /// Lookups of keys by reading commands that found a key.
     pub hits: u64,
-    /// Those that did not.
+    /// Such lookups that found no key.
     pub misses: u64,
 }
 
@@ -165,7 +165,7 @@ struct Samples {
 }
 
 /// A counter that every command adds to. Each thread adds to one of several cache lines, so that
-/// schedulers do not take them from one another.
+/// schedulers do not contend for one.
 struct Striped([Stripe; STRIPES]);
 
 /// One cache line; 128 bytes because processors fetch them in pairs.
@@ -197,7 +197,7 @@ impl Striped {
     }
 }
 
-/// What others count since the start, and INFO shows since CONFIG RESETSTAT.
+/// Counters that other components keep since startup, and that INFO shows since CONFIG RESETSTAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Others {
     /// Keys that have expired.
@@ -225,7 +225,7 @@ pub struct Stats {
     misses: Striped,
     sampled_ms: AtomicU64,
     samples: Mutex<Samples>,
-    /// What others had counted at the last reset.
+    /// The values of other components' counters at the last reset.
     others: Mutex<Others>,
 }
 
@@ -236,7 +236,7 @@ impl Default for Stats {
 }
 
 impl Stats {
-    /// All zero.
+    /// Creates zeroed counters.
     pub fn new() -> Stats {
         Stats {
             by_command: table::entries().iter().map(|_| CommandCounters::new()).collect(),
@@ -258,7 +258,7 @@ impl Stats {
         }
     }
 
-    /// What others have counted since CONFIG RESETSTAT; `now`: since the start.
+    /// Converts `now`, the counts since startup, to the counts since CONFIG RESETSTAT.
     pub fn of_others(&self, now: Others) -> Others {
         let before = *self.others.lock();
         Others {
@@ -268,12 +268,12 @@ impl Stats {
         }
     }
 
-    /// From now on that begins again; see [`Stats::of_others`].
+    /// Sets the baseline for [`Stats::of_others`].
     pub(crate) fn reset_others(&self, now: Others) {
         *self.others.lock() = now;
     }
 
-    /// Back to zero (CONFIG RESETSTAT).
+    /// Resets the counters (CONFIG RESETSTAT).
     pub fn reset(&self) {
         for counters in &self.by_command {
             counters.reset();
@@ -324,7 +324,7 @@ impl Stats {
         self.by_command[index].rejected.fetch_add(1, Relaxed);
     }
 
-    /// Counts the error reply to a command that had begun to wait, and was counted then.
+    /// Counts the error reply to a command that was already counted when it began to wait.
     pub(crate) fn failed_late(&self, index: usize, text: &[u8]) {
         self.by_command[index].failed.fetch_add(1, Relaxed);
         self.error(text);
@@ -342,7 +342,7 @@ impl Stats {
         }
     }
 
-    /// Counts one piece of input, empty when what had stopped goes on, and what came of it.
+    /// Counts one chunk of input, which is empty when a suspended command resumes, and its results.
     pub(crate) fn batch(&self, now_ms: u64, commands: u64, bytes_in: usize, bytes_out: usize) {
         self.commands.fetch_add(commands, Relaxed);
         self.bytes_in.fetch_add(bytes_in as u64, Relaxed);
@@ -359,7 +359,7 @@ impl Stats {
     }
 
     fn sample(&self, now_ms: u64) {
-        // Whoever finds the lock taken has nothing to add: the other sample is as fresh.
+        // If the lock is taken, another thread is recording an equally fresh sample.
         let Some(mut samples) = self.samples.try_lock() else { return };
         self.sampled_ms.store(now_ms, Relaxed);
         let next = samples.next;
@@ -376,8 +376,8 @@ impl Stats {
         }
     }
 
-    /// Rates since the oldest of the recent samples: over about 1.6 s of a busy server, over its
-    /// idle time of an idle one.
+    /// Rates since the oldest of the recent samples: over about 1.6 s on a busy server, and over
+    /// the idle time on an idle one.
     pub fn rates(&self, now_ms: u64) -> Rates {
         let now = self.sample_at(now_ms);
         let samples = self.samples.lock();
@@ -433,7 +433,7 @@ impl Stats {
         }
     }
 
-    /// Figures of every command that was called or refused at least once.
+    /// The statistics of every command that was called or refused at least once.
     pub fn commands(&self) -> Vec<CommandFigures> {
         let figures =
             table::entries().iter().zip(&self.by_command).map(|(entry, c)| CommandFigures {
@@ -451,8 +451,9 @@ impl Stats {
         self.errors_by_kind.lock().iter().map(|(kind, count)| (kind.clone(), *count)).collect()
     }
 
-    /// Executions of one command by duration: upper bounds in microseconds, powers of two, and how many took no
-    /// longer; only bounds at which there are more.
+    /// The cumulative latency histogram of one command: upper bounds in microseconds (powers of
+    /// two), each with the number of executions that took no longer. Bounds that add none are
+    /// omitted.
     pub fn histogram(&self, index: usize) -> Vec<(u64, u64)> {
         let (mut reached, mut histogram) = (0, Vec::new());
         for (octave, buckets) in octaves(&self.by_command[index].latency).enumerate() {
@@ -481,8 +482,8 @@ impl Stats {
         merged
     }
 
-    /// Durations in nanoseconds below which the given percentages of a command's executions stayed, to the resolution
-    /// of the buckets; `None` without executions.
+    /// Durations in nanoseconds below which the given percentages of a command's executions stayed,
+    /// to the resolution of the buckets; `None` without executions.
     pub fn percentiles(&self, index: usize, percentages: &[f64]) -> Option<Vec<u64>> {
         let buckets = self.by_command[index].latency.iter().map(|c| c.load(Relaxed));
         let counts: Vec<u64> = buckets.collect();

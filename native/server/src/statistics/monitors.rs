@@ -1,7 +1,7 @@
-//! MONITOR: clients that are shown every command.
+//! MONITOR: clients that receive every command.
 //!
-//! A line is encoded once and put into the mailbox of each of them, so one that does not read them is
-//! disconnected as a subscriber is.
+//! A line is encoded once and put into each monitor's mailbox, so a monitor that does not read is
+//! disconnected like a slow subscriber.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::forward::mesh::{Interest, Mesh};
 use crate::redaction;
 use crate::statistics::observation::Observation;
 
-/// The clients that watch.
+/// The clients in MONITOR mode.
 #[derive(Default)]
 pub(crate) struct Monitors {
-    /// How many, counting another node's as one; while it is 0 commands cost one load.
+    /// Their number, counting another node's as one. At 0, commands cost one atomic load.
     active: AtomicUsize,
     clients: Mutex<Vec<Arc<Client>>>,
     mesh: Arc<Mesh>,
@@ -31,39 +31,37 @@ impl Monitors {
         Monitors { mesh: Arc::clone(mesh), ..Monitors::default() }
     }
 
-    /// To be called when those of any node have changed.
+    /// Must be called when the monitors of any node have changed.
     pub(crate) fn recount(&self) {
         let clients = self.clients.lock();
         self.active.store(clients.len() + self.mesh.len(Interest::Monitor), Ordering::Relaxed);
     }
 
-    /// Whether anybody watches.
+    /// Whether there is any monitor.
     #[inline]
     pub(crate) fn any(&self) -> bool {
         self.active.load(Ordering::Relaxed) > 0
     }
 
-    /// Shows a client all commands from now on.
     fn add(&self, client: &Arc<Client>) {
         self.clients.lock().push(Arc::clone(client));
         self.mesh.note(Interest::Monitor, b"", 1);
         self.recount();
     }
 
-    /// Shows it none any more.
     fn remove(&self, client: &Client) {
         self.clients.lock().retain(|other| other.id != client.id);
         self.mesh.note(Interest::Monitor, b"", -1);
         self.recount();
     }
 
-    /// Shows a line to all who watch; see [`fn@line`].
+    /// Sends a line to all monitors; see [`fn@line`].
     pub(crate) fn show(&self, line: &Arc<[u8]>, limit: OutputLimit, now_ms: u64) {
         self.mesh.show(line);
         self.show_here(line, limit, now_ms);
     }
 
-    /// The same for this node's clients only.
+    /// Sends a line to this node's monitors only.
     pub(crate) fn show_here(&self, line: &Arc<[u8]>, limit: OutputLimit, now_ms: u64) {
         for client in self.clients.lock().iter() {
             client.deliver(line, None, limit, || now_ms);
@@ -71,14 +69,13 @@ impl Monitors {
     }
 }
 
-/// Shows a client all commands for as long as it lives.
+/// Keeps a client in MONITOR mode until dropped.
 pub(crate) struct Watching {
     observation: Arc<Observation>,
     client: Arc<Client>,
 }
 
 impl Watching {
-    /// Begins to show them.
     pub(crate) fn new(observation: &Arc<Observation>, client: &Arc<Client>) -> Watching {
         observation.monitors.add(client);
         client.monitor.store(true, Ordering::Relaxed);
@@ -100,7 +97,7 @@ pub(crate) enum Origin<'a> {
     Script,
 }
 
-/// What those who watch see of a command, as a reply; nothing of an administrator's.
+/// The line that monitors see for a command, as a reply; `None` for an administrative command.
 pub(crate) fn line(
     origin: Origin<'_>,
     db: u16,
@@ -128,7 +125,7 @@ pub(crate) fn line(
     Some(text.into_bytes().into())
 }
 
-/// Writes bytes as a C string is written.
+/// Writes bytes as a quoted C string.
 fn quote(text: &mut String, bytes: &[u8]) {
     text.push('"');
     for &byte in bytes {

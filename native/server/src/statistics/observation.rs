@@ -1,4 +1,4 @@
-//! What is noticed of commands as they run: those that take long, and all of them while somebody watches.
+//! Observes commands as they run: slow commands always, and all commands while a client monitors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::statistics::latency::{LatencyMonitor, Sample};
 use crate::statistics::monitors::Monitors;
 use crate::statistics::slowlog::SlowLog;
 
-/// Where it is kept, or passed on.
+/// The logs and monitors that receive the observations.
 #[derive(Default)]
 pub(crate) struct Observation {
     pub(crate) slowlog: SlowLog,
@@ -33,7 +33,8 @@ impl Observation {
         Observation { monitors: Monitors::new(mesh), ..Observation::default() }
     }
 
-    /// A client's command has taken so long. It is kept if that is longer than somebody wants to know of.
+    /// Records a command's duration in the slow log and the latency monitor, if it reaches their
+    /// thresholds.
     #[inline]
     pub(crate) fn took(
         &self,
@@ -56,7 +57,7 @@ impl Observation {
         }
     }
 
-    /// Whether commands are to be given to [`Observation::measured`].
+    /// Whether to pass commands to [`Observation::measured`].
     #[inline]
     pub(crate) fn wants_sizes(&self, tunables: &Tunables) -> bool {
         self.key_profile.is_on()
@@ -64,7 +65,7 @@ impl Observation {
             || tunables.reply_larger_than.get() >= 0
     }
 
-    /// A client's command has taken this time and has a reply of this length.
+    /// Records a command's duration and the sizes of its request and reply.
     #[cold]
     pub(crate) fn measured(
         &self,
@@ -130,7 +131,7 @@ pub(crate) fn request_len(args: Args<'_>) -> u64 {
 mod tests {
     use crate::testing::{Fixture, local_peer};
 
-    /// What a second client gets while a first one runs these.
+    /// The lines that a monitor receives while another client runs these commands.
     fn shown(fixture: &mut Fixture, commands: &[&str]) -> Vec<String> {
         let mut watcher = fixture.server.connect(local_peer(7)).expect("accepted");
         let mut out = Vec::new();

@@ -10,24 +10,24 @@ use parking_lot::Mutex;
 use crate::clients::Client;
 use crate::redaction;
 
-/// Most words that are kept of a command, and most bytes of a word, as in Redis.
+/// Maximum arguments that are kept of a command, and maximum bytes of each, as in Redis.
 const MAX_WORDS: usize = 32;
 const MAX_WORD: usize = 128;
 
-/// A command that took long.
+/// An entry of the slow log.
 #[derive(Debug)]
 pub struct Slow {
-    /// Unique and growing for as long as the server runs, from 0.
+    /// Unique and increasing while the server runs, from 0.
     pub id: u64,
-    /// When it had run, in microseconds since 1970.
+    /// When the command ran, in microseconds since 1970.
     pub at_us: u64,
-    /// How long it took.
+    /// The duration, in microseconds.
     pub micros: u64,
-    /// The name of the command, as the table has it.
+    /// The name of the command, as in the command table.
     pub command: String,
-    /// Its words, shortened.
+    /// The command's arguments, truncated.
     pub words: Vec<Box<[u8]>>,
-    /// Where its client came from.
+    /// The client's address.
     pub address: String,
     /// The client's name.
     pub name: String,
@@ -46,7 +46,7 @@ struct Kept {
 }
 
 impl SlowLog {
-    /// Adds a command, and forgets the oldest that are more than `limit`.
+    /// Adds a command, and drops the oldest entries beyond `limit`.
     pub(crate) fn add(
         &self,
         client: &Client,
@@ -72,23 +72,22 @@ impl SlowLog {
         kept.entries.truncate(limit);
     }
 
-    /// The newest, as many as there are and no more than `count`.
+    /// Up to `count` of the newest entries.
     pub(crate) fn newest(&self, count: usize) -> Vec<Arc<Slow>> {
         self.kept.lock().entries.iter().take(count).cloned().collect()
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.kept.lock().entries.len()
     }
 
-    /// Forgets them.
     pub(crate) fn clear(&self) {
         self.kept.lock().entries.clear();
     }
 }
 
-/// A command's words without secrets, the last of them replaced by how many more there are if they are many.
+/// A command's arguments, redacted and truncated. If there are too many, the last one shown is the
+/// number of omitted ones.
 fn shortened(entry: &CommandEntry, args: Args<'_>) -> Vec<Box<[u8]>> {
     let shown = if args.len() > MAX_WORDS { MAX_WORDS - 1 } else { args.len() };
     let secrets = redaction::secrets(entry, args);

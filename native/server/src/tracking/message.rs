@@ -1,13 +1,13 @@
-//! What clients that track are told.
+//! The messages for tracking clients.
 
 use std::sync::Arc;
 
 use ferric_resp::{Encoder, Protocol};
 
-/// The channel on which clients without pushes expect it.
+/// The invalidation channel for clients without push messages.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// What a client is to forget.
+/// The keys that a client must invalidate.
 #[derive(Clone, Copy)]
 pub(super) enum Stale<'a> {
     Keys(&'a [&'a [u8]]),
@@ -37,7 +37,7 @@ pub(super) fn push(stale: Stale<'_>, resp3: bool) -> Arc<[u8]> {
     message.into_inner().into()
 }
 
-/// Tells a client that the one to which it has redirected its messages is gone.
+/// The message that a client's redirection target has disconnected.
 pub(super) fn redirection_broken(id: u64) -> Arc<[u8]> {
     let mut message = Encoder::with_buffer(Vec::new(), Protocol::Resp3);
     message.push(2);

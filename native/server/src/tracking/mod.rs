@@ -1,10 +1,11 @@
-//! Client-side caching: which clients may have which keys in a cache of their own.
+//! Client-side caching: tracks which clients may have cached which keys.
 //!
-//! A client that tracks is registered under the keys of each reading command before the command reads them.
-//! Whoever changes a key has the engine ask, under the lock of the key's shard and after the change can be seen,
-//! whether anybody is registered; and once the lock is gone tells the clients, whose registrations end. So a client
-//! that was too late to be found reads the new value. The message waits in the client's mailbox, which is emptied
-//! between commands: it comes after the reply with the old value.
+//! A tracking client is registered under the keys of each read command before the command reads
+//! them. On a write, the engine checks for registrations under the lock of the key's shard, after
+//! the change is visible. Once the lock is released, the writer notifies those clients and ends
+//! their registrations. So a client that registered too late to be found reads the new value. The
+//! message waits in the client's mailbox, which is emptied between commands, so it follows the
+//! reply with the old value.
 
 mod message;
 pub(crate) mod mode;
@@ -30,26 +31,26 @@ use crate::uncommitted::Hold;
 
 pub use mode::{Mode, Options};
 
-/// Independently locked parts of the table.
+/// The number of independently locked partitions of the table.
 const PARTS: usize = 16;
 
 /// Clients by key.
 type Part = IndexMap<Box<[u8]>, BTreeSet<u64>, RandomState>;
 
-/// Clients by prefix, each prefix's by their ids.
+/// Clients by prefix, and then by ID.
 type Prefixes = BTreeMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
 
-/// Which clients are told of which keys.
+/// The table of tracking clients by key and by prefix.
 #[derive(Default)]
 pub struct Tracking {
     clients: Arc<Clients>,
-    /// How many track; while none does, changes cost nothing.
+    /// The number of tracking clients; at 0, changes cost nothing.
     active: AtomicUsize,
     parts: [Mutex<Part>; PARTS],
     random: RandomState,
     keys: AtomicUsize,
     items: AtomicUsize,
-    /// Clients that are told of all keys with a prefix, whatever they have read.
+    /// Clients that are notified of all keys with a prefix, whether or not they have read them.
     prefixes: RwLock<Prefixes>,
     /// Other nodes keep their clients' keys themselves, and receive all changes.
     mesh: Arc<Mesh>,
@@ -58,47 +59,48 @@ pub struct Tracking {
 /// A key that was changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Written<'a> {
-    /// Its name.
+    /// The key's name.
     pub key: &'a [u8],
-    /// The client that did it, if any did.
+    /// The client that changed the key, if any.
     pub by: Option<u64>,
-    /// That client has read it afterwards, in the same transaction and for the first time: what it has is new.
+    /// That client first read the key after the change, in the same transaction, so its cached
+    /// value is current.
     pub known: bool,
 }
 
 /// When and under which limit messages are sent.
 #[derive(Clone, Copy)]
 pub struct Sending<'a> {
-    /// How much may wait for a client.
+    /// The output limit of each client.
     pub limit: OutputLimit,
     /// The time by [`steady_ms`].
     pub now_ms: u64,
-    /// The commit that they wait for.
+    /// The commit that the messages wait for.
     pub(crate) hold: Option<Hold<'a>>,
 }
 
 impl Sending<'_> {
-    /// As it is configured.
+    /// Sends immediately, under the configured limit.
     pub(crate) fn now(config: &Config) -> Sending<'static> {
         Sending { limit: config.output_limits().pubsub(), now_ms: steady_ms(), hold: None }
     }
 }
 
-/// What INFO shows.
+/// The tracking statistics for INFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Figures {
     /// Clients that track.
     pub clients: usize,
     /// Keys with clients.
     pub keys: usize,
-    /// Clients of all keys together.
+    /// The total number of registrations under all keys.
     pub items: usize,
     /// Prefixes with clients.
     pub prefixes: usize,
 }
 
 impl Tracking {
-    /// Nobody tracks yet; these are the clients that may.
+    /// Creates an empty table for these clients.
     pub(crate) fn new(clients: &Arc<Clients>, mesh: &Arc<Mesh>) -> Tracking {
         Tracking { clients: Arc::clone(clients), mesh: Arc::clone(mesh), ..Tracking::default() }
     }
@@ -108,22 +110,22 @@ impl Tracking {
         self.is_active() || self.mesh.len(Interest::Tracking) > 0
     }
 
-    /// Whether any client tracks, or has keys left from when it did: if it tracks again, it must not be told of what was
-    /// changed before.
+    /// Whether any client tracks, or has registrations left over. Those must still end on a change:
+    /// a client that tracks again must not be notified of earlier changes.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.active.load(Ordering::Acquire) > 0 || self.keys.load(Ordering::Acquire) > 0
     }
 
-    /// Forgets the keys of clients that no longer track, once none does. Called now and then in the background, so
-    /// that changes cost nothing after that.
+    /// Removes leftover registrations once no client tracks. Called periodically in the background,
+    /// so that changes cost nothing after that.
     pub(crate) fn tidy(&self) {
         for part in &self.parts {
             if self.keys.load(Ordering::Acquire) == 0 {
                 return;
             }
             let mut part = part.lock();
-            // A client that has begun to track since this was looked at has no key in this part yet.
+            // A client that begins to track after this check has no key in this partition yet.
             if self.active.load(Ordering::Acquire) > 0 {
                 return;
             }
@@ -133,7 +135,7 @@ impl Tracking {
         }
     }
 
-    /// The figures.
+    /// The current statistics.
     pub fn figures(&self) -> Figures {
         let count = |counter: &AtomicUsize| counter.load(Ordering::Acquire);
         let prefixes = self.prefixes.read().len();
@@ -149,7 +151,8 @@ impl Tracking {
         &self.parts[self.random.hash_one(key) as usize % PARTS]
     }
 
-    /// Whether somebody is to be told of changes of this key. Asked under the lock of its shard.
+    /// Whether any client must be notified of changes to this key. Called under the lock of its
+    /// shard.
     #[inline]
     pub(crate) fn concerns(&self, key: &[u8]) -> bool {
         self.mesh.len(Interest::Tracking) > 0
@@ -158,7 +161,7 @@ impl Tracking {
                     || self.prefixes.read().keys().any(|prefix| key.starts_with(prefix)))
     }
 
-    /// The client is about to read this key. False if it was registered already.
+    /// Registers a client that is about to read this key. False if it was registered already.
     pub(crate) fn register(&self, client: u64, key: &[u8]) -> bool {
         let mut part = self.part(key).lock();
         let is_new = match part.get_mut(key) {
@@ -182,7 +185,8 @@ impl Tracking {
         }
     }
 
-    /// Ends the registrations under this key, but for who knows the change; whose they were.
+    /// Ends the registrations under this key, except that of a writer that knows the change.
+    /// Returns their clients.
     fn take(&self, Written { key, by, known }: Written<'_>) -> BTreeSet<u64> {
         let mut part = self.part(key).lock();
         let Some(clients) = part.get_mut(key) else { return BTreeSet::new() };
@@ -196,19 +200,19 @@ impl Tracking {
         clients
     }
 
-    /// A key with these clients has left the table.
+    /// Updates the counters after a key with these clients has left the table.
     fn count_out(&self, clients: &BTreeSet<u64>) {
         self.keys.fetch_sub(1, Ordering::AcqRel);
         self.items.fetch_sub(clients.len(), Ordering::AcqRel);
     }
 
-    /// Tells who is to be told that these keys have been changed.
+    /// Sends invalidations for these keys to the affected clients.
     pub(crate) fn invalidate(&self, written: &[Written<'_>], sending: Sending<'_>) {
         self.mesh.invalidate(written, sending.hold);
         self.invalidate_here(written, sending);
     }
 
-    /// The same for this node's clients only.
+    /// Like `invalidate`, for this node's clients only.
     pub(crate) fn invalidate_here(&self, written: &[Written<'_>], sending: Sending<'_>) {
         if !self.is_active() || written.is_empty() {
             return;
@@ -217,7 +221,7 @@ impl Tracking {
             for id in self.take(*change) {
                 let Some(client) = self.clients.get(id) else { continue };
                 let mode = client.tracking();
-                // One that has changed to prefixes meanwhile hears of the key through these.
+                // A client that has switched to BCAST meanwhile is notified through its prefixes.
                 if mode.is_on()
                     && !mode.is_broadcast()
                     && !(mode.is_no_loop() && change.by == Some(id))
@@ -229,11 +233,11 @@ impl Tracking {
         self.broadcast(written, sending);
     }
 
-    /// The same for clients with prefixes: one message for each prefix.
+    /// Notifies the clients with prefixes: one message for each prefix.
     fn broadcast(&self, written: &[Written<'_>], sending: Sending<'_>) {
         for (prefix, clients) in self.prefixes.read().iter() {
             let matching = written.iter().filter(|change| change.key.starts_with(prefix));
-            // Who has changed a key last counts.
+            // The last writer of a key counts.
             let matching: BTreeMap<&[u8], Option<u64>> =
                 matching.map(|change| (change.key, change.by)).collect();
             if matching.is_empty() {
@@ -250,13 +254,13 @@ impl Tracking {
         }
     }
 
-    /// Tells all clients that track that every key may have been changed.
+    /// Notifies all tracking clients that any key may have changed.
     pub(crate) fn invalidate_all(&self, sending: Sending<'_>) {
         self.mesh.invalidate_all(sending.hold);
         self.invalidate_all_here(sending);
     }
 
-    /// The same for this node's clients only.
+    /// Like `invalidate_all`, for this node's clients only.
     pub(crate) fn invalidate_all_here(&self, sending: Sending<'_>) {
         if !self.is_active() {
             return;
@@ -265,7 +269,7 @@ impl Tracking {
             let gone = std::mem::take(&mut *part.lock());
             gone.values().for_each(|clients| self.count_out(clients));
         }
-        // Last, so that who registers after this is not forgotten.
+        // Notify last, so that a registration made after the message is not dropped.
         for client in self.clients.list().iter().filter(|client| client.tracking().is_on()) {
             self.send(client, Stale::All, sending);
         }
@@ -277,13 +281,13 @@ impl Tracking {
         most > 0 && self.keys.load(Ordering::Acquire) > most
     }
 
-    /// Forgets keys until there are at most `most` (0: any number); their clients are told as if they had been
-    /// changed.
+    /// Evicts keys until there are at most `most` (0: no limit). Their clients are notified as if
+    /// the keys had changed.
     pub(crate) fn shrink(&self, most: usize, sending: Sending<'_>) {
         let mut dice = sending.now_ms;
         while self.is_over(most) {
             dice = self.random.hash_one(dice);
-            // From a part chosen at random on, the first that has any.
+            // Take from the first non-empty partition, starting at a random one.
             let parts = (0..PARTS).map(|step| &self.parts[(dice as usize + step) % PARTS]);
             let taken = parts.filter_map(|part| {
                 let mut part = part.lock();
@@ -300,7 +304,7 @@ impl Tracking {
         }
     }
 
-    /// Sends a message, to the client itself or to where it has redirected that.
+    /// Sends a message to the client, or to its redirection target.
     fn send(&self, client: &Arc<Client>, stale: Stale<'_>, sending: Sending<'_>) {
         let Sending { limit, now_ms, hold } = sending;
         let redirect = client.tracking().redirect();
@@ -321,16 +325,16 @@ impl Tracking {
     }
 }
 
-/// That a client tracks, or is about to. Dropping it ends that.
+/// A guard that keeps tracking enabled for a client, until dropped.
 pub(crate) struct Enabled {
     tracking: Arc<Tracking>,
     client: Arc<Client>,
-    /// What the prefixes take, in bytes.
+    /// Memory of the client's prefixes, in bytes.
     bytes: AtomicUsize,
 }
 
 impl Enabled {
-    /// From now on changes of keys are looked at.
+    /// Activates the checks for changed keys.
     pub(crate) fn new(tracking: &Arc<Tracking>, client: &Arc<Client>) -> Enabled {
         tracking.active.fetch_add(1, Ordering::AcqRel);
         tracking.mesh.note(Interest::Tracking, b"", 1);
@@ -341,7 +345,7 @@ impl Enabled {
         }
     }
 
-    /// The client tracks from now on, with these options and more prefixes.
+    /// Turns tracking on for the client, with these options and additional prefixes.
     pub(crate) fn begin(&self, options: Options, prefixes: &[&[u8]]) {
         let mut all = self.tracking.prefixes.write();
         for prefix in prefixes {
@@ -353,12 +357,12 @@ impl Enabled {
         self.client.tracking().set(options);
     }
 
-    /// What the prefixes take, in bytes.
+    /// Memory of the client's prefixes, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The prefixes of the keys that the client is told of.
+    /// The client's prefixes.
     pub(crate) fn prefixes(&self) -> Vec<Box<[u8]>> {
         let all = self.tracking.prefixes.read();
         let own = all.iter().filter(|(_, clients)| clients.contains_key(&self.client.id));

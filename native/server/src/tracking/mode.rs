@@ -1,4 +1,4 @@
-//! How one client tracks.
+//! The tracking mode of one client.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 
@@ -15,19 +15,19 @@ const CACHING: u8 = 1 << 6;
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// BCAST: told of keys by prefixes.
+    /// BCAST: notified of keys by prefix.
     pub broadcast: bool,
     /// OPTIN: only keys for which CLIENT CACHING YES was called.
     pub opt_in: bool,
-    /// OPTOUT: not those for which CLIENT CACHING NO was called.
+    /// OPTOUT: all keys except those for which CLIENT CACHING NO was called.
     pub opt_out: bool,
-    /// NOLOOP: not what the client itself has changed.
+    /// NOLOOP: not notified of the client's own changes.
     pub no_loop: bool,
-    /// REDIRECT: the client to be told instead, or 0.
+    /// REDIRECT: the client to notify instead, or 0.
     pub redirect: u64,
 }
 
-/// The same as others see it, who send the messages.
+/// A client's options in atomics, for the threads that send it messages.
 #[derive(Debug, Default)]
 pub struct Mode {
     flags: AtomicU8,
@@ -45,12 +45,12 @@ impl Mode {
         self.has(ON)
     }
 
-    /// Whether it is told of keys by prefixes.
+    /// Whether the client is notified of keys by prefix.
     pub fn is_broadcast(&self) -> bool {
         self.has(BROADCAST)
     }
 
-    /// Whether it is not told of what it has changed itself.
+    /// Whether the client is not notified of its own changes.
     pub fn is_no_loop(&self) -> bool {
         self.has(NO_LOOP)
     }
@@ -67,7 +67,7 @@ impl Mode {
         flags & ON != 0 && flags & (BROADCAST | chosen) == 0
     }
 
-    /// The client that is told instead; 0 for none.
+    /// The client that is notified instead; 0 for none.
     pub fn redirect(&self) -> u64 {
         self.redirect.load(Relaxed)
     }
@@ -88,7 +88,7 @@ impl Mode {
         self.has(CACHING)
     }
 
-    /// The client tracks from now on, with these options.
+    /// Turns tracking on, with these options.
     pub(crate) fn set(&self, options: Options) {
         let flag = |on, flag| if on { flag } else { 0 };
         let chosen = self.flags.load(Relaxed) & CACHING;
@@ -111,12 +111,12 @@ impl Mode {
         self.flags.fetch_or(BROKEN, Relaxed);
     }
 
-    /// CLIENT CACHING.
+    /// Records CLIENT CACHING for the next command.
     pub(crate) fn choose(&self) {
         self.flags.fetch_or(CACHING, Relaxed);
     }
 
-    /// The command for which that was called is done.
+    /// Clears CLIENT CACHING after that command.
     pub(crate) fn end_choice(&self) {
         self.flags.fetch_and(!CACHING, Relaxed);
     }

@@ -9,8 +9,9 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
 
 impl Server {
-    /// Registers a client that tracks under the keys that a command is about to read for it. `transaction` is where
-    /// the one that the command is part of keeps what the client will know of its changes.
+    /// Registers a tracking client under the keys that a command is about to read. `transaction` is
+    /// the event list of the enclosing transaction, if any, which records the changes that the
+    /// client knows.
     pub(crate) fn track(
         &self,
         client: &Client,

@@ -1,4 +1,4 @@
-//! Who is told to forget what; replies of redis-server 7.0.15, with several clients.
+//! Invalidation messages, with several clients. The replies are those of redis-server 7.0.15.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -19,7 +19,7 @@ fn run(server: &Server, session: &mut Session, lines: &str) -> String {
     String::from_utf8(out).expect("text")
 }
 
-/// The keys that a client is told to forget, each message's by themselves.
+/// The keys that a client must invalidate, grouped by message.
 fn forgotten(server: &Server, session: &mut Session) -> Vec<Vec<String>> {
     let text = run(server, session, "");
     let messages = text.split(">2\r\n$10\r\ninvalidate\r\n").skip(1);
@@ -46,7 +46,7 @@ fn a_reader_is_told_once_of_a_key_that_was_changed() {
         fixture.run(command);
     }
     assert_eq!(forgotten(&fixture.server, &mut reader), [["a"], ["b"], ["c"]]);
-    // It is among what others have changed, and its own changes count as well.
+    // The client's own changes invalidate its keys, too.
     assert!(run(&fixture.server, &mut reader, "GET a\nSET a 3").contains("invalidate"));
     let figures = fixture.server.tracking().figures();
     assert_eq!((figures.clients, figures.keys, figures.items), (1, 0, 0));
@@ -217,9 +217,9 @@ fn options_that_do_not_fit() {
     assert_eq!(fixture.run("CLIENT TRACKINGINFO"), reply);
 }
 
-/// Readers that keep what they have read until they are told to forget it, beside writers whose numbers only
-/// grow: a number in a reader's cache is never less than one whose writer had its reply before the reader last
-/// looked for messages.
+/// Readers cache values until they are invalidated, while writers store increasing numbers. A
+/// cached number is never less than one that was acknowledged before the reader last polled for
+/// messages.
 #[test]
 fn no_cache_has_an_older_value_than_its_client_was_told_of() {
     const KEYS: usize = 3;
@@ -273,7 +273,7 @@ fn read_through_cache(
     assert!(uses > 0);
 }
 
-/// Does to a cache what a client's output says, in order: a number is that of `key`.
+/// Applies a client's output to a cache, in order. A number is the value of `key`.
 fn take(cache: &mut [Option<u64>], key: usize, mut output: &str) {
     while let Some((value, len)) = Value::parse(output.as_bytes()).expect("RESP") {
         output = &output[len..];

@@ -1,4 +1,4 @@
-//! MULTI: commands that wait for their EXEC.
+//! MULTI: the queue of commands for EXEC.
 
 pub(crate) mod commands;
 pub(crate) mod watches;
@@ -14,26 +14,26 @@ const TOO_LARGE: Fault = Fault::error("ERR the transaction is too large");
 /// The commands of a transaction, in order.
 #[derive(Default)]
 pub(crate) struct Multi {
-    /// The words of all, one behind the other, and where each ends.
+    /// The concatenated arguments of all commands, and the end offset of each.
     text: Vec<u8>,
     ends: Vec<usize>,
-    /// The commands, each with the number of words up to its end.
+    /// The commands, each with the number of arguments up to its end.
     commands: Vec<(&'static CommandEntry, usize)>,
-    /// A command could not be queued: nothing is to be run.
+    /// A command could not be queued, so EXEC must fail.
     pub(crate) refused: bool,
-    /// A run of it has met keys that its commands do not name.
+    /// An earlier run used keys that the commands do not name.
     pub(crate) wide: bool,
 }
 
-/// The words of a command that has waited.
+/// The arguments of a queued command.
 pub(crate) type Words<'w> = SmallVec<[&'w [u8]; 8]>;
 
-/// A command that waits for something else than EXEC.
+/// A stored command that waits for something other than EXEC.
 pub(crate) struct Queued {
     pub(crate) entry: &'static CommandEntry,
-    /// Its words, one behind the other.
+    /// The concatenated arguments.
     text: Box<[u8]>,
-    /// Where each ends.
+    /// The end offset of each argument.
     ends: Box<[usize]>,
 }
 
@@ -47,13 +47,12 @@ impl Queued {
         Queued { entry, text, ends: args.iter().scan(0, end).collect() }
     }
 
-    /// Its words.
     pub(crate) fn words(&self) -> Words<'_> {
         parted(&self.text, 0, &self.ends)
     }
 }
 
-/// Parts a text, of which the first word begins at `start`, where its words end.
+/// Splits a text into arguments at `ends`. The first one begins at `start`.
 fn parted<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> Words<'t> {
     let mut words = Words::with_capacity(ends.len());
     for &end in ends {
@@ -64,7 +63,7 @@ fn parted<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> Words<'t> {
 }
 
 impl Multi {
-    /// Adds a command, as long as all take no more than `limit` bytes.
+    /// Adds a command, unless the queue would exceed `limit` bytes.
     pub(crate) fn add(
         &mut self,
         entry: &'static CommandEntry,
@@ -77,7 +76,7 @@ impl Multi {
             return Err(TOO_LARGE);
         }
         if self.commands.is_empty() {
-            // Enough for most.
+            // Enough for most transactions.
             self.text.reserve(512);
             self.ends.reserve(32);
             self.commands.reserve(16);
@@ -90,24 +89,24 @@ impl Multi {
         Ok(())
     }
 
-    /// Forgets the commands, but keeps their memory.
+    /// Removes the commands, but keeps the allocated memory.
     pub(crate) fn clear(&mut self) {
         self.text.clear();
         self.ends.clear();
         self.commands.clear();
     }
 
-    /// How many commands there are.
+    /// The number of commands.
     pub(crate) fn len(&self) -> usize {
         self.commands.len()
     }
 
-    /// Which commands there are.
+    /// The table entries of the commands.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &'static CommandEntry> {
         self.commands.iter().map(|&(entry, _)| entry)
     }
 
-    /// The commands with their words.
+    /// The commands with their arguments.
     pub(crate) fn queue(&self) -> impl Iterator<Item = (&'static CommandEntry, Words<'_>)> + Clone {
         let (mut first, mut start) = (0, 0);
         self.commands.iter().map(move |&(entry, end)| {
@@ -118,13 +117,13 @@ impl Multi {
         })
     }
 
-    /// Memory they take, in bytes.
+    /// Memory of the commands, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let commands = self.commands.len() * size_of::<(&CommandEntry, usize)>();
         self.text.len() + self.ends.len() * size_of::<usize>() + commands
     }
 
-    /// The same, to be run again; `wide` if it has met keys that its commands do not name.
+    /// Prepares the transaction for a rerun; `wide` if it used keys that its commands do not name.
     pub(crate) fn again(mut self, wide: bool) -> Multi {
         self.wide |= wide;
         self
@@ -134,7 +133,7 @@ impl Multi {
 /// The shards that a transaction locks at its beginning.
 pub(crate) struct Shards {
     needed: SmallVec<[u16; 8]>,
-    /// How many there are in all.
+    /// The store's number of shards.
     count: u16,
 }
 
@@ -143,7 +142,7 @@ impl Shards {
         Shards { needed: SmallVec::new(), count }
     }
 
-    /// Adds that of a key. True once there are all, so that further keys add none.
+    /// Adds a key's shard. Returns true once all shards are included.
     pub(crate) fn add(&mut self, name: &[u8]) -> bool {
         let shard = slot::shard_of(name, self.count);
         if !self.needed.contains(&shard) {
@@ -152,12 +151,12 @@ impl Shards {
         self.needed.len() == usize::from(self.count)
     }
 
-    /// Adds those of some keys; true as above.
+    /// Adds the shards of these keys. Returns true once all shards are included.
     pub(crate) fn add_all<'n>(&mut self, names: impl IntoIterator<Item = &'n [u8]>) -> bool {
         names.into_iter().any(|name| self.add(name))
     }
 
-    /// Opens a transaction that has them.
+    /// Opens a transaction that locks these shards.
     pub(crate) fn begin(self, access: &mut Access<'_>) -> Outcome {
         Ok(access.begin(Some(&mut self.needed.into_iter()))?)
     }

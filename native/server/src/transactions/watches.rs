@@ -1,4 +1,4 @@
-//! WATCH: who is to hear that a key has changed.
+//! WATCH: the registry of watched keys.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use ferric_commands::Args;
 use parking_lot::Mutex;
 
-/// What the registry knows of a client that watches keys.
+/// The registry's state for a client that watches keys.
 struct Watcher {
     changed: AtomicBool,
     /// Deleting a key counts as a change even if it is missing. The embedded API watches a missing
@@ -15,19 +15,19 @@ struct Watcher {
     strict: bool,
 }
 
-/// The keys of one database that are watched, each with the flags of those who do.
+/// The watched keys of one database, each with its watchers.
 type Watched = HashMap<Box<[u8]>, Vec<Arc<Watcher>>>;
 
-/// All keys that clients watch. The engine tells it of every change under the lock of the key's shard, so
-/// whoever holds that lock knows whether a key has changed since it was watched.
+/// All keys that clients watch. The engine reports every change under the lock of the key's shard,
+/// so a caller that holds that lock knows whether a key has changed since it was watched.
 #[derive(Default)]
 pub struct Watches {
-    /// Number of entries; while it is 0, as it is most often, changes cost nothing.
+    /// The number of entries; at 0, the common case, changes cost nothing.
     active: AtomicUsize,
     databases: Mutex<HashMap<u16, Watched>>,
 }
 
-/// The keys that one client watches. Dropping it ends that.
+/// The keys that one client watches, until this is dropped.
 pub struct Watch {
     registry: Arc<Watches>,
     watcher: Arc<Watcher>,
@@ -35,16 +35,15 @@ pub struct Watch {
     bytes: usize,
 }
 
-/// One of them.
 struct WatchedKey {
     db: u16,
     name: Box<[u8]>,
-    /// When the value that it had then expires; 0 = never, or it had none.
+    /// The expiry time of the value when the key was watched; 0 if none, or if the key was missing.
     expiry_ms: u64,
 }
 
 impl Watch {
-    /// Watches nothing yet.
+    /// Creates an empty watch.
     pub(crate) fn new(registry: &Arc<Watches>, strict: bool) -> Watch {
         Watch {
             registry: Arc::clone(registry),
@@ -61,7 +60,7 @@ impl Watch {
         }
     }
 
-    /// The same for a key that is not watched yet.
+    /// Like `add`, for a key that is not watched yet.
     pub(crate) fn add_another(&mut self, db: u16, name: &[u8]) {
         self.registry.add(db, name, &self.watcher);
         self.keys.push(WatchedKey { db, name: name.into(), expiry_ms: 0 });
@@ -69,7 +68,7 @@ impl Watch {
         self.bytes += 2 * (name.len() + size_of::<WatchedKey>());
     }
 
-    /// What the keys take, in bytes.
+    /// Memory of the keys, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -89,7 +88,7 @@ impl Watch {
         }
     }
 
-    /// Whether a key has been changed, or has expired. Whoever asks holds the locks of [`Watch::keys`].
+    /// Whether a key has changed or expired. The caller must hold the locks of [`Watch::keys`].
     pub(crate) fn is_broken(&self, now_ms: u64) -> bool {
         let expired = |key: &WatchedKey| key.expiry_ms != 0 && now_ms > key.expiry_ms;
         self.watcher.changed.load(Ordering::Acquire) || self.keys.iter().any(expired)
@@ -171,7 +170,8 @@ impl Watches {
         }
     }
 
-    /// Databases are emptied or exchanged, see `ferric_engine::Observer`. As in Redis, a key counts as changed if it is there before or afterwards.
+    /// Called when databases are flushed or swapped; see `ferric_engine::Observer`. As in Redis, a
+    /// key counts as changed if it exists before or afterwards.
     pub(crate) fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
         for (db, keys) in self.databases.lock().iter() {
             let now = after.get(usize::from(*db)).copied().flatten();

@@ -7,7 +7,7 @@ use ferric_test_support::TIMEOUT;
 use super::replicas::Group;
 use super::*;
 
-/// Holds an archive, and is removed with it.
+/// A temporary directory for an archive, removed on drop.
 struct Directory(PathBuf);
 
 impl Directory {
@@ -29,7 +29,7 @@ impl Drop for Directory {
     }
 }
 
-/// For a store that keeps no log for its consumers.
+/// Options for a store that keeps no log for its consumers.
 fn settings(archive: &Path, node: Option<&str>) -> ServerOptions {
     let parameters = [
         ("archive", archive.to_str().expect("text")),

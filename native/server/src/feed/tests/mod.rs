@@ -101,7 +101,7 @@ fn proceed(store: &Store, session: &mut Session, mut input: &[u8]) -> Option<Val
     }
 }
 
-/// Waits for a callback, if `register` has kept it.
+/// Waits for the callback if `register` returns true.
 fn wait(register: impl FnOnce(crate::job::Waker) -> bool) {
     let (sender, woken) = mpsc::channel();
     if register(Box::new(move || _ = sender.send(()))) {
@@ -158,7 +158,7 @@ impl Store {
         }
     }
 
-    /// Writes about so many segments of garbage, in `filler`.
+    /// Writes about this many segments of garbage to the key `filler`.
     fn fill(&mut self, segments: usize) {
         for _ in 0..segments * 4 {
             self.write(&format!("SET filler {}", "x".repeat(SEGMENT / 4 - 5000)));

@@ -41,9 +41,9 @@ fn replica(
 
 struct Follower {
     store: Store,
-    /// Its own, and that of its leader.
+    /// The follower's outbox and the leader's.
     outboxes: [Arc<Outbox>; 2],
-    /// Likewise.
+    /// The follower's settings and the leader's.
     settings: [ServerOptions; 2],
     committed: u64,
     term: u32,
@@ -125,7 +125,7 @@ impl Group {
 
     /// Cuts the leader's power. It restarts, as a follower if there is one to take over.
     pub(super) fn crash(&mut self, seed: u64) {
-        // Whatever it committed after the image was taken could still reach an archive.
+        // A commit after the image was taken could otherwise still reach an archive.
         self.leader.server.engine().abandon("the power is cut");
         assert!(self.leader.server.engine().close().is_err());
         let image = crash_image(&self.leader, seed);

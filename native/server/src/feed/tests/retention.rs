@@ -1,4 +1,4 @@
-//! What is kept from compaction, and for how long.
+//! Retention of the log for the feed's consumers.
 
 use ferric_test_support::TIMEOUT;
 

@@ -43,7 +43,7 @@ fn copy_all(store: &mut Store) -> Data {
     data
 }
 
-/// What the guide tells a consumer to do.
+/// Applies an event as the guide prescribes for consumers.
 fn apply(store: &mut Store, event: &Fields, data: &mut Data) {
     let db = |name: &str| event[name].parse::<u16>().expect("a database");
     match &*event["event"] {
@@ -100,7 +100,7 @@ fn write_some(store: &mut Store, rng: &mut Rng) {
 
 /// Crashes the leader while it has a write that cannot be committed.
 fn crash_with_lost_write(group: &mut Group, cursor: &str, seed: u64) {
-    // A single server commits whatever its disk has.
+    // A single server commits everything that reaches its disk.
     let is_lost = group.is_replicated();
     group.leader.say(&format!("SET k0 {}", if is_lost { LOST } else { "uncertain" }));
     if is_lost {
@@ -111,7 +111,7 @@ fn crash_with_lost_write(group: &mut Group, cursor: &str, seed: u64) {
 }
 
 /// `prepare` runs before each compaction, and after each crash: a node that has just started cannot
-/// read its archive yet. If it keeps the log elsewhere, `is_pinned` is false.
+/// read its archive yet. `is_pinned` is false if `prepare` saves the log elsewhere.
 pub(super) fn run(mut group: Group, seed: u64, is_pinned: bool, prepare: &dyn Fn(&mut Store)) {
     let mut rng = Rng::with_seed(seed);
     (0..10).for_each(|_| write_some(&mut group.leader, &mut rng));

@@ -1,10 +1,10 @@
-//! Sends large replies in parts, between which the link carries everything else.
+//! Sends large replies in parts, interleaved with the link's other messages.
 
 use std::collections::VecDeque;
 
 use crate::forward::wire::Message;
 
-/// Bytes of one reply that may get ahead of another client's.
+/// Maximum bytes of one reply that are sent ahead of another client's reply.
 const PART: usize = 128 << 10;
 
 enum Unsent {
@@ -17,7 +17,7 @@ enum Unsent {
 /// The streams that are in the middle of a large reply. Each has at most its window and one reply.
 #[derive(Default)]
 pub(super) struct LargeReplies {
-    /// The peer knows [`Message::ReplyPart`].
+    /// The peer supports [`Message::ReplyPart`].
     pub(super) is_enabled: bool,
     streams: VecDeque<(u64, VecDeque<Unsent>)>,
 }
@@ -31,7 +31,7 @@ impl LargeReplies {
         self.streams.iter_mut().find(|(id, _)| *id == stream).map(|(_, queue)| queue)
     }
 
-    /// Takes over all but the last byte of large `replies`, which their message has to carry.
+    /// Takes all but the last byte of large `replies`; that byte must stay in the reply message.
     pub(super) fn split(&mut self, stream: u64, replies: &mut Vec<u8>) {
         if !self.is_enabled || replies.len() <= PART {
             return;

@@ -1,4 +1,4 @@
-//! One forwarded client on the leader: its session, and how far its round has come.
+//! One forwarded client on the leader: its session and the progress of its round.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -20,32 +20,32 @@ use crate::server::Server;
 use crate::session::Session;
 use crate::transactions::Multi;
 
-/// After so many bytes of replies, a round waits until its client has taken them.
+/// After this many bytes of replies, a round pauses until its client has taken them.
 const WINDOW: usize = 1 << 20;
-/// A buffer for replies that is larger than this is not kept.
+/// Maximum capacity that a reply buffer keeps.
 const KEPT_REPLIES: usize = 4 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     /// No round is in progress.
     Idle,
-    /// It is ready, its replies are held, or a worker has it.
+    /// Runnable, waiting for the commit of its replies, or on a worker.
     Running,
-    /// It waits for [`Message::Resume`].
+    /// Waiting for [`Message::Resume`].
     Paused,
-    /// It waits for the store, or sleeps.
+    /// Waiting for the store, or sleeping.
     Waiting,
     Blocked,
 }
 
 pub(super) struct Stream {
-    /// `None` while a worker has it.
+    /// `None` while a worker owns the session.
     session: Option<Session>,
     client: Arc<Client>,
     state: State,
     is_login: bool,
     replies: Vec<u8>,
-    /// What to do when the replies have been sent.
+    /// The next step after the replies have been sent.
     next: Next,
     missing: Missing,
     took: Duration,
@@ -53,7 +53,7 @@ pub(super) struct Stream {
     timer: Option<u64>,
 }
 
-/// What a worker has left.
+/// The result of a call on a worker.
 pub(super) struct Returned {
     server: Arc<Server>,
     session: Session,
@@ -116,7 +116,7 @@ impl Inbound {
         let db = u16::try_from(db).ok().filter(|db| *db < server.databases());
         let Some((account, db)) = account.zip(db) else {
             log::warn!("refusing forwarded client {}: no such user or database", text(address));
-            // Its round finds no stream, which closes its connection.
+            // The client's round then finds no stream, which closes its connection.
             self.close(id);
             return Ok(());
         };
@@ -143,7 +143,7 @@ impl Inbound {
         });
         let is_idle = stream.is_idle();
         let session = stream.session.as_mut().filter(|_| is_idle).ok_or(Broken::Malformed)?;
-        // Taken before logging in ends the previous one.
+        // Take the new expiry hold before logging in releases the previous one.
         let hold = is_replaying.then(|| server.engine().hold_expiry());
         session.log_in(account);
         session.set_authenticated(is_authenticated);
@@ -203,7 +203,8 @@ impl Inbound {
         Ok(())
     }
 
-    /// Answers a round with which the entry node only wants to be up to date with the leader.
+    /// Answers a round without commands, which only brings the entry node up to date with the
+    /// leader.
     pub(super) fn end_empty_round(&mut self, id: u64, is_confirmed: bool) {
         if let Some(Stream { session: Some(session), next, .. }) = self.streams.get_mut(&id) {
             session.forward.is_declined = !is_confirmed || !self.server.leads();
@@ -237,7 +238,7 @@ impl Inbound {
         }
     }
 
-    /// The log will never confirm a stream's replies.
+    /// Handles a stream whose replies the log will never commit.
     pub(super) fn fail(&mut self, id: u64) {
         let Some(Stream { session: Some(session), replies, .. }) = self.streams.get_mut(&id) else {
             return;
@@ -251,7 +252,7 @@ impl Inbound {
         }
     }
 
-    /// Sends a stream's replies, and ends its round or goes on with it.
+    /// Sends a stream's replies, and ends or continues its round.
     pub(super) fn proceed(&mut self, id: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(session) = &mut stream.session else { return };
@@ -259,7 +260,7 @@ impl Inbound {
             let (rest, running) = (session.input.decoder.pending().to_vec(), &session.running);
             let wait = Wait { deadline_ms: running.deadline_ms, since_us: running.since_us };
             stream.state = State::Idle;
-            // First, so that the entry node does not send them straight back.
+            // Announce the role first, so that the entry node does not resend the commands here.
             self.announce();
             self.reply(id, Stage::Declined, &rest, Some(wait));
             if let Some(Stream { session: Some(session), .. }) = self.streams.get_mut(&id) {
@@ -320,7 +321,7 @@ impl Inbound {
         replies.shrink_to(KEPT_REPLIES);
     }
 
-    /// Arranges for a stream to go on when what its next command needs has happened.
+    /// Schedules a stream to resume on the event that its next command waits for.
     fn wait(&mut self, id: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(session) = &stream.session else { return };
@@ -331,7 +332,7 @@ impl Inbound {
         let is_ready = match stream.next {
             Next::Long => return self.hand_over(id),
             Next::Busy => engine.wait_room(Box::new(move |_| wake())).is_some(),
-            // What is missing may belong to an earlier opening of the store.
+            // The missing records may belong to an earlier generation of the store.
             Next::Cold if session.forward.generation == self.server.generation() => {
                 engine.fetch(std::mem::take(&mut stream.missing), Box::new(wake));
                 false
@@ -373,7 +374,7 @@ impl Inbound {
 
     pub(super) fn time_out(&mut self, id: u64) {
         match self.streams.get(&id) {
-            // Whoever ends the wait first wakes the stream.
+            // The first event that ends the wait wakes the stream.
             Some(Stream { state: State::Blocked, session: Some(session), .. }) => {
                 session.end_wait()
             }
@@ -410,7 +411,7 @@ impl Inbound {
         }
     }
 
-    /// Has a worker run the next command.
+    /// Runs the next command on a worker.
     fn hand_over(&mut self, id: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(mut session) = stream.session.take() else { return };

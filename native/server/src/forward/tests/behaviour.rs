@@ -1,4 +1,4 @@
-//! What clients of a follower see, case by case. Node 0 leads at first.
+//! The behavior that clients of a follower see, case by case. Node 0 leads at first.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;

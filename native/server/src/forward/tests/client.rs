@@ -12,14 +12,14 @@ use crate::gate::UNKNOWN;
 use crate::testing::{encode, local_peer};
 use crate::{Control, Next, Progress, Session};
 
-/// Exchanges after which a reply is taken never to come.
+/// Exchanges after which a missing reply counts as lost.
 const MAX_EXCHANGES: usize = 100;
 
 pub(super) struct Client {
     node: usize,
     pub session: Session,
     is_embedded: bool,
-    /// Commands that the session has not been given, or of a call, has not finished.
+    /// Commands not yet passed to the session or, for an embedded client, not yet finished.
     unsent: VecDeque<Vec<Vec<u8>>>,
     /// Replies that wait for the log of this generation.
     held: Option<(u64, Progress, Vec<u8>)>,

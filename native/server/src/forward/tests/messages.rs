@@ -1,4 +1,5 @@
-//! Messages and invalidations wait for their writes' commit, and large replies for nobody.
+//! Messages and invalidations wait for their writes' commit, and large replies delay no other
+//! client.
 
 use std::sync::mpsc;
 
@@ -14,7 +15,7 @@ fn stop_commits(world: &World) -> mpsc::Sender<()> {
     stopper
 }
 
-/// What arrives without any commit.
+/// The messages that arrive without any commit.
 fn arrived(world: &mut World, client: &mut Client) -> Vec<String> {
     for _ in 0..3 {
         for (pipe, side) in (0..world.pipes.len()).flat_map(|pipe| [(pipe, 0), (pipe, 1)]) {

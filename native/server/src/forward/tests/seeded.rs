@@ -1,5 +1,5 @@
 //! A forwarded write runs at most once and in its client's order, and histories are linearizable,
-//! whatever happens to links and leaders.
+//! under any fault of links and leaders.
 //!
 //! Clients append unique elements to one list and read its length, so the final list is the order
 //! of all writes. `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their
@@ -39,7 +39,7 @@ enum Outcome {
 struct Operation {
     kind: Kind,
     connection: usize,
-    /// The highest length that anybody had been told when it began.
+    /// The highest length returned to any client before this operation began.
     floor: usize,
     outcome: Outcome,
 }
@@ -143,7 +143,7 @@ impl Run {
             978..984 => world.set_lease(!has_faults || random.u8(..3) > 0),
             _ if !has_faults => {}
             984..994 => {
-                // What it has sent may or may not arrive.
+                // The bytes that this end has sent may or may not arrive.
                 pipe.ends[side].0 = None;
                 let queue = &mut pipe.ends[1 - side].1;
                 queue.truncate(random.usize(..=2 * queue.len()));
@@ -241,7 +241,7 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 #[test]
 fn a_write_runs_at_most_once_and_in_order_through_any_fault() {
     let (done, failed) = simulate(true, 12);
-    // Else this would have tested nothing.
+    // Otherwise the test would be vacuous.
     assert!(done > failed && failed > 0, "{done} operations have succeeded, {failed} have not");
 }
 

@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    /// Lets all links carry what there is, there and back.
+    /// Delivers all pending bytes on all links, in both directions.
     pub(super) fn exchange(&mut self) {
         for side in [0, 1, 1, 0] {
             for pipe in &mut self.pipes {
@@ -208,7 +208,7 @@ impl World {
         self.review();
     }
 
-    /// Has `node` take over, and all nodes learn of it.
+    /// Makes `node` the leader, and lets all nodes learn of it.
     pub(super) fn change_leader(&mut self, node: usize, is_planned: bool) {
         self.depose(is_planned);
         self.elect(node);

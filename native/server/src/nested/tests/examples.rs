@@ -1,6 +1,7 @@
-//! An example of every command that writes, and the data that all of them find.
+//! An example of every write command, and the data that they all start with.
 //!
-//! None leaves anything to chance, or has a reply that Lua cannot hold: in RESP3 it ends an array at what is missing.
+//! All are deterministic, and none has a reply that Lua cannot hold: in RESP3, Lua ends an array at
+//! the first null.
 
 pub(super) const DATA: &[&str] = &[
     "SET text abc",
@@ -32,7 +33,7 @@ pub(super) const DATA: &[&str] = &[
     r#"JSON.SET json $ '{"n":2,"yes":true,"text":"a","list":[1,2,3],"object":{"k":1}}'"#,
 ];
 
-/// A library that is there as well.
+/// A function library that is loaded with the data.
 pub(super) const LIBRARY: &str = r##"FUNCTION LOAD "#!lua name=library\nredis.register_function('one', function() return 1 end)""##;
 
 /// Makes the values so large that they are objects in memory.
@@ -54,7 +55,7 @@ pub(super) fn growth() -> Vec<String> {
 /// Describes the values of types that have no dump.
 pub(super) const UNDUMPED: &str = "DEBUG DIGEST-VALUE bloom cuckoo counts top digest json new";
 
-/// What stands for a payload in an example, and what replies with it.
+/// The payload placeholders in examples, each with the command that returns the payload.
 pub(super) const PAYLOADS: &[(&str, &str)] = &[
     ("{value}", "DUMP list"),
     ("{libraries}", "FUNCTION DUMP"),
@@ -171,7 +172,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "ZUNIONSTORE new 2 sorted equal WEIGHTS 2 1",
     "ZINTERSTORE new 2 sorted equal AGGREGATE MAX",
     "ZDIFFSTORE sorted 2 sorted equal",
-    // Places
+    // Geospatial indexes
     "GEOADD places 13.5 38 Monreale",
     "GEOSEARCHSTORE new places FROMLONLAT 15 37 BYRADIUS 200 km STOREDIST",
     "GEORADIUS places 15 37 200 km STORE new",
@@ -267,7 +268,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "SWAPDB 0 1",
     "FLUSHDB",
     "FLUSHALL",
-    // Libraries of functions
+    // Function libraries
     "FUNCTION DELETE library",
     "FUNCTION FLUSH",
     r##"FUNCTION LOAD "#!lua name=new\nredis.register_function('two', function() return 2 end)""##,

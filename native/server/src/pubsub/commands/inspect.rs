@@ -1,4 +1,4 @@
-//! PUBSUB: who is subscribed to what.
+//! PUBSUB: inspects the subscriptions.
 
 use ferric_commands::families::help;
 

@@ -1,4 +1,4 @@
-//! Pub/Sub: SUBSCRIBE, PUBLISH, PUBSUB and their like.
+//! Pub/Sub: SUBSCRIBE, PUBLISH, PUBSUB and related commands.
 
 mod inspect;
 mod subscribe;
@@ -12,7 +12,7 @@ use crate::context::Functions;
 use crate::context::{Args, Context, Outcome};
 use crate::session::ReplyMode;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("subscribe", subscribe::subscribe),
     ("unsubscribe", subscribe::unsubscribe),
@@ -30,12 +30,12 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("pubsub|shardnumsub", inspect::subscribers),
 ];
 
-/// Subscribers and patterns that are looked at on a normal scheduler.
+/// Maximum subscribers and patterns that are processed on a normal scheduler.
 const MANY: usize = 1000;
 
 /// `PUBLISH channel message` and `SPUBLISH channel message`
 ///
-/// Within a transaction the message is sent when that is committed: it may have to be run again.
+/// Within a transaction the message is sent at the commit, because the transaction may be rerun.
 fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let shard = ctx.name == "spublish";
     let post = Post { shard, channel: args[1], message: args[2] };
@@ -49,7 +49,7 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let (hold, limit) = (server.hold_until(position), server.config().output_limits().pubsub());
         let receivers = registry.publish_after(post, hold, limit, steady_ms);
         ctx.caller.session.running.has_held_messages = hold.is_some() && receivers > 0;
-        // Redis sends its own client the message ahead of the reply.
+        // Redis delivers the message to the publishing client ahead of the reply.
         if receivers > 0 && ctx.caller.session.reply_mode() == ReplyMode::On {
             take_all_mail(ctx);
         }
@@ -59,8 +59,8 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Writes all messages that have been published to the client ahead of the command's reply, which
-/// then waits for the commits that they wait for.
+/// Writes all of the client's pending messages ahead of the command's reply. The reply then waits
+/// for the commits that those messages wait for.
 pub(crate) fn take_all_mail(ctx: &mut Context<'_, '_>) {
     let mailbox = ctx.caller.session.client().mailbox();
     if mailbox.bytes() > 0 {

@@ -51,7 +51,8 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Ends subscriptions: to the names, or to all; with a reply for each, or one if there are none.
+/// Unsubscribes from the names, or from all if none is given. Replies for each, or once if there
+/// are no subscriptions.
 fn remove(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     if args.len() > 1 {
         ctx.bound(args.len(), MANY)?;
@@ -71,19 +72,20 @@ fn remove_one(ctx: &mut Context<'_, '_>, topic: Topic, name: &[u8]) {
     let transaction = ctx.access.is_in_transaction();
     ctx.caller.session.unsubscribe(topic, name, transaction);
     if !transaction {
-        // What has come until now belongs before the confirmation.
+        // Messages received so far must precede the confirmation.
         super::take_all_mail(ctx);
     } else if !ctx.caller.session.is_subscriber()
         && ctx.caller.session.protocol() == Protocol::Resp2
     {
-        // It cannot be written within EXEC's reply, and afterwards the client would take it for a reply.
+        // Pending messages cannot be written within EXEC's reply, and afterwards the client would
+        // mistake them for replies.
         ctx.caller.session.client().mailbox().clear();
     }
     confirm(ctx, topic, Some(name));
 }
 
-/// The reply: what was done, to which name, and how many subscriptions there are now, those to shard channels
-/// counted by themselves.
+/// Writes the confirmation: the command, the name, and the number of subscriptions. Shard channels
+/// are counted separately.
 fn confirm(ctx: &mut Context<'_, '_>, topic: Topic, name: Option<&[u8]>) {
     let count = match topic {
         Topic::Shard => ctx.caller.session.subscription_count(Topic::Shard),

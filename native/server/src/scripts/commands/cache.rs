@@ -49,7 +49,7 @@ pub(super) fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     end(ctx, Kind::Script)
 }
 
-/// Ends what has been running longest, if it is of this kind.
+/// Kills the longest-running script or function, if it is of this kind.
 pub(super) fn end(ctx: &mut Context<'_, '_>, kind: Kind) -> Outcome {
     match ctx.caller.server.scripts().kill(kind) {
         Kill::Done => ctx.reply.ok(),

@@ -9,7 +9,7 @@ use crate::context::{Args, Context, Fault, Outcome};
 use crate::scripts::run::run;
 use crate::scripts::{Call, Code, Script};
 
-/// Most bytes of a script that are compiled on a normal scheduler.
+/// Maximum bytes of a script that is compiled on a normal scheduler.
 const SHORT: usize = 16 << 10;
 
 pub(super) const UNKNOWN: Fault = Fault::error("NOSCRIPT No matching script. Please use EVAL.");
@@ -59,7 +59,7 @@ fn refuse_if_debugging(ctx: &Context<'_, '_>) -> Outcome {
     ))
 }
 
-/// The script with this text, which the server knows from now on.
+/// Returns the script with this text, and adds it to the cache.
 pub(super) fn learn(
     ctx: &mut Context<'_, '_>,
     source: &[u8],
@@ -69,7 +69,7 @@ pub(super) fn learn(
     Ok(ctx.caller.server.scripts().learn(source, keep)?)
 }
 
-/// The words after the number of keys, parted by it.
+/// Splits the arguments after the key count into keys and other arguments.
 pub(super) fn keys_and_arguments(
     args: Args<'_>,
     count: i64,

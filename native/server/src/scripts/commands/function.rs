@@ -32,12 +32,12 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err([b"ERR Unknown option given: ", *option].concat().into());
     }
     let replace = !options.is_empty();
-    // What runs may take as long as it is allowed to.
+    // Loading runs the library's code, which may take up to its time limit.
     ctx.bound(usize::MAX, 0)?;
     let known = libraries(ctx)?;
     let library =
         ctx.caller.server.scripts().load_library(code, |name| replace || !known.has(name))?;
-    // Whoever has the libraries while they are changed makes that cost a copy.
+    // A reference held during the change would force a copy of the libraries.
     drop(known);
     let name = library.name.clone();
     change(ctx, LibraryChange::Add { libraries: vec![library], replace, clear: false })?;

@@ -1,4 +1,5 @@
-//! Libraries of functions as part of the store: what the comparison with redis-server does not cover.
+//! Libraries of functions as part of the store: what the comparison with redis-server does not
+//! cover.
 
 use ferric_commands::slot;
 use ferric_engine::Op;
@@ -15,7 +16,7 @@ fn library(name: &str, value: &str) -> String {
 }
 
 impl Fixture {
-    /// Runs a command with these words, and waits until its reply may be sent.
+    /// Runs a command with these arguments, and waits until its reply may be sent.
     fn say(&mut self, words: &[&str]) -> String {
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         let (out, progress) = self.feed(&encode(&words));
@@ -34,7 +35,7 @@ fn libraries_survive_restarts_and_whatever_happens_to_databases() {
         assert_eq!(fixture.run(command), "+OK\r\n");
     }
     assert_eq!(fixture.run("FCALL F 1 a"), ":7\r\n");
-    // With more databases nothing takes their place.
+    // Added databases do not collide with the libraries' key space.
     let options = ServerOptions { databases: 40, ..ServerOptions::default() };
     let mut fixture = fixture.reopened(options.clone());
     assert_eq!(fixture.run("FCALL f 1 a"), ":7\r\n");
@@ -42,7 +43,7 @@ fn libraries_survive_restarts_and_whatever_happens_to_databases() {
         fixture.run(&format!("SELECT {db}"));
         assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
     }
-    // Without scripts nothing can be said of them, and nothing happens to them.
+    // With scripting off, the libraries are inaccessible but preserved.
     let off = ServerOptions { scripting: false, ..options.clone() };
     let mut fixture = fixture.reopened(off);
     for command in ["FCALL f 1 a", "FUNCTION LIST", "FUNCTION FLUSH"] {
@@ -76,12 +77,12 @@ fn a_transaction_sees_its_own_libraries_and_others_when_it_is_done() {
     assert_eq!(fixture.run("FUNCTION LIST"), "*0\r\n");
 }
 
-/// A library is loaded where it may take long; calls after that stay on normal schedulers.
+/// A library is loaded on a thread that may block; later calls stay on normal schedulers.
 #[test]
 fn a_short_function_is_called_on_a_normal_scheduler() {
     let mut fixture = Fixture::new();
     fixture.say(&["FUNCTION", "LOAD", &library("f", "7")]);
-    // It gives a new interpreter to who calls next.
+    // The flush gives the next caller a new interpreter.
     fixture.run("SCRIPT FLUSH");
     let call = encode(&[b"FCALL", b"f", b"1", b"a"]);
     let mut out = Vec::new();
@@ -89,7 +90,7 @@ fn a_short_function_is_called_on_a_normal_scheduler() {
     assert_eq!((progress.next, out.as_slice()), (Next::Long, &b""[..]));
     fixture.server.execute(&mut fixture.session, b"", &mut out, true);
     assert_eq!(out, b":7\r\n");
-    // On a busy machine even this one takes long at times.
+    // On a busy machine even this short call is sometimes too slow.
     assert!((0..1000).any(|_| {
         out.clear();
         let progress = fixture.server.execute(&mut fixture.session, &call, &mut out, false);
@@ -99,7 +100,6 @@ fn a_short_function_is_called_on_a_normal_scheduler() {
     }));
 }
 
-/// What is restored is added all together or not at all.
 #[test]
 fn restoring_is_all_or_nothing() {
     let mut fixture = Fixture::new();

@@ -12,7 +12,7 @@ pub(crate) use cache::note_refused;
 
 use crate::context::Functions;
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("eval", eval::eval),
     ("evalsha", eval::evalsha),

@@ -30,7 +30,7 @@ fn a_script_runs_commands_and_returns() {
     let mut fixture = Fixture::new();
     let script = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])";
     assert_eq!(fixture.eval(script, &["k"], &["v"]), "$1\r\nv\r\n");
-    // Keys that it is not given are used all the same.
+    // A script may also use undeclared keys.
     let script = "for i = 1, 20 do redis.call('INCR', 'n' .. i) end return redis.call('DBSIZE')";
     assert_eq!(fixture.eval(script, &[], &[]), ":21\r\n");
     assert_eq!(fixture.eval(script, &[], &[]), ":21\r\n");
@@ -77,7 +77,7 @@ fn scripts_are_known_by_their_digest_until_they_are_flushed() {
     assert_eq!(fixture.run(&format!("EVALSHA {digest} 0")), unknown);
 }
 
-/// A script that does not end by itself is ended from another connection, and has done nothing.
+/// An endless script is killed from another connection, and has no effect.
 #[test]
 fn a_script_that_is_killed_has_done_nothing() {
     let mut fixture = Fixture::new();
@@ -133,7 +133,7 @@ fn an_exec_that_a_busy_script_refuses_ends_its_transaction() {
     assert_eq!((&*replies[3], &*fixture.run("INCR a")), ("+OK\r\n", ":1\r\n"));
 }
 
-/// A script that takes longer than a normal scheduler has time for is run again where it may.
+/// A script that exceeds a normal scheduler's time is rerun on a thread that may block.
 #[test]
 fn a_long_script_leaves_the_normal_scheduler() {
     let mut fixture = Fixture::new();
@@ -218,7 +218,7 @@ fn a_script_does_not_fill_the_log() {
     assert_eq!(log.lines_with("script: too many lines").len(), 1);
 }
 
-/// Every crash leaves all that a script has done or nothing.
+/// After a crash, either all of a script's writes are present or none.
 #[test]
 fn a_crash_leaves_all_or_nothing() {
     let mut fixture = Fixture::new();

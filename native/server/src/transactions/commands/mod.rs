@@ -1,8 +1,8 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
 //!
-//! EXEC runs the queued commands as a transaction of the engine: what they write becomes one atomic batch of
-//! the log, and nobody sees or changes anything in between. A command that cannot go on (a key on
-//! disk only, a full log) ends it without effect, and EXEC is run again from its beginning;
+//! EXEC runs the queued commands as a transaction of the engine: their writes become one atomic
+//! batch of the log, isolated from other clients. A command that cannot continue (a key on disk
+//! only, a full log) aborts the transaction without effect, and EXEC is rerun from its beginning;
 //! [`crate::cold`] bounds how often.
 
 #[cfg(test)]
@@ -25,7 +25,7 @@ use crate::transactions::{Multi, Shards, Words};
 const REPLIES_TOO_LARGE: Fault =
     Fault::error("EXECABORT Transaction discarded because its replies are too large.");
 
-/// What runs the commands.
+/// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("multi", multi),
     ("exec", exec),
@@ -59,12 +59,12 @@ fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let db = ctx.db;
     for name in &args[1..] {
-        // First: from here on nothing is missed.
+        // Watch before reading, so that no change is missed.
         ctx.caller.session.watch(ctx.caller.server.watches()).add(db, name);
     }
     for name in &args[1..] {
         let key = ctx.key(name);
-        // Under the lock: who was changing the key without having seen that it is watched is done then.
+        // Taking the lock waits for any writer that has not seen the new watch.
         let about = ctx.access.acquire(&key)?.about(&key)?;
         let expiry_ms = about.map_or(0, |about| about.meta.end_ms());
         ctx.caller.session.watch(ctx.caller.server.watches()).set_expiry(db, name, expiry_ms);
@@ -106,7 +106,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
             ctx.caller.session.restore_checkpoint(before);
             ctx.caller.session.leave_multi();
         }
-        // It goes on from its beginning.
+        // EXEC is rerun from its beginning.
         Err(_) => {
             let too_narrow = ctx.access.roll_back();
             ctx.caller.session.restore_checkpoint(before);
@@ -124,7 +124,8 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     ctx.bound(multi.len(), MAX_KEYS)?;
     if multi.entries().any(|entry| entry.command.group == "server") {
-        // For those that reply with the engine's figures. Measuring waits for every shard.
+        // For commands that reply with the engine's statistics. Collecting them waits for every
+        // shard.
         ctx.bound(usize::MAX, MAX_KEYS)?;
         ctx.caller.server.engine().stats();
     }
@@ -158,7 +159,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     let start = ctx.reply.len();
     ctx.reply.array(multi.len());
     let mut queue = multi.queue();
-    // On a follower, the leader has run its commands. What is left are those about this node.
+    // On a follower, the leader has run its part. Only the commands for this node remain.
     let answer = ctx.caller.session.running.answer.as_ref().map(|it| it.exec_reply().to_vec());
     let mut answered = answer.as_deref().map(replies_in);
     for number in 0..multi.len() {
@@ -194,7 +195,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     Ok(())
 }
 
-/// Notes what the next commands need from disk, so that it is fetched at once.
+/// Records what the next commands need from disk, so that it is fetched in one batch.
 #[cold]
 fn note_next<'m>(
     ctx: &mut Context<'_, '_>,
@@ -207,7 +208,7 @@ fn note_next<'m>(
     }
 }
 
-/// Locks what the commands name, and what is watched.
+/// Locks the shards of the commands' keys and of the watched keys.
 fn begin(ctx: &mut Context<'_, '_>, multi: &Multi, attempt: Option<&once::Attempt>) -> Outcome {
     if multi.wide {
         return Ok(ctx.access.begin(None)?);

@@ -44,7 +44,7 @@ fn commands_see_what_those_before_them_did() {
     assert_eq!(fixture.run("EXEC"), "-ERR EXEC without MULTI\r\n");
 }
 
-/// Measuring takes the locks that EXEC holds.
+/// Collecting statistics takes the locks that EXEC holds.
 #[test]
 fn figures_within_a_transaction() {
     let mut fixture = Fixture::new();
@@ -112,7 +112,7 @@ fn a_crash_leaves_all_or_nothing() {
     let mut fixture = Fixture::new();
     all(&mut fixture, &["MSET a 0 b 0 c 0", "MULTI"]);
     all(&mut fixture, &["SET a 1", "HSET h f v", "INCR b", "RPUSH l x", "DEL c"]);
-    // At each call that makes it durable: its thread may be done before this one goes on.
+    // Take images at each disk call: the log's thread may finish before this thread continues.
     let images: Arc<Mutex<Vec<SimIo>>> = Arc::default();
     let hook = Arc::clone(&images);
     fixture.disk.on_call(Box::new(move |disk, call| {
@@ -137,8 +137,8 @@ fn a_crash_leaves_all_or_nothing() {
     assert_eq!(seen, [true; 2]);
 }
 
-/// Values that are objects are changed several times in one transaction, of every kind: as by the same commands
-/// one by one, and so they are when the store is opened again.
+/// Objects of every kind are changed several times in one transaction. The result equals that of
+/// the same commands run one by one, also after the store is reopened.
 #[test]
 fn objects_of_every_kind_change_several_times() {
     let fill = |command: &str, each: &dyn Fn(usize) -> String| -> String {
@@ -207,8 +207,8 @@ fn objects_of_every_kind_change_several_times() {
     assert_eq!(whole.reopened(ServerOptions::default()).run("DEBUG DIGEST"), digest);
 }
 
-/// What counts as a change of a watched key, as Redis sees it: some commands always do, and what the consumers of
-/// a stream do never does.
+/// Changes of a watched key, as Redis defines them: some commands always count, and the commands of
+/// stream consumers never do.
 #[test]
 fn what_ends_a_watch() {
     let mut fixture = Fixture::new();
