@@ -1,32 +1,32 @@
-//! Where a record is: a position and the region it is counted in.
+//! Record addresses: a position and the region that it belongs to.
 //!
-//! An address is a number: 48 bits of position, and above them the region. Log addresses are the
-//! positions themselves, so what is compared with the durable position is a plain number.
+//! An address has 48 bits of position, and the region in the bits above. Log addresses equal their
+//! positions, so they compare directly with the durable position.
 
 /// Records begin at multiples of this.
 pub(crate) const ALIGN: u64 = 8;
 /// Bits of an address that are the position.
 pub(crate) const POSITION_BITS: u32 = 48;
-/// Positions end here.
+/// Exclusive upper bound of positions.
 pub(crate) const MAX_POSITION: u64 = 1 << POSITION_BITS;
 /// Added to positions in merged segments.
 pub(crate) const MERGED: u64 = 1 << POSITION_BITS;
 /// Added to positions in the read cache.
 pub(crate) const CACHE: u64 = 2 << POSITION_BITS;
-/// Added to what says where a chain is, see [`ChainPlace`].
+/// Added to the location of a chain; see [`ChainPlace`].
 pub(crate) const CHAIN: u64 = 3 << POSITION_BITS;
-/// The bit of a chain's position that says that it is a handle.
+/// The bit that marks a chain's position as a handle.
 const HANDLE: u64 = 1 << (POSITION_BITS - 1);
 /// The log ends here: one bit below [`MAX_POSITION`], so that a chain's position can be an address
 /// of the log.
 pub(crate) const MAX_LOG: u64 = HANDLE;
 
-/// What positions are counted in.
+/// The address range that a position belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Region {
-    /// The log: what commands write.
+    /// The log, which commands write.
     Log = 0,
-    /// Segments that merging wrote.
+    /// Segments that compaction wrote.
     Merged = 1,
     /// Copies in memory of records that are on disk only.
     Cache = 2,
@@ -45,18 +45,18 @@ pub(crate) fn region(address: u64) -> Region {
     }
 }
 
-/// What an address of [`Region::Chain`] says.
+/// The meaning of an address in [`Region::Chain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChainPlace {
     /// The chain's number in the table of its key space.
     Handle(u32),
-    /// The newest record of a chain that is in no table yet: an address of the log. In checkpoints,
-    /// and between opening a store and looking the chain through.
+    /// The log address of the newest record of a chain that is in no table yet. Used in
+    /// checkpoints, and between opening a store and resolving the chain.
     Newest(u64),
 }
 
 impl ChainPlace {
-    /// What the address of a slot says, if it is one of a chain.
+    /// Decodes a slot's address, if it refers to a chain.
     #[inline]
     pub(crate) fn of(address: u64) -> Option<ChainPlace> {
         if region(address) != Region::Chain {
@@ -69,7 +69,7 @@ impl ChainPlace {
         })
     }
 
-    /// The address that says this.
+    /// Encodes this location as an address.
     pub(crate) fn address(self) -> u64 {
         match self {
             ChainPlace::Handle(handle) => CHAIN | HANDLE | (u64::from(handle) * ALIGN),
@@ -87,13 +87,13 @@ pub(crate) fn position(address: u64) -> u64 {
     address & (MAX_POSITION - 1)
 }
 
-/// Whether a crash could still take the record at `address` back: only the log has such records.
+/// Whether `address` is in the log, the only region whose records a crash can still lose.
 #[inline]
 pub(crate) fn is_in_log(address: u64) -> bool {
     address < MAX_POSITION
 }
 
-/// Where the record is that an entry of a store that is not open leads to: of a chain the newest one.
+/// The record that an entry of a closed store points to; for a chain, the newest one.
 #[inline]
 pub(crate) fn lasting_record(address: u64) -> u64 {
     if region(address) == Region::Chain { position(address) } else { address }

@@ -1,4 +1,4 @@
-//! What a store that shares its log tells whoever brings the stores to agree.
+//! The interface between a store with a replicated log and its replication layer.
 
 use crate::Lsn;
 use crate::history::Timeline;
@@ -9,11 +9,11 @@ use crate::record::frame::Frame;
 pub struct FrameAt {
     /// Consecutive, from 1.
     pub number: u64,
-    /// The incarnation of the log that it was written in.
+    /// The term in which the frame was written.
     pub incarnation: u32,
-    /// Where it begins.
+    /// The log address at which the frame begins.
     pub address: Lsn,
-    /// Its length, without the padding behind it.
+    /// Length in bytes, without the trailing padding.
     pub len: u64,
 }
 
@@ -24,16 +24,19 @@ impl FrameAt {
     }
 }
 
-/// Finds out which frames most of the stores have that share a log, and tells [`Engine::agree`].
+/// Tracks which frames a majority of the log's stores has synced, and reports them to
+/// [`Engine::agree`].
 ///
 /// [`Engine::agree`]: crate::Engine::agree
 pub trait Agreement: Send + Sync + 'static {
-    /// The store is about to write a frame of its own. It can be read by now, see [`Engine::read_frame`].
+    /// Called before the store writes a frame of its own. The frame is already readable; see
+    /// [`Engine::read_frame`].
     ///
     /// [`Engine::read_frame`]: crate::Engine::read_frame
     fn sealed(&self, frame: FrameAt);
 
-    /// The store's disk has all frames up to this number, which is of this incarnation.
+    /// Called when all frames up to `number` are on the store's disk. `incarnation` is the term of
+    /// that frame.
     fn written(&self, number: u64, incarnation: u32);
 
     /// Whether no store of this log can go back to a program that reads only format 4. Asked when
@@ -52,7 +55,8 @@ pub trait Agreement: Send + Sync + 'static {
         false
     }
 
-    /// Replies have begun to wait for that: see [`Engine::take_unconfirmed`].
+    /// Called when replies have begun to wait for leadership confirmation; see
+    /// [`Engine::take_unconfirmed`].
     ///
     /// [`Engine::take_unconfirmed`]: crate::Engine::take_unconfirmed
     fn confirmation_wanted(&self) {}
@@ -66,10 +70,10 @@ pub trait Agreement: Send + Sync + 'static {
 /// The end of a store's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogEnd {
-    /// Number and incarnation of the frame before the first one in `frames`; zeros if there is none.
+    /// Number and term of the frame before the first one in `frames`; zeros if there is none.
     pub before: (u64, u32),
-    /// All frames behind that.
+    /// All frames after `before`.
     pub frames: Vec<FrameAt>,
-    /// The store knows that most stores have the frames up to this number.
+    /// The highest frame number that the store knows a majority to have.
     pub agreed: u64,
 }

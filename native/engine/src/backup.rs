@@ -1,13 +1,14 @@
-//! A copy of a store that is open: its state at one moment, in another directory.
+//! Online backup: a point-in-time copy of an open store, in another directory.
 //!
-//! What is sealed is never written again, so a second name for the same file (a hard link) is a copy
-//! that costs nothing. The last segment of the log is always copied, up to the durable position: the
-//! store goes on writing to it, and whoever opens the backup will write to the backup's. A hint that
-//! is appended to a linked file later, by either, lies behind what counts, and says the same.
+//! Sealed segments are never written again, so a hard link is a copy that costs nothing. The last
+//! segment of the log is always copied, up to the durable position: the store continues to write to
+//! it, and a store opened on the backup will write to the backup's copy. If either store later
+//! appends a hint to a linked file, the hint lies after the data that counts, and has the same
+//! content.
 //!
-//! The manifest gets its name last. A directory with segments and without a manifest is refused when
-//! it is opened, so what a crash leaves of a backup never passes for one. Its
-//! [extent](crate::extent) does the same for a copy that was cut short.
+//! The manifest gets its final name last. Opening refuses a directory with segments and no
+//! manifest, so a backup interrupted by a crash is never taken for a complete one. The
+//! [extent](crate::extent) does the same for a truncated copy of a backup.
 
 use std::fmt::{Display, Formatter};
 use std::io::{ErrorKind, Result as IoResult};
@@ -30,11 +31,11 @@ use crate::record::segments_file::SegmentsFile;
 use crate::recovery::{MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::scrub::Corruption;
 
-/// Bytes copied at once, and between two syncs: a sync of the log waits for these at most.
+/// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
 const PIECE: u64 = 1 << 20;
 const SYNC_EVERY: u64 = 16 << 20;
 
-/// Called once with what a backup has done, or why it has not.
+/// Called once with a backup's summary, or the reason why it failed.
 pub type BackupDone = Box<dyn FnOnce(Result<BackupSummary, String>) + Send>;
 
 /// A backup that is complete and durable.
@@ -42,21 +43,23 @@ pub type BackupDone = Box<dyn FnOnce(Result<BackupSummary, String>) + Send>;
 pub struct BackupSummary {
     /// Its directory.
     pub path: PathBuf,
-    /// Position in the log up to which it has everything, at least.
+    /// The backup contains the log at least up to this position.
     pub position: Lsn,
-    /// Files.
+    /// Number of files in the backup.
     pub files: u64,
-    /// Bytes of these that are shared with the store, by hard links.
+    /// Bytes shared with the store through hard links.
     pub linked_bytes: u64,
     /// Bytes that were copied.
     pub copied_bytes: u64,
-    /// Of these, bytes that could not be read, and are zeros in the backup: damage there as here.
+    /// Copied bytes that could not be read and are zeros in the backup: it has the same corruption
+    /// as the store.
     pub unreadable_bytes: u64,
     /// Keys whose values are known to be damaged, in the backup as in the store.
     pub damaged_keys: u64,
     /// Files that are known to be corrupt, in the backup as in the store.
     pub corrupt_files: u64,
-    /// Segments of which it has only the stubs. None, except for [`crate::Engine::backup_committed`].
+    /// Segments of which the backup has only stubs. Empty, except for
+    /// [`crate::Engine::backup_committed`].
     pub remote: RemoteSegments,
     /// How long it took.
     pub elapsed: Duration,
@@ -87,7 +90,8 @@ impl Display for BackupSummary {
     }
 }
 
-/// A file that is no part of a store and yet goes with it: where it is, and its name in a backup. Need not exist.
+/// An optional file that is not part of a store but is backed up with it: its path, and its name in
+/// the backup.
 pub type Companion = (PathBuf, &'static str);
 
 /// A file that exists only in a backup: its name there, and its bytes.
@@ -100,13 +104,13 @@ pub(crate) struct Backup {
     path: PathBuf,
     companions: Vec<Companion>,
     pub(crate) attachments: Vec<Attachment>,
-    /// It is for this process only, so it may be anywhere and is not announced.
+    /// The backup is for this process only, so it may be anywhere and is not logged.
     pub(crate) is_temporary: bool,
     /// Whether stubs may stand for remote segments. Else these are downloaded.
     pub(crate) links_remote: bool,
     /// Files made so far.
     names: Vec<PathBuf>,
-    /// The directory was made for it.
+    /// Whether this backup created the directory.
     made: bool,
     summary: BackupSummary,
 }
@@ -118,7 +122,7 @@ struct Copy {
     /// Bytes that are copied, and the length of the copy.
     bytes: u64,
     len: u64,
-    /// The store opens, or can be salvaged, whatever is missing of it.
+    /// The store can be opened or salvaged even if parts of this file are missing.
     may_have_gaps: bool,
 }
 
@@ -148,7 +152,7 @@ impl Backup {
     /// Waits until the log is durable up to `awaited`, and takes the backup.
     ///
     /// # Errors
-    /// Says what went wrong; then nothing is left behind, as far as that is possible.
+    /// Describes the failure. The partial backup is removed as far as possible.
     pub(crate) fn run(mut self, awaited: Lsn) -> Result<BackupSummary, String> {
         let started = Instant::now();
         self.prepare()?;
@@ -170,7 +174,7 @@ impl Backup {
         &*self.files.io
     }
 
-    /// Makes the directory unless it is there and empty.
+    /// Creates the directory, unless it exists and is empty.
     fn prepare(&mut self) -> Result<(), String> {
         let shown = self.path.display().to_string();
         if !self.is_temporary && !self.path.is_absolute() {
@@ -251,16 +255,16 @@ impl Backup {
         file.write_durable(&manifest.encode_for_backup(format), 0)
     }
 
-    /// Links what can be linked, and opens what must be copied. No file of the store goes
-    /// meanwhile; those that are open can be read for as long as it takes.
+    /// Links the files that can be linked, and opens those that must be copied. No file of the
+    /// store is deleted meanwhile, and the open ones stay readable for as long as needed.
     fn take_hold(&mut self) -> IoResult<Vec<Copy>> {
         let core = Arc::clone(&self.core);
         let files = Arc::clone(&self.files);
         let _layout = core.layout.lock();
         let mut copies = Vec::new();
         let (mut segments, last_in_log) = self.segments()?;
-        // After the list: all but the last segment of the log are complete, and what is durable of
-        // that one is of a moment not before.
+        // Read after the list: all log segments but the last are complete, and the durable part of
+        // the last is no older than the list.
         let position = core.log.durable();
         self.summary.position = position;
         let first_copied = if core.log.is_shared() {
@@ -306,8 +310,8 @@ impl Backup {
         Ok(copies)
     }
 
-    /// The segments that the store consists of now, by its list and what came after it, and which of
-    /// them is the last one of the log.
+    /// The store's current segments (those in its list, and later log segments), and the number of
+    /// the last log segment.
     fn segments(&self) -> IoResult<(Vec<SegmentState>, Option<u64>)> {
         let list = self.list()?;
         let belongs = |state: &SegmentState| match &list {
@@ -344,7 +348,8 @@ impl Backup {
         read_list(&self.files)
     }
 
-    /// Names of what is not a segment: the checkpoints that the list names, the list, the manifest.
+    /// Names of the files other than segments: the checkpoints that the list names, the list, and
+    /// the manifest.
     fn other_files(&self) -> IoResult<Vec<String>> {
         let mut names = Vec::new();
         if let Some(list) = self.list()? {
@@ -357,7 +362,8 @@ impl Backup {
         Ok(names)
     }
 
-    /// An outage must fail the backup, not damage it, so a failed download is no gap.
+    /// An outage must fail the backup, not corrupt it, so a failed download does not count as a
+    /// gap.
     fn add_remote(
         &mut self,
         from: &Path,
@@ -391,8 +397,8 @@ impl Backup {
                 self.names.push(to);
                 self.summary.linked_bytes += len;
             }
-            // Another file system, one without links, or too many links: whatever it is, a copy
-            // fails for a reason of its own if that is not possible either.
+            // The causes include another file system, one without links, and too many links. In
+            // each case try a copy, which reports its own error if it fails too.
             Err(_) => {
                 let len = len.min(most);
                 copies.push(Copy { file, to, bytes: len, len, may_have_gaps: true });
@@ -430,7 +436,7 @@ impl Backup {
             }
         }
         if copy.len > copy.bytes {
-            // As the store's own segment: room for what is written when the backup is in use.
+            // Preallocated like the store's own segment, for writes once the backup is in use.
             to.allocate(copy.len).map_err(failed)?;
         }
         to.sync_data().map_err(failed)?;
@@ -450,7 +456,7 @@ impl Backup {
         self.copy(&Copy { file, bytes: len, len, ..failed })
     }
 
-    /// Removes what there is, the manifest first.
+    /// Removes the files written so far, the manifest first.
     fn discard(&self) {
         let io = self.io();
         for name in self.names.iter().rev() {
@@ -475,7 +481,8 @@ pub(crate) fn read_list(files: &Files) -> IoResult<Option<SegmentsFile>> {
     SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
 }
 
-/// Reads block by block what cannot be read at once; returns how many bytes cannot be read, and are zeros.
+/// Reads `bytes` block by block after a whole read has failed. Fills unreadable blocks with zeros
+/// and returns their total length.
 fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
     let mut missing = 0;
     for (block, at) in bytes.chunks_mut(BLOCK as usize).zip((from..).step_by(BLOCK as usize)) {

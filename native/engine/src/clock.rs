@@ -1,16 +1,16 @@
-//! The only source of time in the engine.
+//! The engine's replaceable clock. Many timeouts bypass it and use `Instant` directly.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// What time it is.
+/// A source of wall-clock and monotonic time.
 pub trait Clock: Send + Sync + 'static {
-    /// Milliseconds since 1970, for expiry. Somebody may set the clock, forward or back.
+    /// Milliseconds since 1970, for expiry. The clock may be stepped forward or back.
     fn now_ms(&self) -> u64;
 
-    /// The same as a clock would show it that nobody has set since the process began: for telling how long ago
-    /// something was. Of a clock that nobody sets it is the same.
+    /// The time in milliseconds, ignoring steps of the clock since the process began; for measuring
+    /// intervals. Equals `now_ms` on a clock that is never stepped.
     fn steady_ms(&self) -> u64 {
         self.now_ms()
     }
@@ -33,11 +33,11 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves when told to, for tests.
+/// A clock for tests that moves only on request.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: AtomicU64,
-    /// What the steady time is ahead of that.
+    /// How far the steady time is ahead of `now_ms`.
     ahead_ms: AtomicI64,
 }
 
@@ -47,12 +47,12 @@ impl ManualClock {
         ManualClock { now_ms: AtomicU64::new(now_ms), ahead_ms: AtomicI64::new(0) }
     }
 
-    /// Time passes until the clock shows `now_ms`.
+    /// Lets time pass until the clock shows `now_ms`.
     pub fn set(&self, now_ms: u64) {
         self.now_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// Somebody sets the clock forward, or back: no time passes.
+    /// Steps the clock forward or back, without any time passing.
     pub fn step(&self, by_ms: i64) {
         self.set(self.now_ms().wrapping_add_signed(by_ms));
         self.ahead_ms.fetch_sub(by_ms, Ordering::Relaxed);

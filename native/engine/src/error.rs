@@ -1,4 +1,4 @@
-//! What can go wrong, by who has to act on it.
+//! The engine's errors, grouped by the caller that has to handle them.
 
 use std::path::PathBuf;
 
@@ -7,17 +7,17 @@ use crate::io::is_unreadable;
 /// Why a store could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process, or another engine of this one, has the directory.
+    /// Another process, or another engine in this process, has locked the directory.
     #[error("the data directory {0} is in use by another process")]
     Locked(PathBuf),
-    /// Bytes that had been made durable are damaged. Nothing was changed.
+    /// Bytes that had been made durable are corrupt. Nothing was changed.
     #[error("damaged data in {file} at offset {offset}: {what}")]
     Corrupt {
-        /// The damaged file.
+        /// The corrupt file.
         file: PathBuf,
-        /// Where in the file, in bytes.
+        /// Offset in the file, in bytes.
         offset: u64,
-        /// What was expected there.
+        /// A description of the corruption.
         what: String,
     },
     /// The directory holds a store this version cannot use as asked.
@@ -26,20 +26,20 @@ pub enum OpenError {
     /// [`Options::cancelled`](crate::Options::cancelled) was set. The store is as after a crash.
     #[error("opening the data directory {0} was cancelled")]
     Cancelled(PathBuf),
-    /// The operating system refused something.
+    /// An operating system call failed.
     #[error("{action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file.
+        /// The file that it applied to.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
 impl OpenError {
-    /// Adds what was tried, and on what, to an I/O error.
+    /// Adds the operation and path to an I/O error.
     pub(crate) fn io(
         action: &'static str,
         path: &std::path::Path,
@@ -48,7 +48,7 @@ impl OpenError {
         move |source| OpenError::Io { action, path, source }
     }
 
-    /// What it means that the beginning of a file cannot be read: damage, if its bytes are lost.
+    /// Classifies an error in reading the beginning of a file: corruption if its bytes are lost.
     pub(crate) fn reading(path: &std::path::Path) -> impl FnOnce(std::io::Error) -> OpenError {
         let file = path.to_owned();
         move |source| match is_unreadable(&source) {
@@ -76,7 +76,7 @@ pub enum ReadError {
     /// The key is not in memory, and the store is closed.
     #[error("the store is closed")]
     Closed,
-    /// The key's shard is locked by somebody else for longer than the caller would wait.
+    /// The key's shard stayed locked past the caller's timeout.
     #[error("the key's shard is busy")]
     Contended,
 }
@@ -84,10 +84,11 @@ pub enum ReadError {
 /// Why a write was not done. In every case nothing has happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// What the write replaces has to be read from disk first: see [`crate::Access::take_missing`].
+    /// The record that the write replaces has to be read from disk first: see
+    /// [`crate::Access::take_missing`].
     #[error("the key is not in memory")]
     Cold,
-    /// What the write replaces cannot be read.
+    /// The record that the write replaces cannot be read.
     #[error("the key's record on disk is damaged")]
     Damaged,
     /// The write needs a value in the cloud tier, which cannot be read now.
@@ -109,10 +110,10 @@ pub enum WriteError {
     /// Key or value is longer than a record can hold.
     #[error("key or value too long")]
     TooLarge,
-    /// The key has no object that could be patched: the command has not looked.
+    /// The key has no object that could be patched: the command has not read it first.
     #[error("the key has no object")]
     NoObject,
-    /// Another store takes the writes of the log that both have.
+    /// This store is a follower: only the leader takes writes.
     #[error("this node is not the leader")]
     Following,
     /// The store is closed.
@@ -133,7 +134,7 @@ impl From<ReadError> for WriteError {
     }
 }
 
-/// A lock was not to be had in the time the caller can wait.
+/// A lock was not acquired within the caller's timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the key's shard is busy")]
 pub struct Contended;
@@ -144,7 +145,7 @@ impl From<Contended> for ReadError {
     }
 }
 
-/// The log failed: what waited for durability has an unknown outcome.
+/// The log failed: writes that waited for durability have an unknown outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);

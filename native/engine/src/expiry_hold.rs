@@ -4,8 +4,8 @@
 //! hold exists, nothing removes a key because it has expired: not a lookup, the sweep or
 //! compaction. Only an access that [replays](crate::Access::set_replaying) sees such keys.
 //!
-//! Whoever removes a key checks for holds under the lock of its shard, so a hold protects every
-//! key that is written after it was taken. Followers learn of holds from a flag in each frame.
+//! Every removal checks for holds under the lock of the key's shard, so a hold protects every key
+//! that is written after it was taken. Followers learn of holds from a flag in each frame.
 //!
 //! A store that follows another server holds expiry for as long as it has the record
 //! [`SOURCE_KEY`]. That hold is in effect from the moment the store opens, on every replica.
@@ -54,7 +54,7 @@ impl ExpiryHolds {
         self.by_leader.store(held, Relaxed);
     }
 
-    /// On a follower, looks at a record that has been received.
+    /// On a follower, updates `has_source` for a received record.
     #[inline]
     pub(crate) fn note_record(&self, header: &Header, key: &[u8]) {
         if header.space == RESERVED && key == SOURCE_KEY {
@@ -89,12 +89,14 @@ impl Engine {
         self.core().log.expiry_holds.has_source.load(Acquire)
     }
 
-    /// To be called by whoever writes or deletes that record, while its shard is still locked.
+    /// Must be called after writing or deleting the record `SOURCE_KEY`, while its shard is still
+    /// locked.
     pub fn set_has_source(&self, has_source: bool) {
         self.core().log.expiry_holds.has_source.store(has_source, Release);
     }
 
-    /// Looks that record up when the store opens. If it is unreadable, it counts as present.
+    /// Looks up the record `SOURCE_KEY` when the store opens. If it is unreadable, it counts as
+    /// present.
     pub(crate) fn find_source(&self) {
         let mut access = self.enter(0);
         let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);

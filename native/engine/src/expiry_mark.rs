@@ -1,8 +1,8 @@
 //! Expiry marks keep an expired key gone when the store is reopened with its clock behind.
 //!
 //! Expiry writes no tombstone for each key: that would need the names of keys that are on disk.
-//! Instead, whoever removes expired keys from the index first logs one *mark*, which says: every
-//! key whose newest record precedes this one, and that expires before this time, is gone.
+//! Instead, one *mark* is logged before expired keys are removed from the index. It says: every key
+//! whose newest record precedes this one, and that expires before this time, is gone.
 //!
 //! A mark never affects later records. It is a tombstone in the reserved key space, which
 //! compaction keeps for as long as older dead records exist. `recovery/expired.rs` applies marks.
@@ -70,7 +70,7 @@ impl MarkWriter {
         self.horizon_ms.fetch_max(before_ms, Ordering::Release);
     }
 
-    /// Tells followers that the horizon is reset, and whether its keys have been removed.
+    /// Logs a reset of the horizon for followers, and whether its keys have been removed.
     ///
     /// # Errors
     /// The log does not take the marks.
@@ -138,7 +138,7 @@ impl MarkWriter {
     }
 }
 
-/// The time of the mark that a record is, if it is one.
+/// The time of a record that is a mark; `None` for other records.
 pub(crate) fn time_of(header: &Header, key: &[u8]) -> Option<u64> {
     if header.kind != Kind::Delete || header.space != RESERVED {
         return None;

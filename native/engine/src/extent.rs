@@ -1,8 +1,9 @@
-//! The file `EXTENT`: what a store has at least, so that an incomplete one is noticed.
+//! The file `EXTENT`: the minimum that a store must contain, so that an incomplete one is detected.
 //!
 //! A log has no end marker: without its newest segment it looks like an older log. An open store
 //! therefore names that segment here before it writes to it. A backup names all of its files and
-//! the end of its log, and a flag in its manifest says that this file must exist. FORMAT.md draws it.
+//! the end of its log, and a flag in its manifest says that this file must exist. FORMAT.md has the
+//! diagram.
 
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ const MAGIC: &[u8; 8] = b"FRCEXTN1";
 const HEADER_BYTES: usize = 32;
 /// The file is padded to a multiple of this, so that an open store's is written atomically.
 const SECTOR_BYTES: usize = 512;
-/// More than a million files.
+/// Enough for more than a million files.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// The contents of the file.
@@ -33,11 +34,11 @@ pub(crate) struct Extent {
     pub log_id: u64,
     /// The log's frames reach at least this address.
     pub log_end: Lsn,
-    /// The names of files, and their least lengths.
+    /// The names of files, and their minimum lengths.
     pub files: Vec<(String, u64)>,
 }
 
-/// What a directory says about its own extent.
+/// The result of reading a directory's extent.
 pub(crate) enum Recorded {
     Known(Extent),
     /// An earlier release has written the store.
@@ -65,7 +66,7 @@ impl From<Shortfall> for OpenError {
 }
 
 impl Shortfall {
-    /// Of a backup whose `EXTENT` is [`Recorded::Lost`].
+    /// The shortfall of a backup whose `EXTENT` is [`Recorded::Lost`].
     pub(crate) fn of_lost_extent(dir: &Path) -> Shortfall {
         let what = "the backup is incomplete: its list of files is missing or corrupt".into();
         Shortfall { file: dir.join(EXTENT_FILE), len: 0, what, is_companion: false }
@@ -140,7 +141,8 @@ impl Extent {
                 len => Some(len?),
             };
             let least = match role {
-                // An operator may edit users and settings, but a cut rarely ends with a whole line.
+                // An operator may edit users and settings, but a truncated file rarely ends with a
+                // whole line.
                 Role::Companion if ends_with_line(io, &file, len)? => 1,
                 // It has a checksum.
                 Role::List => (*expected).min(1),
@@ -159,7 +161,7 @@ impl Extent {
     }
 }
 
-/// What a listed file is, with its number or id.
+/// The kind of a listed file, with its number or ID.
 enum Role {
     Segment(u64),
     Checkpoint(u64),

@@ -18,13 +18,13 @@ use crate::recovery::{MANIFEST_FILE, NEW_MANIFEST_FILE};
 /// A version of the disk format that this program can write. FORMAT.md lists the differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// That of release 1eb4713.
+    /// The format of release 1eb4713.
     V4 = 4,
     /// The newest.
     V5 = 5,
 }
 
-/// The format that an open store may write. It never falls.
+/// The format that an open store may write. It never decreases.
 #[derive(Default)]
 pub(crate) struct FormatGate(AtomicBool);
 
@@ -34,7 +34,7 @@ impl FormatGate {
         if self.0.load(Ordering::Acquire) { Format::V5 } else { Format::V4 }
     }
 
-    /// `STORE` durably says 5.
+    /// Allows format 5, once `STORE` durably records it.
     pub(crate) fn open(&self) {
         self.0.store(true, Ordering::Release);
     }
@@ -73,7 +73,8 @@ impl Committer {
         let (io, dir) = (&*self.files.io, &self.files.dir);
         let written = write_manifest(io, dir, &self.manifest, Format::V5);
         if written.as_ref().is_err_and(is_full) {
-            // Frames that would free space wait for this. If no file can go, the next try fails too.
+            // Frames that would free space wait for this. If no file can be removed, the next try
+            // fails too.
             drop(self.files.shrink_reserve(1));
         }
         written.map(|()| self.log.format.open())

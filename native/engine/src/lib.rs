@@ -1,14 +1,14 @@
 //! A log-structured key-value engine: bytes in, durable bytes out.
 //!
 //! The log is the store. Every write appends a record to one append-only log; an in-memory index
-//! says where the newest record of each key is; a committer thread writes what has gathered as one
-//! checksummed frame, syncs it, and publishes the durable address (group commit). FORMAT.md draws
-//! the files, README.md the way of a write.
+//! says where the newest record of each key is; a committer thread writes the accumulated records
+//! as one checksummed frame, syncs it, and publishes the durable address (group commit). FORMAT.md
+//! describes the files, and README.md the write path.
 //!
-//! The engine knows bytes. What keys and values mean, and what a "database" is, is its caller's
-//! business.
+//! The engine handles only bytes. Its caller defines what keys and values mean, and what a
+//! "database" is.
 
-// What tests of the outside and of the inside share names the crate.
+// Helpers shared by unit and integration tests refer to the crate by name.
 #[cfg(test)]
 extern crate self as ferric_engine;
 
@@ -101,6 +101,6 @@ pub use stats::Stats;
 pub use usage::{Usage, Use};
 pub use zeroed::ZeroedBuffer;
 
-/// A position in the log, in bytes from its beginning. What lies below the durable position
+/// A position in the log, in bytes from its beginning. Everything below the durable position
 /// survives any crash.
 pub type Lsn = u64;

@@ -7,29 +7,29 @@ use crate::address::{MERGED, Region, position, region};
 use crate::index::Slot;
 use crate::record::delta::Member;
 
-/// The live part of a segment: the records that some index entry points to, or that belong to a chain.
+/// The live part of a segment: the records that some index entry points to, or that belong to a
+/// chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Share {
     pub records: u64,
     /// Sum of their weights, see [`Slot::weight`].
     pub bytes: u64,
-    /// How many of the records belong to chains: they are read to make an object, not to answer who asks
-    /// for a key.
+    /// How many of the records belong to chains: they are read to build an object, not to serve a
+    /// lookup directly.
     pub in_chains: u64,
     /// How many of these are the only record of their chain, and can be copied like any other.
     pub lone: u64,
-    /// How often a record is part of another key's value, be it needed for its own key or not: not among
-    /// `records`, and not in `bytes`.
+    /// References to its records from other keys' values, whether or not a record's own key still
+    /// needs it. Not included in `records` or `bytes`.
     pub shared: u64,
 }
 
 impl Share {
-    /// Whether values would have to get new bases before the segment can go.
+    /// Whether values would have to get new bases before the segment can be removed.
     pub(crate) fn has_chains(self) -> bool {
         self.in_chains + self.shared > self.lone
     }
 
-    /// The sum of both.
     pub(crate) fn and(self, other: Share) -> Share {
         Share {
             records: self.records + other.records,
@@ -49,7 +49,6 @@ pub(crate) struct Plain {
 }
 
 impl Plain {
-    /// The sum of both.
     pub(crate) fn and(self, other: Plain) -> Plain {
         Plain { weight: self.weight + other.weight, bytes: self.bytes + other.bytes }
     }
@@ -58,13 +57,13 @@ impl Plain {
 /// Bytes that an entry takes in an index whose tables are three quarters full.
 pub(crate) const ENTRY: u64 = 16 * 4 / 3;
 
-/// The size of one shard's data: its live records and their index entries, in bytes. Changed by who holds
-/// the shard's lock, read by everybody. On a cache line of its own.
+/// The size of one shard's data: its live records and their index entries, in bytes. Written under
+/// the shard's lock and read without it. On a cache line of its own.
 #[derive(Default)]
 #[repr(align(64))]
 pub(crate) struct DataSize {
     bytes: AtomicU64,
-    /// Bytes of pages that roots have stopped naming, since the store was opened.
+    /// Bytes of pages that roots have stopped referring to, since the store was opened.
     released: AtomicU64,
 }
 
@@ -77,7 +76,7 @@ impl DataSize {
         self.released.load(Ordering::Acquire)
     }
 
-    /// Notes that about so many bytes of pages have become garbage.
+    /// Notes that about `bytes` of pages have become garbage.
     pub(crate) fn release(&self, bytes: u64) {
         if bytes > 0 {
             self.released.fetch_add(bytes, Ordering::Release);
@@ -89,7 +88,7 @@ impl DataSize {
     }
 }
 
-/// What one shard has in one segment.
+/// One shard's live records in one segment.
 #[derive(Clone, Copy, Default)]
 struct Account {
     share: Share,
@@ -115,9 +114,9 @@ impl Account {
 
 /// One shard's live records by segment; changes with each entry of the shard's index.
 ///
-/// It is exact in records, which merging relies on. A [`Share`] counts stored bytes by size class.
-/// The [`DataSize`] counts uncompressed bytes, exactly but for records that were on disk when they
-/// were removed, or when the store was opened (see `recovery/sizes.rs`).
+/// The record counts are exact, which compaction relies on. A [`Share`] counts stored bytes by size
+/// class. The [`DataSize`] counts uncompressed bytes, exactly except for records that were on disk
+/// when they were removed, or when the store was opened (see `recovery/sizes.rs`).
 pub(crate) struct Live {
     shift: u32,
     regions: [Vec<Account>; 2],
@@ -214,7 +213,7 @@ impl Live {
         self.count_in(member.address(), member.weight()).share.in_chains += 1;
     }
 
-    /// Discounts it.
+    /// Reverses `add_member`.
     pub(crate) fn remove_member(&mut self, member: Member) {
         let share = &mut self.count_out(member.address(), member.weight()).share;
         share.in_chains = share.in_chains.saturating_sub(1);
@@ -231,7 +230,7 @@ impl Live {
         self.share(member.address()).shared += 1;
     }
 
-    /// Discounts it.
+    /// Reverses `add_shared`.
     pub(crate) fn remove_shared(&mut self, member: Member) {
         let share = self.share(member.address());
         debug_assert!(share.shared > 0);
@@ -261,7 +260,7 @@ impl Live {
         self.accounts(start, span).iter().fold(Share::default(), |sum, it| sum.and(it.share))
     }
 
-    /// The records of that part that belong to no chain.
+    /// Like `of`, for the records that belong to no chain.
     pub(crate) fn plain_of(&self, start: u64, span: u32) -> Plain {
         self.accounts(start, span).iter().fold(Plain::default(), |sum, it| sum.and(it.plain))
     }

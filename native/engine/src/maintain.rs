@@ -1,8 +1,8 @@
-//! The thread that keeps the store quick to open and its files small: it seals segments, merges them,
-//! and takes checkpoints.
+//! The maintenance thread, which keeps the store quick to open and its files small: it seals
+//! segments, compacts them, and takes checkpoints.
 //!
-//! The store is whole without it, and writers wait for it only when the disk is nearly full. What
-//! fails here is counted in the metrics and tried again later, less and less often.
+//! The store is consistent without it, and writers wait for it only when the disk is nearly full.
+//! Failures are counted in the metrics and retried with backoff.
 
 mod demote;
 mod gather;
@@ -29,42 +29,43 @@ use crate::stats::{Counters, Stats};
 use gather::Gather;
 use reclaim::{Manual, Reclaim};
 
-/// Time between two looks at what is due.
+/// Time between two checks for due work.
 const ROUND: Duration = Duration::from_secs(1);
-/// The same while disk space is tight.
+/// The same interval while disk space is tight.
 const TIGHT_ROUND: Duration = Duration::from_millis(100);
-/// After a failure this passes before the next try; each further one doubles it, up to the most.
+/// Delay before the retry after a failure. It doubles with each further one, up to the maximum.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(60);
-/// A store that is closed seals segments for about so long.
+/// Approximate time limit for sealing segments while the store closes.
 const SEALING_AT_END: Duration = Duration::from_secs(2);
-/// A store that is closed gets a checkpoint if so many bytes have been logged, even without a record.
+/// A closing store takes a checkpoint if this many bytes have been logged, even without a record.
 const FRAMES_WITHOUT_RECORDS: u64 = 1 << 20;
-/// A store that has given up its checkpoints for space takes one when compaction has rested this long.
+/// A store that has given up its checkpoints for space takes one once compaction has been idle this
+/// long.
 const CHECKPOINT_AGAIN: Duration = Duration::from_secs(10);
-/// Bytes of a checkpoint for an entry of the index, for a table of it, and for a segment.
+/// Bytes of a checkpoint per index entry, per index table, and per segment.
 const CHECKPOINT_ENTRY: u64 = 16;
 const CHECKPOINT_TABLE: u64 = 32;
 const CHECKPOINT_SEGMENT: u64 = 8;
 const NO_SPACE_FOR_CHECKPOINT: &str =
     "not enough disk space for a checkpoint; all acknowledged writes are in the log";
 
-/// Told how a checkpoint that was asked for has gone.
+/// Called with the outcome of a requested checkpoint or compaction.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
 
-/// What others tell the thread, and it them.
+/// State that the maintenance thread shares with other threads.
 pub(crate) struct Maintainer {
     core: Arc<Core>,
     pub(crate) disk: Arc<Disk>,
     state: Mutex<State>,
     wake: Condvar,
-    /// Stops and pauses merging.
+    /// Stops and pauses compaction.
     pub merging: Arc<Control>,
-    /// Whether a round of merging is under way.
+    /// Whether a compaction round is running.
     in_round: AtomicBool,
     /// Space is tight, and compaction has run out of segments that it may take.
     pub lacks_garbage: AtomicBool,
-    /// Bytes of segments that have been merged and go with the next checkpoint.
+    /// Bytes of compacted segments that the next checkpoint removes.
     retired_bytes: AtomicU64,
     checkpoints: AtomicU64,
     checkpoint_bytes: AtomicU64,
@@ -79,9 +80,9 @@ pub(crate) struct Maintainer {
 struct State {
     /// Segments that the committer has finished.
     sealed: Vec<u64>,
-    /// Who has asked for a checkpoint.
+    /// Callbacks of checkpoint requests.
     requests: Vec<Done>,
-    /// Who has asked for everything to be merged.
+    /// Callbacks of requests for a full compaction.
     merges: Vec<Done>,
     /// A write waits for disk space.
     space_wanted: bool,
@@ -97,7 +98,7 @@ pub(crate) struct Worker {
     disk: Arc<Disk>,
     checkpointer: Checkpointer,
     log_id: u64,
-    /// Whether anything is done without being asked for.
+    /// Whether maintenance runs without being requested.
     background: bool,
     checkpoint_bytes: u64,
     checkpoint_interval: Duration,
@@ -106,7 +107,7 @@ pub(crate) struct Worker {
     failed_seals: Vec<u64>,
     /// Segments whose hints wait for disk space.
     unhinted: Vec<u64>,
-    /// What is left to do before anything is merged.
+    /// The chains that must be resolved before any compaction.
     settling: Settling,
     attendant: Attendant,
     merger: Merger,
@@ -115,19 +116,19 @@ pub(crate) struct Worker {
     manual: Option<Manual>,
     awaited_pin: Option<yielding::AwaitedPin>,
     files: Arc<Files>,
-    /// Whether the next round of merging may begin at once.
+    /// Whether the next compaction round may begin at once.
     more_to_merge: bool,
     /// The last checkpoint.
     last: Taken,
     taken_at: Instant,
-    /// A checkpoint is due whatever has been written: there is none that could be used.
+    /// A checkpoint is due regardless of writes, because there is no usable one.
     urgent: bool,
     /// Failures in a row, and when to try again.
     failed: u32,
     retry_at: Option<Instant>,
 }
 
-/// What recovery hands on.
+/// The initial state, from recovery.
 pub(crate) struct Start {
     pub checkpointer: Checkpointer,
     pub log_id: u64,
@@ -144,7 +145,7 @@ pub(crate) struct Start {
 struct Round {
     requests: Vec<Done>,
     merges: Vec<Done>,
-    /// The last round.
+    /// Whether this is the last round.
     ending: bool,
 }
 
@@ -197,8 +198,8 @@ impl Maintainer {
         self.wake.notify_one();
     }
 
-    /// Asks for all sealed segments with garbage to be merged; `done` is called once, when their
-    /// files are gone or it has failed.
+    /// Requests compaction of all sealed segments with garbage. `done` is called once, when their
+    /// files are removed or it has failed.
     pub(crate) fn request_merge(&self, done: Done) {
         let mut state = self.state.lock();
         if state.ended {
@@ -217,7 +218,7 @@ impl Maintainer {
         }
     }
 
-    /// Adds its figures.
+    /// Adds the maintenance metrics.
     pub(crate) fn add_to(&self, stats: &mut Stats) {
         stats.checkpoints = self.checkpoints.load(Ordering::Relaxed);
         stats.checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Relaxed);
@@ -240,13 +241,13 @@ impl Maintainer {
 
     fn note_failure(&self, error: String) {
         Counters::add(&self.failures, 1);
-        // Tried again, it fails again: that is no news.
+        // A retry that fails in the same way is not logged again.
         self.core.notices.push_once(true, &error);
         *self.error.lock() = Some(error);
     }
 }
 
-/// Tells the maintainer, also when the committer's thread panics, that the log has ended.
+/// Notifies the maintainer that the log has ended, even if the committer's thread panics.
 pub(crate) struct LogEnded(pub Arc<Maintainer>);
 
 impl Drop for LogEnded {
@@ -255,7 +256,7 @@ impl Drop for LogEnded {
     }
 }
 
-/// Refuses, also when the thread panics, what is asked for after its end.
+/// Fails pending and later requests when the thread ends, even by a panic.
 struct Ended<'a>(&'a Maintainer);
 
 impl Drop for Ended<'_> {
@@ -303,7 +304,7 @@ impl Worker {
         }
     }
 
-    /// Works until the log has ended.
+    /// Runs until the log has ended.
     pub(crate) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let _ended = Ended(&shared);
@@ -315,7 +316,7 @@ impl Worker {
                 self.urgent |= self.attendant.take_checkpoint_request();
             }
             if self.shared.core.log.failure().is_some() {
-                // What is in memory may be more than what is on disk ever will be.
+                // Memory may hold writes that will never reach the disk.
                 let begun = self.manual.take().into_iter().flat_map(|manual| manual.waiting);
                 let all = round.requests.into_iter().chain(round.merges).chain(begun);
                 all.for_each(|done| done(Err("the log has failed".into())));
@@ -410,7 +411,7 @@ impl Worker {
         let mut closing: Option<Instant> = None;
         for number in std::mem::take(&mut self.unsealed) {
             if self.shared.core.stopped.load(Ordering::Relaxed) {
-                // Whoever closes the store does not wait for many of them: they are sealed when it is open again.
+                // Closing does not wait for many segments: the rest are sealed at the next open.
                 if closing.get_or_insert_with(Instant::now).elapsed() > SEALING_AT_END {
                     self.unsealed.push(number);
                     continue;
@@ -462,7 +463,7 @@ impl Worker {
                 && self.disk.refresh().affords_checkpoint(size, asked)
     }
 
-    /// The segments `removed` are no longer part of the store.
+    /// Notes that the segments `removed` are no longer part of the store.
     fn note_released(&mut self, removed: &[u64], left_over: Option<String>) {
         if !removed.is_empty() {
             self.merger.forget_retired();
@@ -478,7 +479,7 @@ impl Worker {
     fn checkpoint(&mut self) -> Result<(), String> {
         self.disk.provide(self.checkpoint_size() + self.disk.budget().margin());
         let removed = self.merger.retired().to_vec();
-        // Those that come while it is taken may not be in it.
+        // Writes made while the checkpoint is taken may not be in it.
         let covered = self.shared.core.log.writes();
         let taken = self.checkpointer.publish(&removed);
         let taken = taken.inspect_err(|error| self.note_failure(error.clone()))?;
@@ -503,8 +504,8 @@ impl Worker {
         self.retry_at = Some(Instant::now() + wait);
     }
 
-    /// Whether opening the store would take noticeably longer than it must, or space waits to be
-    /// given back.
+    /// Whether opening the store would take noticeably longer than necessary, or space waits to be
+    /// released.
     fn is_due(&self) -> bool {
         let core = &*self.shared.core;
         let logged = core.log.written().saturating_sub(self.last.begin);

@@ -3,21 +3,22 @@
 use crate::observer::Change;
 use crate::record::Header;
 
-/// Of a value of this type, a record with this flag has in place of the key's expiry that of the value's contents.
+/// A record of this type with this flag stores the expiry of the value's contents in place of the
+/// key's.
 const CONTENTS: u8 = 2 | CONTENTS_FLAG << 4;
 const CONTENTS_FLAG: u8 = 2;
-/// The bits of a tag that say so: the type, and the flag.
+/// The tag bits to compare with `CONTENTS`: the type and the flag.
 const CONTENTS_MASK: u8 = 15 | CONTENTS_FLAG << 4;
 
-/// Everything about a value that is not the value.
+/// A value's type, flags and expiry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
-    /// The expiry that the key was given: absolute, Unix milliseconds; 0 = none. The key is gone when the clock has
-    /// passed it.
+    /// The expiry that the key was given: absolute, Unix milliseconds; 0 = none. The key is gone
+    /// when the clock has passed it.
     pub expiry_ms: u64,
-    /// When the last of the value's contents expires, if all of them do, as the fields of a hash can; 0 = they do not.
-    /// Then the key is gone, too, though nobody has given it an expiry. Kept for values of type 2, whose flag 2 it
-    /// takes, and only while the key has no expiry of its own.
+    /// When the last of the value's contents expires, if all of them do, as the fields of a hash
+    /// can; otherwise 0. The key is then gone too, though it was given no expiry. Stored only for
+    /// values of type 2, using their flag 2, and only while the key has no expiry of its own.
     pub contents_expiry_ms: u64,
     /// The caller's type tag, 0 to 15.
     pub kind: u8,
@@ -65,7 +66,8 @@ impl Meta {
 pub(crate) struct End {
     /// Unix milliseconds; 0 = never.
     pub at_ms: u64,
-    /// It is the expiry of the last of the value's contents, not one that the key was given.
+    /// Whether this is the expiry of the last of the value's contents, and not one that the key was
+    /// given.
     pub of_contents: bool,
 }
 
@@ -109,7 +111,7 @@ mod tests {
             (0, 0, 0, Change::Expired),
             (7, 0, 7, Change::Expired),
             (0, 5, 5, Change::Emptied),
-            // That of the contents is not kept beside one of the key's.
+            // The contents' expiry is not stored if the key has its own.
             (7, 5, 7, Change::Expired),
         ] {
             let meta = Meta { expiry_ms, contents_expiry_ms, kind: 2, flags: 5 };
@@ -126,7 +128,7 @@ mod tests {
             let contents_expiry_ms = if expiry_ms == 0 { contents_expiry_ms } else { 0 };
             assert_eq!(Meta::of(&header), Meta { contents_expiry_ms, ..meta });
         }
-        // The flag of another type is its caller's.
+        // For any other type, the flag belongs to the caller.
         let meta = Meta { expiry_ms: 7, kind: 0, flags: 2, ..Meta::default() };
         assert_eq!((meta.tag(), meta.end().of_contents), (2 << 4, false));
     }

@@ -1,13 +1,13 @@
-//! What commands need and is on disk only.
+//! The data that commands need and that is on disk only.
 
 use crate::chains::ColdValue;
 use crate::fetch::{ColdRef, Destination};
 use crate::index::Slot;
 
-/// Records fetched for one batch of commands at a time, and their bytes.
+/// Maximum records fetched at a time for one batch of commands, and their maximum bytes.
 const MAX_MISSING: usize = 256;
 const MAX_MISSING_BYTES: u64 = 4 << 20;
-/// Names fetched at a time.
+/// Maximum names fetched at a time.
 const MAX_NAMES: usize = 1 << 16;
 /// Attempts of a command before the read cache is made larger for it.
 const PATIENT_ATTEMPTS: u32 = 3;
@@ -21,18 +21,18 @@ pub enum Part {
     Value,
 }
 
-/// What is on disk only and wanted in memory; see [`crate::Engine::fetch`].
+/// A list of data to fetch from disk; see [`crate::Engine::fetch`].
 #[derive(Debug, Default)]
 pub struct Missing {
     records: Vec<ColdRef>,
-    /// Upper bound on their lengths together.
+    /// Upper bound on the total length of `records`.
     bytes: u64,
     /// Records of which only the names are needed.
     names: Vec<ColdRef>,
-    /// Values that are to be objects, and the lengths of their images together.
+    /// Values to load as objects, and the total length of their images.
     values: Vec<ColdValue>,
     value_bytes: u64,
-    /// Values whose images have to be written anew first.
+    /// Values whose bases have to be rewritten first.
     folds: Vec<ColdValue>,
     /// How often the command has been run before.
     attempts: u32,
@@ -69,18 +69,18 @@ impl Missing {
         self.attempts
     }
 
-    /// Sets how often the command has been run before and found something missing. After some attempts it is given more
-    /// memory, since it may need more at a time than there is room for.
+    /// Sets how often the command has been run before and found something missing. After some
+    /// attempts it is given more memory, since it may need more at a time than the cache holds.
     pub fn set_attempts(&mut self, attempts: u32) {
         self.attempts = attempts;
     }
 
-    /// Bytes by which the read cache has to be larger for this.
+    /// Extra bytes that the read cache needs for this fetch.
     pub(crate) fn boost(&self) -> u64 {
         self.beyond(self.bytes)
     }
 
-    /// Bytes by which there has to be more room for objects.
+    /// Extra bytes that objects need for this fetch.
     pub(crate) fn object_boost(&self) -> u64 {
         self.beyond(self.value_bytes)
     }
@@ -92,13 +92,13 @@ impl Missing {
         }
     }
 
-    /// The values whose images have to be written anew.
+    /// Takes the values whose bases have to be rewritten.
     pub(crate) fn take_folds(&mut self) -> Vec<ColdValue> {
         std::mem::take(&mut self.folds)
     }
 
-    /// The records to be read, those whose names are, and the values to be made objects, each once:
-    /// a key may be asked for by several commands of a pipeline.
+    /// The records to read, the records whose names to read, and the values to load as objects.
+    /// Each appears once, although several commands of a pipeline may ask for a key.
     pub(crate) fn into_parts(self) -> (Vec<ColdRef>, Vec<ColdRef>, Vec<ColdValue>) {
         let Missing { mut records, mut names, mut values, .. } = self;
         for refs in [&mut records, &mut names] {
@@ -111,8 +111,8 @@ impl Missing {
         (records, names, values)
     }
 
-    /// Whether there is room for so many bytes more. The first record always fits, however large, or its command could
-    /// never run.
+    /// Whether `len` more bytes fit. The first record always fits, however large, or its command
+    /// could never run.
     fn fits(&self, len: u64) -> bool {
         let bytes = self.bytes + self.value_bytes;
         let has_space = !self.is_full_of_values() && bytes + len <= MAX_MISSING_BYTES;
@@ -136,7 +136,7 @@ impl Missing {
         }
     }
 
-    /// Adds a value whose image has to be written anew.
+    /// Adds a value whose base has to be rewritten.
     pub(crate) fn add_fold(&mut self, value: ColdValue) {
         self.folds.push(value);
     }

@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use parking_lot::Mutex;
 
-/// Most notices that are kept until they are taken. Further ones are dropped.
+/// Maximum queued messages. Further ones are dropped.
 const MOST: usize = 200;
 
-/// Something that an operator should hear of, once.
+/// A log message for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Something has to be done about it.
+    /// Whether the operator has to act.
     pub is_bad: bool,
-    /// One line.
+    /// The message, on one line.
     pub text: String,
 }
 
-/// Notices, and what has to be looked into before there can be one.
+/// The queue of log messages, and the segments to inspect before there is something to log.
 #[derive(Default)]
 pub(crate) struct Notices {
     waiting: Mutex<VecDeque<Notice>>,
-    /// What is told once only, however often it is met.
+    /// Messages that are logged only once, however often they occur.
     known: Mutex<HashSet<String>>,
     /// Numbers of segments in which something could not be read, and whether that is confirmed.
     suspects: Mutex<BTreeMap<u64, bool>>,
@@ -34,7 +34,7 @@ impl Notices {
         }
     }
 
-    /// The same, unless it has been told before.
+    /// Like `push`, unless this text has been pushed before.
     pub(crate) fn push_once(&self, is_bad: bool, text: &str) {
         let mut known = self.known.lock();
         if known.len() < MOST && known.insert(text.to_owned()) {
@@ -42,17 +42,17 @@ impl Notices {
         }
     }
 
-    /// What there is, in order; each is told once.
+    /// Takes all queued messages, in order.
     pub(crate) fn take(&self) -> Vec<Notice> {
         std::mem::take(&mut *self.waiting.lock()).into()
     }
 
-    /// Has the segment with this number looked through.
+    /// Schedules the segment with this number for inspection.
     pub(crate) fn suspect(&self, number: u64) {
         self.suspects.lock().entry(number).or_default();
     }
 
-    /// The same, even if it has been before.
+    /// Like `suspect`, even if the segment has been inspected before.
     pub(crate) fn confirm(&self, number: u64) {
         self.suspects.lock().insert(number, true);
     }

@@ -1,16 +1,16 @@
 //! Values that are kept as structures in memory, and logged change by change.
 //!
-//! A value of this sort begins as an *image*, the bytes of an ordinary record. Each change is a
-//! *delta*: bytes that say what is different now, never what was asked for, so that applying them
-//! needs neither clock nor dice. The engine logs the delta, then has the object apply it; when a
-//! store is opened, the same function applies the same deltas to the same image.
+//! Such a value begins as an *image*, the bytes of an ordinary record. Each change is a *delta*:
+//! bytes that describe the effect of a command, never the command itself, so that applying them
+//! needs neither a clock nor randomness. The engine logs the delta, then has the object apply it;
+//! when a store is opened, the same function applies the same deltas to the same image.
 
 use std::any::Any;
 
 use crate::meta::Meta;
 use crate::paged::Paged;
 
-/// An image or a delta is not what an object can have written.
+/// The bytes are not a valid image or delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bytes of a collection are malformed")]
 pub struct Malformed;
@@ -18,30 +18,31 @@ pub struct Malformed;
 /// A value as a structure in memory. Read under its shard's lock; changed only by
 /// [`Object::apply`].
 pub trait Object: Send + Sync + Any {
-    /// Makes a change that has been logged, or is read back from the log. Two deltas, one behind the
-    /// other, are a delta too: the one change, then the other.
+    /// Applies a change that has been logged, or is read back from the log. The concatenation of
+    /// two deltas is a delta too: the first change, then the second.
     ///
     /// # Errors
-    /// The bytes are no delta of this kind of object; it may have been changed in part then.
+    /// The bytes are not a delta of this kind of object. The object may then be partly changed.
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed>;
 
-    /// Memory that it takes, in bytes; may be an estimate, has to be cheap.
+    /// The object's memory in bytes. May be an estimate, and must be cheap.
     fn heap_bytes(&self) -> usize;
 
-    /// About how long its image is, in bytes; has to be cheap.
+    /// Approximate length of its image in bytes. Must be cheap.
     fn image_len(&self) -> usize;
 
-    /// The image, where the object is nothing else: [`crate::Entry::value`] then.
+    /// The image, if the object is just those bytes. It is then [`crate::Entry::value`].
     fn bytes(&self) -> &[u8] {
         &[]
     }
 
-    /// Its contents as of now, shared with it rather than copied as far as they are large: this is
-    /// done under the shard's lock, the image is written without it.
+    /// Captures the current contents, sharing large parts instead of copying them. This runs under
+    /// the shard's lock; the image is written without it.
     fn freeze(&self) -> Box<dyn Image>;
 
-    /// The object as of now, for reads that take longer than its shard may be locked, and for transactions:
-    /// like [`Object::freeze`] it shares with it what is large. `None` where its image serves as well.
+    /// A snapshot of the object, for reads that take longer than its shard may be locked, and for
+    /// transactions. Like [`Object::freeze`], it shares large parts. `None` if the image serves as
+    /// well.
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         None
     }
@@ -61,13 +62,13 @@ pub trait Object: Send + Sync + Any {
     /// overlap. There are at most [`Upcoming::WINDOW`].
     fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
 
-    /// Begins to record changes so that [`Object::end_trial`] can take them back. A transaction
-    /// then changes the object itself. False, and nothing happens, if changing a snapshot is cheap.
+    /// Begins to record changes so that [`Object::end_trial`] can revert them. A transaction then
+    /// changes the object itself. Returns false and does nothing if changing a snapshot is cheap.
     fn begin_trial(&mut self) -> bool {
         false
     }
 
-    /// Takes back all changes since [`Object::begin_trial`].
+    /// Reverts all changes since [`Object::begin_trial`].
     ///
     /// # Errors
     /// That was not possible, and the object must not be used any more.
@@ -88,8 +89,8 @@ pub trait Object: Send + Sync + Any {
     }
 }
 
-/// An image that is read from its object part by part, while that changes. Applying all deltas
-/// since its beginning must give the right value, whichever of them the parts already show.
+/// An image that is read from its object part by part, while the object changes. Applying all
+/// deltas since its beginning must give the right value, whichever of them the parts already show.
 pub trait LiveImage: Send {
     /// As [`Image::write`]. The object's shard is locked.
     ///
@@ -103,13 +104,13 @@ pub trait LiveImage: Send {
     ) -> Result<bool, Malformed>;
 }
 
-/// Makes an object of an image that arrives in parts.
+/// Builds an object from an image that arrives in parts.
 pub trait Decoder: Send {
     /// Takes whole elements from the front of `bytes`, and returns how many bytes they have. The
     /// rest is offered again together with the next part.
     ///
     /// # Errors
-    /// The bytes are no image of this kind.
+    /// The bytes are not an image of this kind.
     fn take(&mut self, bytes: &[u8]) -> Result<usize, Malformed>;
 
     /// The object, after all bytes have been taken.
@@ -124,9 +125,9 @@ pub trait Decoder: Send {
 pub struct Upcoming<'a> {
     /// The first argument.
     pub key: &'a [u8],
-    /// The one after it.
+    /// The second argument.
     pub first: &'a [u8],
-    /// The last one, which may be the same.
+    /// The last argument, which may be the same as `first`.
     pub last: &'a [u8],
 }
 
@@ -137,8 +138,8 @@ impl Upcoming<'_> {
 
 /// Frozen contents of an object.
 pub trait Image: Send {
-    /// Appends the next part of the image to `out`, of about `budget` bytes; false when that was the
-    /// last.
+    /// Appends the next part of the image to `out`, of about `budget` bytes; false when that was
+    /// the last.
     fn write(&mut self, out: &mut Vec<u8>, budget: usize) -> bool;
 }
 
@@ -150,9 +151,10 @@ impl Image for Vec<u8> {
     }
 }
 
-/// What the engine does not know about values: which of them are objects, and how to make one.
+/// The caller's knowledge about values: which of them are objects, and how to build one.
 pub trait Codec: Send + Sync {
-    /// Called before a store makes any object, with a secret that all its replicas and backups have.
+    /// Called before a store makes any object, with a secret that all its replicas and backups
+    /// have.
     fn opening(&self, _secret: u64) {}
 
     /// Whether a value with an image of `len` bytes is kept as an object once it is used.
@@ -169,7 +171,7 @@ pub trait Codec: Send + Sync {
         None
     }
 
-    /// Makes an object of its image. `meta` has the flags of the record that holds the image.
+    /// Builds an object from its image. `meta` has the flags of the record that holds the image.
     ///
     /// # Errors
     /// The image is not one of this kind.
@@ -181,7 +183,8 @@ pub trait Codec: Send + Sync {
         0
     }
 
-    /// The length of all pages, and from which values get some, unless the engine is to choose.
+    /// A fixed page length, which also sets the size from which values get pages. `None` lets the
+    /// engine choose.
     fn fixed_page_len(&self) -> Option<usize> {
         None
     }

@@ -1,58 +1,59 @@
-//! Who wants to hear of changes.
+//! Callbacks for key changes.
 
 use crate::{Access, Lsn};
 
-/// What has become of a key.
+/// The kind of change to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It has a value, and had none.
+    /// The key was given a value, and had none.
     Created,
-    /// It has another value, or its value another expiry.
+    /// The key's value or expiry changed.
     Updated,
-    /// Something was changed that belongs to its value, but is not read with it: what the consumers of a
-    /// stream have got, for instance.
+    /// Data changed that belongs to the value but is not read with it, such as the state of a
+    /// stream's consumers.
     Tended,
-    /// It was deleted.
+    /// The key was deleted.
     Deleted,
-    /// It had expired, and is gone.
+    /// The key expired and was removed.
     Expired,
-    /// All of its value's contents had expired, and it is gone; nobody had given it an expiry.
+    /// All of the value's contents expired, so the key was removed. It had no expiry of its own.
     Emptied,
 }
 
-/// A key with what has become of it.
+/// A key and its change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// Its key space.
     pub space: u16,
     /// The key itself.
     pub key: Box<[u8]>,
-    /// What was done.
+    /// The kind of change.
     pub change: Change,
 }
 
-/// Hears of every change of a key outside the reserved key space, and is asked under its shard's lock: so it must be quick, and must
-/// not use the engine.
+/// Receives every change of a key outside the reserved key space. It is called under the shard's
+/// lock, so it must be quick and must not use the engine.
 pub trait Observer: Send + Sync {
-    /// A key of this space has been changed. True if whoever changed it is to find it in
-    /// [`crate::Access::take_changed`] afterwards, or [`Observer::expired`] is to be told.
+    /// Called when a key has changed. Returns true to have the change reported afterwards: to the
+    /// writer by [`crate::Access::take_changed`], or else to [`Observer::expired`].
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool;
 
-    /// Key spaces are about to be emptied or exchanged, with all shards locked: `after` says which
-    /// space, by its number before, each number stands for afterwards; `None` if it is empty then.
-    /// `has_key` tells whether a key of a space (by its number before) is there and not expired; a key that is not in
-    /// memory may be taken for another one of the same hash.
+    /// Called before key spaces are emptied or exchanged, with all shards locked. `after` gives the
+    /// old number of the space that each number will stand for; `None` if it will be empty.
+    /// `has_key` returns whether a key exists, unexpired, in the space with this old number. A key
+    /// that is not in memory may be confused with another of the same hash.
     fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool);
 
-    /// Whether the names of keys matter that go by themselves, by this [`Change`]. If not, one that is on disk only
-    /// is removed in the background without being read.
+    /// Whether the observer needs the names of keys that expire with this [`Change`]. If not, such
+    /// a key that is on disk only is removed in the background without being read.
     fn follows_expiry(&self, change: Change) -> bool;
 
-    /// These keys have gone by themselves, and were removed in the background. Called while nothing is locked.
+    /// Reports keys that expired and were removed in the background. Called while nothing is
+    /// locked.
     fn expired(&self, keys: Vec<Changed>);
 
-    /// False while [`Observer::expired`] would reach nobody, as just after an election. A leader's
-    /// sweep leaves expired keys in place for that long.
+    /// False while [`Observer::expired`] would reach no recipient, as just after an election. A
+    /// leader's sweep leaves expired keys in place for that long.
     fn can_report(&self) -> bool {
         true
     }
@@ -65,7 +66,7 @@ pub trait Observer: Send + Sync {
     }
 }
 
-/// Nobody.
+/// An observer that ignores all changes.
 pub(crate) struct Unobserved;
 
 impl Observer for Unobserved {

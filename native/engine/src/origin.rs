@@ -1,10 +1,10 @@
-//! Markers that tell a data directory from its copies.
+//! Markers that distinguish a data directory from its copies.
 //!
 //! A marker is a small file that records its own inode number and birth time. Copying the file
 //! changes both, so a copy finds a marker that was written for another file. The archive and the
-//! cloud tier each keep in one what this directory owns in their bucket.
+//! cloud tier each use one to record what this directory owns in their bucket.
 //!
-//! A volume snapshot preserves inodes. Its users rely on the claims in the bucket for that case.
+//! A volume snapshot preserves inodes. For that case they rely on the claims in the bucket.
 
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@ pub enum PageError {
     /// It is on disk only: see [`crate::Access::note_pages`].
     #[error("the page is not in memory")]
     Cold,
-    /// Only a reader that may block can go on: see [`crate::Locked::read_pages`].
+    /// Only a reader that may block can continue: see [`crate::Locked::read_pages`].
     #[error("too many pages for one attempt")]
     Long,
     /// It is missing, unreadable or malformed.
@@ -35,7 +35,7 @@ pub enum PageError {
     Closed,
 }
 
-/// Where pages come from.
+/// A source of page contents.
 pub trait PageSource {
     /// The contents of a page.
     ///
@@ -43,7 +43,8 @@ pub trait PageSource {
     /// See [`PageError`].
     fn read(&mut self, id: PageId) -> Result<&[u8], PageError>;
 
-    /// These pages will be needed next, in this order. Only the first few are looked at.
+    /// Hints that these pages will be needed next, in this order. Only the first few are
+    /// considered.
     fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>);
 }
 
@@ -62,14 +63,14 @@ pub struct Footprint {
     pub slices: usize,
 }
 
-/// The page that is wanted of a value.
+/// The parameters of a page that a value is asked to produce.
 #[derive(Clone, Copy, Debug)]
 pub struct PageRequest {
-    /// Its name.
+    /// The new page's ID.
     pub id: PageId,
-    /// Its usual length in bytes. Elements are never divided, so it may be longer.
+    /// Its target length in bytes. Elements are never divided, so it may be longer.
     pub len: usize,
-    /// A longer page is not made.
+    /// The maximum length; a longer page is not made.
     pub max_len: usize,
 }
 
@@ -83,7 +84,7 @@ pub struct NewPage {
 
 /// An object that can have pages.
 pub trait Paged {
-    /// Has to be cheap: it is asked for after every change.
+    /// How the value is divided now. Must be cheap: it is called after every change.
     fn footprint(&self) -> Footprint;
 
     /// Appends the numbers of the pages that it names.

@@ -1,4 +1,4 @@
-//! Asking the processor for memory before it is needed.
+//! CPU cache prefetching.
 
 /// Starts loading the cache line at `at`, and the next one, into the processor's caches. A hint:
 /// any address will do, and processors without such an instruction ignore it.
@@ -8,8 +8,8 @@ pub fn prefetch<T>(at: *const T) {
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         let at = at.cast::<i8>();
-        // SAFETY: prefetching reads nothing that the program can see and never faults, whatever
-        // the address is.
+        // SAFETY: prefetching reads nothing that the program can see, and never faults at any
+        // address.
         unsafe {
             _mm_prefetch::<_MM_HINT_T0>(at);
             _mm_prefetch::<_MM_HINT_T0>(at.wrapping_add(64));

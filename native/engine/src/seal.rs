@@ -1,4 +1,4 @@
-//! What is done once for a segment that takes no more frames: its summary, and its hint block.
+//! Sealing a segment that takes no more frames: computing its summary and writing its hint block.
 
 use crossbeam_epoch as epoch;
 
@@ -13,13 +13,13 @@ use crate::record::summary::Summary;
 use crate::stats::Counters;
 use crate::tools::visit_intact;
 
-/// Notes what is in a sealed segment whose frames are all durable, and appends its hint to its file
-/// unless it has one. False if `provide` has no space for a hint of that many bytes: the segment
-/// then has only its summary.
+/// Records the summary of a sealed segment whose frames are all durable, and appends its hint to
+/// its file unless it has one. False if `provide` has no space for a hint of that many bytes: the
+/// segment then has only its summary.
 ///
 /// # Errors
-/// Says what went wrong. The segment is as it was then, but for what may have been written behind
-/// its address range.
+/// Describes the failure. The segment is then unchanged, except for bytes that may have been
+/// written after its address range.
 pub(crate) fn seal(
     core: &Core,
     log_id: u64,
@@ -41,7 +41,7 @@ pub(crate) fn seal(
         segments.set_summary(number, hint.header.summary);
         return Ok(true);
     }
-    // What is behind the frames does not matter, whether it can be read or not.
+    // Bytes after the frames do not matter, readable or not.
     let end = expected.map_or(place.end, |end| end - start);
     let listed = list_records(segments, log_id, number, &*place.file, end);
     let (writer, frames) =
@@ -57,7 +57,7 @@ pub(crate) fn seal(
     }
     write_in_pieces(&*place.file, &block, place.end).map_err(|error| {
         if is_full(&error) {
-            // Merging makes room, and needs the summary for that.
+            // Compaction frees space, and needs the summary for that.
             segments.set_summary(number, summary);
         }
         failed("writing the hint")(error)
@@ -67,7 +67,8 @@ pub(crate) fn seal(
     Ok(true)
 }
 
-/// Gives a corrupt segment the summary of its intact records and no hint, so that it can be compacted.
+/// Gives a corrupt segment the summary of its intact records and no hint, so that it can be
+/// compacted.
 pub(crate) fn seal_corrupt(core: &Core, number: u64) {
     let segments = &core.log.segments;
     let start = segments.start(number);
@@ -134,7 +135,7 @@ pub(crate) fn each_record<'a>(
     frames
 }
 
-/// Where the segment's frames end by the header of the next one, if there is one.
+/// Where the segment's frames end according to the next segment's header, if there is one.
 pub(crate) fn expected_end(
     segments: &Segments,
     number: u64,
@@ -147,8 +148,9 @@ pub(crate) fn expected_end(
     Ok((header.previous_end != 0).then_some(header.previous_end))
 }
 
-/// Shows the bytes of a sealed segment up to `end`. The log is written past the page cache, so reading the file means as
-/// much work for the disk as writing it did: that is done only if they are not in memory.
+/// Calls `show` with the bytes of a sealed segment up to `end`. The log bypasses the page cache, so
+/// reading the file costs the disk as much as writing it did. It is read only if the bytes are not
+/// in memory.
 fn with_bytes<R>(
     segments: &Segments,
     number: u64,

@@ -1,31 +1,31 @@
-//! The table of key spaces: which incarnation each of them has.
+//! The table of key spaces, which holds the generation of each.
 
 use std::collections::HashSet;
 
 use crate::record::u32_at;
 
-/// Incarnations end here, some way below the largest number: each key space of a store that has
-/// never logged its table takes one more.
+/// Upper bound of generations. It leaves headroom, because each key space of a store that has never
+/// logged its table takes one more.
 const MAX_SPACE_ID: u32 = u32::MAX - (u16::MAX as u32);
 
-/// The incarnation of the reserved key space, which follows those of the caller. It is for what belongs to the server and to none
-/// of its databases: it cannot be emptied or exchanged, so no table names it, and it is the same one however many others
-/// there are.
+/// The generation of the reserved key space, which follows those of the caller. It holds data of
+/// the server itself, outside all databases. It cannot be emptied or exchanged, so no table names
+/// it, and its generation does not depend on the number of other spaces.
 pub(crate) const RESERVED: u32 = u32::MAX;
 
-/// The incarnation of the key space of [pages](crate::pages), which follows the reserved one and is
-/// as permanent.
+/// The generation of the key space of [pages](crate::pages), which follows the reserved one and is
+/// equally permanent.
 pub(crate) const PAGES: u32 = u32::MAX - 1;
 
-/// The key spaces that every store has behind those of its caller, in this order.
+/// The key spaces that every store has after those of its caller, in this order.
 pub(crate) const HIDDEN: [u32; 2] = [RESERVED, PAGES];
 
-/// Whether an incarnation is one of these.
+/// Whether a generation is that of a hidden key space.
 pub(crate) fn is_hidden(id: u32) -> bool {
     HIDDEN.contains(&id)
 }
 
-/// Which incarnation each key space has: the value of a `Spaces` record is `next`, then the ids.
+/// The generation of each key space. The value of a `Spaces` record is `next`, then the ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SpaceTable {
     pub next: u32,
@@ -42,7 +42,7 @@ impl SpaceTable {
         std::iter::once(&self.next).chain(&self.ids).flat_map(|n| n.to_le_bytes()).collect()
     }
 
-    /// Reads a table; `None` if it cannot be one.
+    /// Decodes a table; `None` if it is invalid.
     pub(crate) fn decode(value: &[u8]) -> Option<SpaceTable> {
         if value.len() < 4 || !value.len().is_multiple_of(4) {
             return None;

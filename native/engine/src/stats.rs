@@ -1,4 +1,4 @@
-//! Figures for operators.
+//! The engine's statistics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -31,7 +31,7 @@ pub struct Stats {
     pub segments: u64,
     /// Merged segments.
     pub merged_segments: u64,
-    /// Those of which only what the read cache holds is in memory.
+    /// Segments that are not in memory, except for records in the read cache.
     pub cold_segments: u64,
     /// Size of the segment files.
     pub disk_bytes: u64,
@@ -45,33 +45,33 @@ pub struct Stats {
     pub disk_state: &'static str,
     /// How often a write had to wait for disk space.
     pub disk_delayed_writes: u64,
-    /// How often one was refused for lack of it.
+    /// How often a write was refused for lack of disk space.
     pub disk_refused_writes: u64,
-    /// What the data take, in memory or not: live records and their index entries.
+    /// Size of the data, in memory or not: live records and their index entries.
     pub data_bytes: u64,
     /// Memory of the index tables.
     pub index_bytes: u64,
-    /// Memory of objects, and of what leads to their records.
+    /// Memory of objects and their chains.
     pub object_bytes: u64,
     /// Values that are kept as chains of records.
     pub chains: u64,
     /// Of these, objects in memory.
     pub objects: u64,
-    /// Objects that were made in the background of what was on disk, or large.
+    /// Objects that were built in the background, because they were on disk or large.
     pub objects_loaded: u64,
-    /// Objects that had to leave memory.
+    /// Objects evicted from memory.
     pub objects_evicted: u64,
     /// Objects in memory that each take more than the whole memory budget.
     pub objects_over_budget: u64,
     /// Large objects of deleted or changed keys that wait to be freed in the background.
     pub objects_unfreed: u64,
-    /// Those that have been.
+    /// Objects that have been freed in the background.
     pub objects_freed: u64,
     /// Pages of lists and streams, plus one record for each key that holds some.
     pub page_records: u64,
     /// Pages that were written since the store was opened.
     pub pages_written: u64,
-    /// Images that were written in place of deltas.
+    /// Base rewrites: images that were written in place of deltas.
     pub folds: u64,
     /// Memory of log segments that are not served from mapped files.
     pub buffer_bytes: u64,
@@ -83,7 +83,7 @@ pub struct Stats {
     pub cache_bytes: u64,
     /// Reads that the read cache answered.
     pub cache_hits: u64,
-    /// Records that the read cache has let go of.
+    /// Records evicted from the read cache.
     pub cache_evictions: u64,
     /// Records fetched from disk because a command needed them.
     pub fetched: u64,
@@ -93,7 +93,7 @@ pub struct Stats {
     pub fetch_reads: u64,
     /// Bytes of these reads.
     pub fetch_bytes: u64,
-    /// Records found damaged when they were fetched.
+    /// Records found corrupt when they were fetched.
     pub damaged: u64,
     /// Keys whose values are known to be damaged now.
     pub damaged_keys: u64,
@@ -103,7 +103,7 @@ pub struct Stats {
     pub clock_steps: u64,
     /// The cloud tier, if it is in use.
     pub cloud: Option<crate::CloudStats>,
-    /// What the scrub has done.
+    /// The status of the scrub.
     pub scrub: crate::ScrubStatus,
     /// Bytes of records, in segments, that some key points to.
     pub live_bytes: u64,
@@ -111,13 +111,13 @@ pub struct Stats {
     pub dead_bytes: u64,
     /// Bytes of the records that commands have written, without their frames.
     pub record_bytes: u64,
-    /// Bytes written by merging.
+    /// Bytes written by compaction.
     pub merge_bytes: u64,
-    /// Merges that are done.
+    /// Completed compactions.
     pub merges: u64,
-    /// Bytes that they have read.
+    /// Bytes read by compaction.
     pub merged_bytes: u64,
-    /// What merging is doing: `idle`, `running` or `paused`.
+    /// The state of compaction: `idle`, `running` or `paused`.
     pub merge_state: &'static str,
     /// Bytes of hint blocks written.
     pub hint_bytes: u64,
@@ -127,24 +127,24 @@ pub struct Stats {
     pub checkpoint_bytes: u64,
     /// Unix time of the last checkpoint in seconds, 0 before the first.
     pub last_checkpoint_s: u64,
-    /// Writes since then, or since the store was opened.
+    /// Writes since the last checkpoint, or since the store was opened.
     pub records_since_checkpoint: u64,
     /// Unix time of the last successful sync in seconds, 0 before the first.
     pub last_sync_s: u64,
     /// Milliseconds that recovery took.
     pub recovery_ms: u64,
-    /// What the index was made of when the store was opened: `new` for an empty store, else
+    /// The source of the index when the store was opened: `new` for an empty store, else
     /// `checkpoint`, `older checkpoint` or `rebuild`, the last from all segments.
     pub recovery: &'static str,
     /// Why the newest checkpoint was not used, if there was one.
     pub recovery_note: Option<String>,
-    /// Records of the log read for that, beside the checkpoint.
+    /// Log records that recovery replayed, in addition to the checkpoint.
     pub replayed: u64,
-    /// Failures to seal a segment or to take a checkpoint; the store is whole without.
+    /// Failures to seal a segment or to take a checkpoint. The store stays consistent despite them.
     pub maintenance_failures: u64,
-    /// The last of them.
+    /// The last maintenance failure.
     pub maintenance_error: Option<String>,
-    /// Files of segments that have been merged; they go with the next checkpoint.
+    /// Bytes of compacted segments that the next checkpoint removes.
     pub retired_bytes: u64,
     /// Name of the I/O back end.
     pub io: &'static str,
@@ -170,13 +170,13 @@ impl Stats {
         (self.segments + self.merged_segments).saturating_sub(self.cold_segments)
     }
 
-    /// Disk space by what the live records take; 0 for an empty store.
+    /// Disk space divided by the size of the live records; 0 for an empty store.
     pub fn space_amplification(&self) -> f64 {
         ratio(self.disk_bytes, self.live_bytes)
     }
 
-    /// Bytes written to disk, since the store was opened, by what commands have written; 0 before
-    /// the first write.
+    /// Bytes written to disk since the store was opened, divided by the bytes that commands have
+    /// written; 0 before the first write.
     pub fn write_amplification(&self) -> f64 {
         let written = self.group_bytes + self.merge_bytes + self.checkpoint_bytes + self.hint_bytes;
         ratio(written, self.record_bytes)
@@ -199,7 +199,7 @@ pub(crate) struct Counters {
     pub last_sync_s: AtomicU64,
     pub recovery_ms: AtomicU64,
     pub damaged: AtomicU64,
-    /// Objects made in the background, bases written, and objects that had to go for others.
+    /// Objects loaded in the background, bases written, and objects evicted.
     pub loaded: AtomicU64,
     pub folds: AtomicU64,
     pub evicted: AtomicU64,

@@ -1,5 +1,5 @@
-//! What code that runs without locks needs of the machine, by names that can be given another
-//! meaning: `ferric-models` compiles that code against atomics whose every order of events is tried.
+//! The synchronization primitives of the lock-free code, under replaceable names: `ferric-models`
+//! compiles that code against atomics that explore every interleaving.
 
 use std::sync::OnceLock;
 use std::thread::Thread;
@@ -10,13 +10,13 @@ pub(crate) use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering, f
 pub(crate) use crossbeam_epoch::{Guard, pin};
 pub(crate) use crossbeam_utils::CachePadded;
 
-/// Waits a moment for another thread that is about to be done; longer the oftener that was in vain.
+/// Waits briefly for another thread that is about to finish, backing off as `round` grows.
 pub(crate) fn pause(round: u32) {
     match round {
         0..64 => std::hint::spin_loop(),
-        // It may not be running.
+        // The other thread may not be running.
         64..128 => std::thread::yield_now(),
-        // It copies half a gigabyte.
+        // It may be copying half a gigabyte.
         _ => std::thread::sleep(Duration::from_micros(50)),
     }
 }
@@ -26,13 +26,13 @@ pub(crate) fn pause(round: u32) {
 pub(crate) struct Sleeper(OnceLock<Thread>);
 
 impl Sleeper {
-    /// The calling thread is the one that sleeps. Others have nobody to wake before.
+    /// Registers the calling thread as the one that sleeps. Until then, `wake` does nothing.
     pub(crate) fn register(&self) {
-        // It is the only one that calls this.
+        // Only one thread calls this.
         let _ = self.0.set(std::thread::current());
     }
 
-    /// Sleeps until woken, or for no reason; not at all if woken since the last time.
+    /// Sleeps until woken, or spuriously. Returns at once if woken since the last sleep.
     pub(crate) fn sleep(&self) {
         std::thread::park();
     }

@@ -1,14 +1,15 @@
-//! Freeing large things in the background, so that it takes no time under a lock or in a command.
+//! The deferred free queue: frees large allocations in the background, so that this takes no time
+//! under a lock or in a command.
 
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// The sending end: takes things to be freed later.
+/// The sending end, which takes values to be freed later.
 #[derive(Clone)]
 pub(crate) struct Trash(Sender<Arc<dyn Any + Send + Sync>>);
 
-/// The receiving end: frees them on the thread that empties it.
+/// The receiving end, which frees the values on the thread that drains it.
 pub(crate) struct TrashBin(Receiver<Arc<dyn Any + Send + Sync>>);
 
 pub(crate) fn trash() -> (Trash, TrashBin) {
@@ -18,7 +19,7 @@ pub(crate) fn trash() -> (Trash, TrashBin) {
 
 impl Trash {
     pub(crate) fn put(&self, thing: Arc<dyn Any + Send + Sync>) {
-        // When the bin is gone the store is closing: freeing it here is fine then.
+        // Without a receiver the store is closing, and freeing the value here is fine.
         drop(self.0.send(thing));
     }
 }

@@ -1,45 +1,46 @@
-//! What an index entry remembers of its key's use, in 13 bits: when it was last used, or how often it is.
+//! The 13-bit access stamp of an index entry: its key's last access time, or its access frequency.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::index::{ACCESS_SPAN, Slot};
 
-/// An access longer ago than this, in seconds, is kept as one so long ago.
+/// Maximum age of a recorded access, in seconds. Older ones are clamped to it.
 pub(crate) const OLDEST_ACCESS_S: u32 = ACCESS_SPAN / 4 * 3;
 
-/// The counter of a new key: it has a chance against keys that are no longer used.
+/// The initial counter of a new key, so that it can compete with keys that are no longer used.
 pub(crate) const FIRST_COUNT: u32 = 5;
 /// How much less likely each count is than the one before.
 const LOG_FACTOR: u32 = 10;
 const COUNT_BITS: u32 = 8;
 const MAX_COUNT: u32 = (1 << COUNT_BITS) - 1;
-/// Minutes are kept modulo this many. Each entry is looked at more often, see `sweep/expiry.rs`.
+/// Minutes are kept modulo this many. Each entry is visited more often than that; see
+/// `sweep/expiry.rs`.
 const MINUTES: u32 = ACCESS_SPAN >> COUNT_BITS;
-/// So many minutes less than that ago is the future.
+/// A stamp up to this many minutes ahead, modulo `MINUTES`, counts as in the future.
 const AHEAD: u32 = 4;
 
-/// Which of the two is kept: the second of the last access unless told otherwise. May be changed at any
-/// time; what entries have kept until then is taken for the other, and adjusts with their use.
+/// Selects what the stamps hold: the second of the last access (the default), or the frequency. May
+/// be changed at any time; existing stamps are then read as the other kind, and adjust with use.
 ///
-/// The frequency is Redis's: a counter that grows by one with a probability that falls as it grows, and
-/// shrinks by one with each minute (R. Morris, "Counting Large Numbers of Events in Small Registers", CACM
-/// 21(10), 1978), beside the minute in which it was brought up to date.
+/// The frequency is Redis's: a counter that grows by one with a probability that falls as it grows,
+/// and shrinks by one with each minute (R. Morris, "Counting Large Numbers of Events in Small
+/// Registers", CACM 21(10), 1978). It is stored with the minute of its last update.
 #[derive(Default)]
 pub struct Usage {
     frequencies: AtomicBool,
 }
 
-/// What is said of a key's use by who brings it from elsewhere.
+/// The access history of a key that is imported from elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// The last was so many seconds ago.
+    /// Seconds since the last access.
     Last(u64),
-    /// It is used so often, by the counter that [`Usage`] describes.
+    /// The frequency counter that [`Usage`] describes.
     Often(u8),
 }
 
 impl Usage {
-    /// Has frequencies kept, or times.
+    /// Selects frequencies if `on`, else access times.
     pub fn keep_frequencies(&self, on: bool) {
         self.frequencies.store(on, Ordering::Relaxed);
     }
@@ -50,18 +51,18 @@ impl Usage {
         self.frequencies.load(Ordering::Relaxed)
     }
 
-    /// What a new entry remembers.
+    /// The stamp of a new entry.
     pub(crate) fn first(&self, now_s: u32) -> u32 {
         if self.keeps_frequencies() { stamp(FIRST_COUNT, now_s) } else { now_s % ACCESS_SPAN }
     }
 
-    /// What an entry remembers after an access.
+    /// An entry's stamp after an access.
     #[inline]
     pub(crate) fn next(&self, slot: Slot, now_s: u32) -> u32 {
         if self.keeps_frequencies() { counted(slot, now_s) } else { now_s % ACCESS_SPAN }
     }
 
-    /// What an entry remembers that is given this; `None` if the other of the two is kept.
+    /// The stamp for an imported access history; `None` if the other kind is kept.
     pub(crate) fn given(&self, given: Use, now_s: u32) -> Option<u32> {
         match (given, self.keeps_frequencies()) {
             (Use::Last(seconds), false) => {
@@ -73,8 +74,8 @@ impl Usage {
         }
     }
 
-    /// What an entry remembers that was written when the second was `then_s`, and is read at `now_s`: the time
-    /// between does not count.
+    /// The stamp of an entry that was saved at the second `then_s` and is loaded at `now_s`. The
+    /// time between does not count.
     pub(crate) fn woken(&self, slot: Slot, then_s: u32, now_s: u32) -> u32 {
         if self.keeps_frequencies() {
             stamp(frequency(slot, then_s), now_s)
@@ -83,7 +84,7 @@ impl Usage {
         }
     }
 
-    /// What an entry remembers so that no time comes round as a later one.
+    /// An entry's stamp, aged so that it cannot wrap around and appear recent.
     pub(crate) fn aged(&self, slot: Slot, now_s: u32) -> u32 {
         if self.keeps_frequencies() {
             stamp(frequency(slot, now_s), now_s)
@@ -95,11 +96,11 @@ impl Usage {
     }
 }
 
-/// How often the key is used, as far as the entry remembers that: 0 to 255.
+/// The key's access frequency according to its stamp, from 0 to 255.
 pub(crate) fn frequency(slot: Slot, now_s: u32) -> u32 {
     let (count, minute) = (slot.stamp() & MAX_COUNT, slot.stamp() >> COUNT_BITS);
     match (now_s / 60).wrapping_sub(minute) % MINUTES {
-        // The clock was a little ahead when it was brought up to date.
+        // The clock was slightly ahead when the stamp was updated.
         ahead if ahead >= MINUTES - AHEAD => count,
         minutes => count.saturating_sub(minutes),
     }
@@ -153,7 +154,7 @@ mod tests {
                 }
             }
             slot.touch(usage.next(slot, NOW_S));
-            // One that was ahead by 100 seconds.
+            // A stamp that is 100 seconds ahead of the clock.
             assert!(slot.idle_s(NOW_S - 100) == 0 || frequencies);
             assert!(frequency(slot, NOW_S - 100) >= FIRST_COUNT || !frequencies);
         }

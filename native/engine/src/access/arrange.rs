@@ -9,23 +9,23 @@ use crate::index::Slot;
 use crate::shard::Space;
 use crate::spaces::{HIDDEN, SpaceTable, is_hidden};
 
-/// What becomes of the key spaces of a store.
+/// A planned flush or swap of a store's key spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Arrangement {
-    /// Whether a space loses its keys, by its number before.
+    /// Whether each space is emptied, indexed by its old number.
     pub emptied: Vec<bool>,
-    /// The number before of the space that has each number afterwards.
+    /// The old number of each space, indexed by its new number.
     pub order: Vec<u16>,
 }
 
 impl Arrangement {
-    /// Everything stays as it is in a store of so many spaces.
+    /// The plan that changes nothing in a store with `spaces` key spaces.
     pub(super) fn of(spaces: u16) -> Arrangement {
         Arrangement { emptied: vec![false; usize::from(spaces)], order: (0..spaces).collect() }
     }
 
-    /// What becomes of the spaces with the incarnations `before` where a table says which they have from now on, and the
-    /// incarnations by their numbers before. `None` if there are more in it.
+    /// Derives the plan that turns the generations `before` into those of `table`. Also returns the
+    /// new generations, indexed by old space number. `None` if the table has more spaces.
     pub(super) fn leading_to(
         before: &[u32],
         table: &SpaceTable,
@@ -51,7 +51,7 @@ impl Arrangement {
         (table.ids.len() + HIDDEN.len() <= before.len()).then_some((plan, ids))
     }
 
-    /// Whether everything stays as it is.
+    /// Whether the plan changes nothing.
     pub(super) fn is_nothing(&self) -> bool {
         !self.emptied.contains(&true) && !self.moves()
     }
@@ -64,7 +64,7 @@ impl Arrangement {
         self.emptied.contains(&true)
     }
 
-    /// Whether the space that had this number before loses its keys.
+    /// Whether the space with this old number is emptied.
     pub(super) fn empties(&self, space: u16) -> bool {
         self.emptied[usize::from(space)]
     }
@@ -73,15 +73,16 @@ impl Arrangement {
 /// An arrangement that is being carried out.
 pub(super) struct Arranging<'p> {
     plan: &'p Arrangement,
-    /// The incarnation of each space, by its number before.
+    /// The generation of each space, indexed by its old number.
     ids: Vec<u32>,
     table: SpaceTable,
-    /// The value of the record that says so.
+    /// The value of the log record for this change.
     pub(super) record: Vec<u8>,
 }
 
 impl<'p> Arranging<'p> {
-    /// One that another store has logged: `ids` are the incarnations by the numbers before.
+    /// An arrangement that another store has logged. `ids` are the generations, indexed by old
+    /// space number.
     pub(super) fn entered(
         plan: &'p Arrangement,
         ids: Vec<u32>,
@@ -90,19 +91,19 @@ impl<'p> Arranging<'p> {
         Arranging { plan, ids, table, record: Vec::new() }
     }
 
-    /// The incarnation of the space that had this number before.
+    /// The generation of the space with this old number.
     pub(super) fn id(&self, space: u16) -> u32 {
         self.ids[usize::from(space)]
     }
 
-    /// Whether the space that had this number before loses its keys.
+    /// Whether the space with this old number is emptied.
     pub(super) fn empties(&self, space: u16) -> bool {
         self.plan.empties(space)
     }
 }
 
 impl Locked<'_, '_> {
-    /// What is to be logged for a new arrangement. All shards are locked.
+    /// Prepares the log record for a new arrangement. All shards must be locked.
     pub(super) fn begin_arranging<'p>(&self, plan: &'p Arrangement) -> Arranging<'p> {
         let core = self.access.core;
         let mut ids: Vec<u32> = self.shards[0].1.spaces.iter().map(|space| space.id).collect();
@@ -136,7 +137,7 @@ impl Locked<'_, '_> {
         Some(if is_all { Flush::All } else { Flush::Some })
     }
 
-    /// Tells who wants to hear of it.
+    /// Notifies the observer of the arrangement.
     pub(super) fn announce(&self, arranging: &Arranging<'_>) {
         let core = self.access.core;
         let after: Vec<Option<u16>> = arranging
@@ -160,7 +161,7 @@ impl Locked<'_, '_> {
         });
     }
 
-    /// Empties the spaces that are to be emptied. What was logged is at `address`.
+    /// Empties the spaces that the plan names. `address` is that of the arrangement's log record.
     pub(super) fn empty_spaces(&mut self, arranging: &Arranging<'_>, address: u64) {
         let core = self.access.core;
         core.spaces.next_id.store(arranging.table.next, Ordering::Relaxed);
@@ -182,7 +183,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// Gives the spaces their new numbers, and shows readers what has changed.
+    /// Renumbers the spaces and publishes the changes to readers.
     pub(super) fn end_arranging(&mut self, arranging: &Arranging<'_>, address: u64) {
         for (_, shard) in &mut self.shards {
             let mut before: Vec<Option<Space>> =

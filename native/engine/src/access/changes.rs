@@ -1,17 +1,18 @@
-//! What observers are told of a batch's changes.
+//! Reporting a batch's changes to the observer.
 
 use super::{Access, Key, Locked};
 use crate::meta::End;
 use crate::observer::{Change, Changed};
 
 impl Access<'_> {
-    /// Whether [`Access::take_changed`] has anything to tell.
+    /// Whether [`Access::take_changed`] would return any changes.
     #[inline]
     pub fn has_changed(&self) -> bool {
         !self.changed.is_empty()
     }
 
-    /// The changes since the last call for which [`crate::Observer::changed`] returned true, in order.
+    /// The changes since the last call for which [`crate::Observer::changed`] returned true, in
+    /// order.
     pub fn take_changed(&mut self) -> Vec<Changed> {
         std::mem::take(&mut self.changed)
     }
@@ -32,8 +33,8 @@ impl Access<'_> {
         }
     }
 
-    /// Reports that a key was given a value. `old` is the expiry of the entry that it replaced, if there was one;
-    /// `update` is how replacing a live value is reported.
+    /// Reports that a key was given a value. `old` is the expiry of the entry that it replaced, if
+    /// there was one; `update` is how replacing a live value is reported.
     #[inline]
     pub(super) fn note_put(&mut self, key: &Key<'_>, old: Option<End>, update: Change) {
         let expired = old.filter(|end| end.is_over(self.now_ms));

@@ -56,7 +56,8 @@ impl Cursor {
         (number * shards / count) as u16..((number + 1) * shards).div_ceil(count) as u16
     }
 
-    /// Where a store of so many shards continues: between two parts, it changes to its own.
+    /// Where a store with `shards` shards continues. Between two parts it switches to its own
+    /// partitioning.
     pub(super) fn adapt(self, shards: u16) -> Cursor {
         if self.position != 0 {
             return self;

@@ -1,7 +1,8 @@
-//! Entering records that another store has logged: the second half of a write, whose first half was done there.
+//! Applies records that another store has logged to this store's index.
 //!
-//! Every key leads to the same record as there, but for what merging has moved: that is each store's own. What a record says
-//! of others is only followed where this store does not know a value's records.
+//! Every key points to the same record as in the other store, except for records moved by
+//! compaction, which each store runs independently. A record's links to other records are followed
+//! only if this store does not know the value's records.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,25 +21,26 @@ use crate::record::{Header, Kind, View};
 use crate::shard::{Shard, Space};
 use crate::spaces::{PAGES, SpaceTable};
 
-/// Records that are looked at behind one that has to wait for the disk.
+/// Records examined for read-ahead after one that has to wait for the disk.
 const LOOKAHEAD: usize = 256;
 const CLOUD_PAUSE: Duration = Duration::from_millis(100);
 
-/// The records of a value cannot be followed: the store lacks something that it should have.
+/// A value's record chain cannot be followed: the store lacks data that it should have.
 #[derive(Debug, thiserror::Error)]
 #[error("a value's record chain is broken: {0}")]
 pub(crate) struct Inconsistent(String);
 
-/// How entering a record has gone.
+/// The outcome of applying a record.
 enum Entered {
     Done,
-    /// What this store knows of the value is not what the record goes on with.
+    /// The record does not continue the value as this store knows it.
     Unknown,
 }
 
 impl Access<'_> {
-    /// Enters the record at `address`, whose `key` may be in any space. Waits for what has to be read from disk, and then has that read with it
-    /// which the `following` records replace: one read after another would make a follower far slower than its leader.
+    /// Applies the record at `address`, whose `key` may be in any space. If that needs a disk read,
+    /// waits for it, and fetches the records that the `following` ones replace in the same batch:
+    /// serial reads would make a follower far slower than its leader.
     ///
     /// # Errors
     /// See [`Inconsistent`].
@@ -50,7 +52,7 @@ impl Access<'_> {
     ) -> Result<(), Inconsistent> {
         match record.header.kind {
             Kind::Spaces => return self.enter_table(address, record.value),
-            // It says nothing about its key before there is a base that names it.
+            // A part has no effect on its key until a base refers to it.
             Kind::BasePart => return Ok(()),
             _ => {}
         }
@@ -72,7 +74,7 @@ impl Access<'_> {
                 Ok(Entered::Unknown) => break,
                 Err(ReadError::Cold) => {
                     drop(locked);
-                    // With little room they may have pushed this one out again.
+                    // In a small cache, the read-ahead may have evicted this record again.
                     if attempts == 0 {
                         self.note_replaced(following.clone());
                     }
@@ -88,13 +90,14 @@ impl Access<'_> {
         self.enter_followed(address, record)
     }
 
-    /// A name needs the bucket only if a stub is corrupt. The store is not inconsistent for that.
+    /// Reading a name needs the bucket only if a stub is corrupt. That does not make the store
+    /// inconsistent.
     fn await_cloud(&mut self) {
         self.release_kept();
         self.guard.repin_after(|| std::thread::sleep(CLOUD_PAUSE));
     }
 
-    /// Notes as missing what these records replace that is on disk only.
+    /// Notes as missing the on-disk records that these records replace.
     fn note_replaced<'r>(&mut self, records: impl Iterator<Item = (u64, View<'r>)>) {
         for (_, record) in records.take(LOOKAHEAD) {
             if self.is_note_full() {
@@ -104,13 +107,13 @@ impl Access<'_> {
             let any = self.key(0, shard, record.key);
             let mut locked = self.lock(&any);
             if let Some(space) = locked.space_with(record.header.space) {
-                // Whatever else is wrong with it is met in its turn.
+                // Any other error is handled when the record is applied.
                 let _ = locked.locate(&locked.key(space, shard, record.key));
             }
         }
     }
 
-    /// Enters a value with all records that the one at `address` leads to.
+    /// Applies a value by following its chain from the record at `address`.
     fn enter_followed(&mut self, address: u64, record: &View<'_>) -> Result<(), Inconsistent> {
         let (header, bytes) = (&record.header, record.key);
         let newest = Member::new(address, header.total_len());
@@ -140,7 +143,7 @@ impl Access<'_> {
         }
     }
 
-    /// Enters another arrangement of the key spaces.
+    /// Applies a new arrangement of the key spaces.
     fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), Inconsistent> {
         let table = SpaceTable::decode(value);
         let table = table.ok_or_else(|| Inconsistent("a table of key spaces".into()))?;
@@ -162,7 +165,7 @@ impl Access<'_> {
 }
 
 impl Locked<'_, '_> {
-    /// The number of the key space with an incarnation; `None` if it has been emptied.
+    /// The number of the key space with this generation; `None` if it has been emptied.
     pub(super) fn space_with(&self, id: u32) -> Option<u16> {
         // There are at most 2^16.
         self.shards[0].1.spaces.iter().position(|space| space.id == id).map(|number| number as u16)
@@ -200,7 +203,7 @@ impl Locked<'_, '_> {
         Ok(Entered::Done)
     }
 
-    /// A value gets another base, or the records of another key's value.
+    /// Gives a value a new base, or the records of another key's value.
     fn enter_base(
         &mut self,
         key: &Key<'_>,
@@ -210,7 +213,7 @@ impl Locked<'_, '_> {
     ) {
         let known = found.as_ref().map(|found| found.value);
         match known {
-            // The value stays what it is, and so does its object.
+            // The value is unchanged, so its object stays valid.
             Some(Location::Chain(handle)) if header.kind == Kind::Base => {
                 let position = self.position(key);
                 let Shard { spaces, live, .. } = &mut *self.shards[position].1;
@@ -220,7 +223,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// The key has the value that is in these records, the newest of which has this header.
+    /// Sets the key to the value stored in `records`. `header` is that of the newest record.
     fn replace(&mut self, key: &Key<'_>, found: Option<Found>, header: &Header, records: Records) {
         let (meta, newest) = (Meta::of(header), records.newest());
         let old = found.map(|found| (found.place, found.slot));
@@ -231,7 +234,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// Adds changes to a value, if its records are those that they go on with.
+    /// Adds a delta to a value, if the delta continues the value's known records.
     fn enter_delta(
         &mut self,
         key: &Key<'_>,
@@ -243,7 +246,7 @@ impl Locked<'_, '_> {
         let Some((head, rest)) = DeltaHead::decode(record.value) else { return Entered::Unknown };
         let handle = match value {
             Location::Chain(handle) => Some(handle),
-            // It becomes an object when somebody reads it.
+            // The object is built on the first read.
             Location::Record(_) | Location::Disk => self.chain_without_object(key, &found),
             Location::Lost(_) => None,
         };
@@ -270,11 +273,11 @@ impl Locked<'_, '_> {
         chain.ends_in_meta = record.value.len() == LEAD;
         // A load that is under way needs no delta that changes only metadata.
         if chain.object.is_none() && !chain.ends_in_meta {
-            // One that is being made of the records before would lack this.
+            // An object being loaded from the earlier records would lack this delta.
             chains.renew_stamp(handle);
         }
         let meta = Meta::of(&record.header);
-        // Whoever has written it has seen that it makes sense.
+        // The store that wrote the delta has validated it.
         let deltas = changes(rest).flatten();
         self.make(key, place, (handle, member.address()), meta, deltas);
         Entered::Done

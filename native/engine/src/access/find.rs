@@ -15,7 +15,7 @@ use crate::missing::{Missing, Part};
 use crate::record::in_memory::RecordRef;
 use crate::shard::{Damage, Shard};
 
-/// Longest value that is read on a guess: not much more for the disk than the shortest.
+/// Largest value that is read speculatively: it costs the disk little more than the smallest.
 const SHORT_VALUE: u64 = 16 << 10;
 
 /// An entry found in the index.
@@ -37,7 +37,7 @@ pub(super) enum Location {
     Chain(u32),
     /// On disk only; its name is known.
     Disk,
-    /// Damaged: the value cannot be read. True if key and metadata are known.
+    /// The value is corrupt and cannot be read. True if key and metadata are known.
     Lost(bool),
 }
 
@@ -71,8 +71,8 @@ impl Found {
 }
 
 impl Access<'_> {
-    /// Whether scans wait for reads from disk instead of returning [`ReadError::Cold`]: for threads that may block,
-    /// since a long scan might never finish otherwise.
+    /// Whether scans wait for reads from disk instead of returning [`ReadError::Cold`]: for threads
+    /// that may block, since a long scan might never finish otherwise.
     pub fn set_blocking(&mut self, blocking: bool) {
         self.blocking = blocking;
     }
@@ -108,15 +108,15 @@ impl Access<'_> {
                 let _ = sender.send(());
             }),
         );
-        // The epoch is left meanwhile, so that memory can be reclaimed. The waiter is always called; if it were
-        // dropped, `recv` would return an error.
+        // The epoch is left meanwhile, so that memory can be reclaimed. The waiter is always
+        // called; if it were dropped, `recv` would return an error.
         self.guard.repin_after(|| {
             let _ = receiver.recv();
         });
     }
 
-    /// Notes what a command that is about to run will need from disk, so that all of it can be
-    /// fetched at once. All calls together wait for locks no longer than the patience that was set.
+    /// Notes what an upcoming command will need from disk, so that all of it can be fetched at
+    /// once. All calls share one lock timeout.
     pub fn look_for(&mut self, key: &Key<'_>, part: Part) {
         if let Some(transaction) = self.transaction.take() {
             if let Some((shard, key)) = transaction.stored(key) {
@@ -124,7 +124,7 @@ impl Access<'_> {
             }
             self.transaction = Some(transaction);
         } else if let Ok(shard) = self.wait_to_look(key.shard) {
-            // If the lock is held for long, the command itself finds out.
+            // If the lock is not available in time, the command finds what is missing itself.
             self.note_missing(&shard, key, part);
         }
     }
@@ -161,13 +161,12 @@ impl Access<'_> {
         self.missing.has_values()
     }
 
-    /// Whether as much is noted as is fetched at a time. Looking at further keys is pointless then.
+    /// Whether a full fetch batch is noted as missing, so that checking further keys is pointless.
     pub fn is_note_full(&self) -> bool {
         self.missing.is_full()
     }
 
-    /// What has to be fetched before commands that met [`ReadError::Cold`] are run again. Empties
-    /// the note.
+    /// Takes the list of data to fetch before retrying commands that met [`ReadError::Cold`].
     pub fn take_missing(&mut self) -> Missing {
         std::mem::take(&mut self.missing)
     }
@@ -196,11 +195,11 @@ impl Access<'_> {
     ) -> Result<Option<Found>, ReadError> {
         let space = &shard.spaces[usize::from(key.space)];
         let (core, guard) = (self.core, &self.guard);
-        // Other keys may have the same hash: what is on disk only matters if no record in memory
-        // has the key.
+        // Other keys may have the same hash. Entries on disk matter only if no record in memory has
+        // the key.
         let mut cold: SmallVec<[Slot; 1]> = SmallVec::new();
-        // Kept from the search: a segment may be evicted from memory at any moment, but what was found in it stays
-        // readable under the epoch.
+        // Kept from the search: a segment may be evicted from memory at any moment, but what was
+        // found in it stays readable under the epoch.
         let mut record: Option<RecordRef> = None;
         let mut chain: Option<(u32, &Chain)> = None;
         let is_key = |slot: Slot| {
@@ -251,13 +250,14 @@ impl Access<'_> {
             let (value, changed) = (Location::Disk, slot.address());
             return Ok(place_of(slot).map(|place| Found { place, slot, meta, value, changed }));
         }
-        // A record that is merely on disk may be the key, so it is read before any damage is reported.
+        // A record that is merely on disk may be the key's, so it is read before any corruption is
+        // reported.
         let (mut error, mut lost) = (None, None);
         for &slot in cold {
             match shard.damages.get(slot.address()) {
                 Some(damage) if damage.may_be(key.bytes) => lost = Some((slot, damage)),
                 Some(_) => {}
-                // It is another key's.
+                // The entry belongs to another key.
                 None if shard.names.get(slot.address()).is_some() => {}
                 None => {
                     let part = if slot.end().is_over(now_ms) { Part::Name } else { part };

@@ -34,7 +34,8 @@ impl Access<'_> {
     }
 
     /// Whether the result may be shown, which it then may at once. If not, the read has met a frame
-    /// that was not yet committed or not yet whole, or a key whose expiry only the leader can judge.
+    /// that was not yet committed or not yet whole, or a key whose expiry only the leader can
+    /// judge.
     #[must_use]
     pub fn end_follower_read(&mut self, read: FollowerRead) -> bool {
         self.margin_ms = 0;

@@ -14,12 +14,13 @@ use crate::shard::{Name, Shard, Space};
 
 /// Entries visited under one hold of a shard's lock.
 const SCAN_CHUNK: usize = 256;
-/// Times that a blocking scan fetches what one chunk needs: it may be evicted again before it is read.
+/// Fetches that a blocking scan makes for one chunk: the data may be evicted again before it is
+/// read.
 const FETCHES_A_CHUNK: u32 = 100;
 /// Tries to find a random key that has not expired.
 const RANDOM_TRIES: u32 = 1000;
 
-/// What a scan is after.
+/// The key space and the part of the records that a scan reads.
 #[derive(Clone, Copy)]
 struct Scanned {
     space: u16,
@@ -29,7 +30,7 @@ struct Scanned {
 /// The entries of a shard that a chunk of a scan visits.
 #[derive(Clone, Copy)]
 enum Span {
-    /// About `budget` of them, from a cursor of the index on.
+    /// About `budget` entries, starting at an index cursor.
     From {
         position: u64,
         budget: usize,
@@ -37,22 +38,22 @@ enum Span {
     Window(Window),
 }
 
-/// How far a chunk of a scan goes.
+/// The result of scanning one chunk.
 struct Chunk {
-    /// The cursor within its shard behind it, and how much of the budget it takes.
+    /// The next cursor within the shard, and how much of the budget the chunk used.
     next: u64,
     used: usize,
     /// Some of its keys are on disk, so none has been visited.
     is_cold: bool,
 }
 
-/// What a key's entry leads to.
+/// The target of a key's index entry.
 pub(super) enum Visit<'s> {
     Record(RecordRef),
     Chain(&'s Chain),
     /// A value that is on disk only.
     Named(&'s Name),
-    /// A damaged value whose key is known.
+    /// A corrupt value whose key is known.
     Lost(&'s Name),
 }
 
@@ -63,10 +64,10 @@ impl Access<'_> {
         self.without_limit(|access| access.try_len(space)).unwrap_or(0)
     }
 
-    /// [`Access::len`], within the patience that was set.
+    /// [`Access::len`], subject to the lock timeout.
     ///
     /// # Errors
-    /// Somebody else has a shard for longer.
+    /// A shard stayed locked past the timeout.
     pub fn try_len(&mut self, space: u16) -> Result<u64, Contended> {
         let pending = self.pending_of(space);
         Ok(self.stored_len(pending)?.saturating_add_signed(pending.more))
@@ -87,7 +88,7 @@ impl Access<'_> {
         self.without_limit(|access| access.sum(space, |space| space.ends.given)).unwrap_or(0)
     }
 
-    /// The sum of a figure of a key space over all shards.
+    /// Sums a statistic of a key space over all shards.
     fn sum(&mut self, space: u16, figure: impl Fn(&Space) -> u64) -> Result<u64, Contended> {
         let mut sum = 0;
         for number in self.every_shard() {
@@ -101,8 +102,8 @@ impl Access<'_> {
 
     /// Visits about `budget` live keys from `cursor` on (0 begins) and returns the next cursor, 0
     /// at the end. Values that are objects are not brought into memory: their entries may have
-    /// neither value nor object. A key that is there during the whole iteration is visited at least once. Locks
-    /// are held for some hundred keys at a time; `visit` must not use the engine.
+    /// neither value nor object. A key that is there during the whole iteration is visited at least
+    /// once. Locks are held for some hundred keys at a time; `visit` must not use the engine.
     ///
     /// # Errors
     /// Some of these keys are not in memory, or damaged. Others may have been visited.
@@ -169,7 +170,7 @@ impl Access<'_> {
         let shards = self.core.shards.len() as u16;
         let mut next = Cursor::decode(cursor);
         let (mut left, mut is_cold) = (budget.max(1), false);
-        // Goes on behind a cold chunk, so that all that the call needs is fetched at once.
+        // Continues past a cold chunk, so that all data for this call is fetched at once.
         while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_note_full())) {
             let (at, budget) = (at.adapt(shards), left.min(SCAN_CHUNK));
             let chunk = if at.count == shards {
@@ -262,7 +263,7 @@ impl Access<'_> {
                     }
                     found.push((slot, entry));
                 }
-                // The value is damaged, and its key unknown.
+                // The value is corrupt, and its key unknown.
                 Err(ReadError::Damaged) => {}
                 Err(ReadError::Cold) => is_cold = true,
                 Err(error) => outcome = Err(error),
@@ -286,7 +287,7 @@ impl Access<'_> {
         Ok(Chunk { next, used, is_cold })
     }
 
-    /// What an entry of a locked shard leads to; noted as missing when that part is not in memory.
+    /// Resolves an entry of a locked shard. Notes it as missing if `part` is not in memory.
     pub(super) fn entry_of<'s>(
         &mut self,
         shard: &'s Shard,
@@ -358,7 +359,7 @@ impl Access<'_> {
         let pending = self.pending_of(space);
         let PendingSpace { space, live, .. } = pending;
         for _ in 0..RANDOM_TRIES {
-            // splitmix64 (Steele, Lea, Flood, OOPSLA 2014): one number from the last.
+            // splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
             dice = dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
             let mut mixed = (dice ^ (dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -412,7 +413,7 @@ impl Access<'_> {
         let index = &shard.spaces[usize::from(space)].index;
         let Some(slot) = index.random(dice) else { return Ok(None) };
         let entry = match self.entry_of(shard, number as u16, space, slot, Part::Name) {
-            // A damaged key is of no use: another one is chosen.
+            // A damaged key is skipped, and another one chosen.
             Ok(Visit::Lost(_)) | Err(ReadError::Damaged) => return Ok(None),
             entry => entry?,
         };

@@ -1,5 +1,5 @@
-//! A value that is read where it lies after its batch has ended, so that a large reply need not be
-//! copied before it is sent.
+//! Pinned values. They stay readable in place after their batch has ended, so that a large reply
+//! need not be copied before it is sent.
 
 use crossbeam_epoch::Guard;
 
@@ -7,8 +7,8 @@ use super::{Access, Entry, Key};
 use crate::core::Core;
 use crate::object::Object;
 
-/// The bytes of a value. No memory of any store is reclaimed while it exists, so its holder must
-/// not wait for anything.
+/// The bytes of a pinned value. No store reclaims memory while it exists, so its holder must not
+/// block.
 pub struct Loan<'e> {
     bytes: *const [u8],
     /// The snapshot that has the bytes, unless they are in a record.
@@ -18,7 +18,7 @@ pub struct Loan<'e> {
 }
 
 impl Loan<'_> {
-    /// The value.
+    /// The value's bytes.
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the bytes are in a record that no longer changes. It was found under a pin of the
         // epoch that `guard` has continued without a gap, and its store outlives `self`. Or
@@ -26,7 +26,7 @@ impl Loan<'_> {
         unsafe { &*self.bytes }
     }
 
-    /// The same loan for as long as `core` lives, if it is from there.
+    /// Rebinds the value to the lifetime of `core`, if it came from that store.
     pub(crate) fn of(self, core: &Core) -> Option<Loan<'_>> {
         let Loan { bytes, snapshot, guard, .. } = self;
         std::ptr::eq(self.core, core).then_some(Loan { bytes, snapshot, guard, core })
@@ -34,9 +34,9 @@ impl Loan<'_> {
 }
 
 impl<'e> Access<'e> {
-    /// Keeps the key's value for [`Access::take_loan`] and returns its length, if it can be read
-    /// without a lock, or is an object only because its metadata has changed, and `is_wanted` says so.
-    /// Notes no access to the key.
+    /// Pins the key's value for [`Access::take_loan`] and returns its length. Requires that
+    /// `is_wanted` accepts the value, and that it is readable without a lock or is an object only
+    /// because its metadata has changed. Notes no access to the key.
     pub fn lend(
         &mut self,
         key: &Key<'_>,
@@ -53,7 +53,8 @@ impl<'e> Access<'e> {
                 (bytes, None)
             }
             None => {
-                // The next change of a value that is changed in place would copy it.
+                // A snapshot of a value that is updated in place would force its next update to
+                // copy it.
                 let is_plain = |it: &Entry<'_>| !core.codec.is_object(it.meta, it.value.len());
                 let snapshot = self.read(key, false, |entry| {
                     entry.filter(|it| is_plain(it) && is_wanted(it))?.object?.snapshot()
@@ -67,7 +68,7 @@ impl<'e> Access<'e> {
         Some(bytes.len())
     }
 
-    /// The value that was lent last.
+    /// Takes the most recently pinned value.
     pub fn take_loan(&mut self) -> Option<Loan<'e>> {
         self.loan.take()
     }

@@ -1,7 +1,8 @@
-//! The locks of shards. They are taken in ascending order.
+//! Shard locks, which are taken in ascending order.
 //!
-//! A command's locks are released at its end. But the next command may have them (see [`Access::keep_locked`]), and in a
-//! transaction they are only lent to each command and stay locked until the transaction ends.
+//! A command releases its locks when it ends, unless they are kept for the next command (see
+//! [`Access::keep_locked`]). In a transaction, each command borrows the locks, which stay held
+//! until the transaction ends.
 
 use std::ops::Deref;
 use std::time::{Duration, Instant};
@@ -17,15 +18,15 @@ use crate::shard::Shard;
 /// Commands in a row that may reuse a lock before it is released for other threads.
 const LONGEST_RUN: u32 = 64;
 
-/// Tries of a spinning thread before it sleeps. They take some hundred microseconds, since sleeping and waking can take
-/// as long, especially on a virtual machine.
+/// Tries of a spinning thread before it sleeps. They take some hundred microseconds, since sleeping
+/// and waking can take as long, especially on a virtual machine.
 const TRIES: usize = 10_000;
-/// A spinning thread yields the processor after so many tries.
+/// A spinning thread yields the processor after this many tries.
 const TRIES_A_TURN: usize = 250;
 
 /// A command with more keys than this prefetches them.
 const FEW_KEYS: usize = 2;
-/// Keys that are prefetched at most: of more, the first would be evicted from the caches before they are used.
+/// Maximum keys prefetched. With more, the first would be evicted from the CPU caches before use.
 const MOST_WARMED: usize = 256;
 
 /// Exclusively locked shards with their numbers, ascending.
@@ -40,26 +41,26 @@ pub struct Locked<'a, 'e> {
 /// Which shards a batch has locked exclusively.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Locking {
-    /// How often it has asked for some; a transaction counts once.
+    /// Number of lock requests; a transaction counts once.
     pub times: u64,
-    /// A bit for each shard, by its number modulo 64, that was not among them at least once.
+    /// One bit per shard number modulo 64, set if at least one request did not include that shard.
     pub missed: u64,
 }
 
-/// What a command has left locked for the next one.
+/// The lock that a command has kept for the next one.
 #[derive(Default)]
 pub(super) enum KeptLock<'e> {
     #[default]
     Nothing,
     Exclusive(LockedShards<'e>),
-    /// The shard with this number, together with other readers.
+    /// A read lock on the shard with this number.
     Shared(u16, RwLockReadGuard<'e, Shard>),
 }
 
 /// A shard that is locked for reading.
 pub(super) enum Held<'e> {
     Own(RwLockReadGuard<'e, Shard>),
-    /// One of the shards that the transaction has locked, by its place among them.
+    /// The transaction's locked shards, and this shard's position among them.
     Lent(LockedShards<'e>, usize),
 }
 
@@ -75,21 +76,21 @@ impl Deref for Held<'_> {
 }
 
 impl<'e> Access<'e> {
-    /// Bounds how long [`Access::acquire`] waits for one lock; without it, as long as it takes.
-    /// Locks are held for memory copies only, but a copy can be of half a gigabyte.
+    /// Sets how long [`Access::acquire`] waits for one lock; by default there is no limit. Locks
+    /// are held only for memory copies, but a copy can be half a gigabyte.
     pub fn set_patience(&mut self, patience: Duration) {
         self.patience = Some(patience);
     }
 
-    /// What this batch has locked so far.
+    /// Returns this batch's lock usage so far.
     pub fn locking(&self) -> Locking {
         self.locking
     }
 
-    /// Locks the key's shard, within the patience that was set.
+    /// Locks the key's shard, subject to the lock timeout.
     ///
     /// # Errors
-    /// The shard stayed locked for longer.
+    /// The shard stayed locked past the timeout.
     #[inline]
     pub fn acquire(&mut self, key: &Key<'_>) -> Result<Locked<'_, 'e>, Contended> {
         let shards = self.take_locks(&[key.shard])?;
@@ -112,7 +113,8 @@ impl<'e> Access<'e> {
         Ok(Locked { access: self, shards })
     }
 
-    /// [`Access::acquire`] for all shards: for commands that learn only from values which keys they need.
+    /// [`Access::acquire`] for all shards: for commands that learn only from values which keys they
+    /// need.
     ///
     /// # Errors
     /// One of the shards stayed locked for longer.
@@ -121,7 +123,8 @@ impl<'e> Access<'e> {
         Ok(Locked { access: self, shards })
     }
 
-    /// Locks the key's shard, however long it takes. In a transaction it must be one of those that are locked.
+    /// Locks the key's shard, however long it takes. In a transaction it must be one of those that
+    /// are locked.
     pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
         let shards = self.without_limit(|access| access.take_locks(&[key.shard]));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
@@ -134,12 +137,13 @@ impl<'e> Access<'e> {
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
-    /// To be called before each command: whether it leaves its shard locked for the next one. A run of short commands
-    /// on one key, or on few, then keeps working on data in the processor's caches, instead of passing the shard back
-    /// and forth between threads. The lock is released every so often.
+    /// To be called before each command: whether it leaves its shard locked for the next one. A run
+    /// of short commands on one key, or on few, then keeps working on data in the processor's
+    /// caches, instead of passing the shard back and forth between threads. The lock is released
+    /// every so often.
     ///
-    /// The shard stays locked between the commands. Before anything that could wait for it, the caller has to release
-    /// it by passing `false`.
+    /// The shard stays locked between the commands. Before anything that could wait for it, the
+    /// caller has to release it by passing `false`.
     #[inline]
     pub fn keep_locked(&mut self, keep: bool) {
         self.keeps = keep;
@@ -150,13 +154,13 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// Releases what the last command has left locked.
+    /// Releases the lock that the last command kept.
     pub(super) fn release_kept(&mut self) {
         self.kept = KeptLock::Nothing;
     }
 
-    /// Locks these shards, given in ascending order. In a transaction they are lent by it; the lock that the last
-    /// command left is reused.
+    /// Locks these shards, given in ascending order. Borrows them from the transaction if there is
+    /// one, and reuses a lock that the last command kept.
     #[inline]
     pub(super) fn take_locks(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
         if let Some(transaction) = &mut self.transaction {
@@ -177,7 +181,7 @@ impl<'e> Access<'e> {
         self.take_unreserved(numbers)
     }
 
-    /// Locks shards that no transaction has reserved, waiting for that within the patience.
+    /// Locks the shards once no transaction has them reserved, waiting up to the lock timeout.
     fn take_unreserved(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
         let (mut shards, mut deadline) = (LockedShards::new(), None);
         while let Some(&number) = numbers.get(shards.len()) {
@@ -198,11 +202,12 @@ impl<'e> Access<'e> {
         Ok(shards)
     }
 
-    /// Returns locks to the transaction, keeps one for the next command if `keep` says so, or else releases them.
+    /// Returns locks to the transaction, keeps one for the next command if `keep` says so, or else
+    /// releases them.
     #[inline]
     pub(super) fn return_locks(&mut self, shards: &mut LockedShards<'e>, keep: bool) {
         if shards.is_empty() {
-            // They have been returned before.
+            // Already returned.
         } else if let Some(transaction) = &mut self.transaction {
             transaction.take_back(std::mem::take(shards));
         } else if keep && shards.len() == 1 {
@@ -212,15 +217,16 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// Whether the shard is locked exclusively between commands: by the transaction, or left so by the last command.
+    /// Whether the shard is locked exclusively between commands: by the transaction, or left so by
+    /// the last command.
     #[inline]
     pub(super) fn has_locked(&self, shard: u16) -> bool {
         let is_it = |kept: &LockedShards<'_>| kept.first().is_some_and(|it| it.0 == shard);
         self.transaction.is_some() || matches!(&self.kept, KeptLock::Exclusive(kept) if is_it(kept))
     }
 
-    /// The lock that the last command left, if it is this shard's. Another one is released, since locks are taken in
-    /// order.
+    /// The lock that the last command left, if it is this shard's. Another one is released, since
+    /// locks are taken in order.
     #[inline]
     fn take_kept(&mut self, shard: u16) -> Option<LockedShards<'e>> {
         match std::mem::take(&mut self.kept) {
@@ -257,7 +263,7 @@ impl<'e> Access<'e> {
         (0..self.core.shards.len() as u16).collect()
     }
 
-    /// Runs `act` with no limit on the time that it waits for locks.
+    /// Runs `act` without a lock timeout.
     pub(super) fn without_limit<R>(&mut self, act: impl FnOnce(&mut Self) -> R) -> R {
         let patience = self.patience.take();
         let result = act(self);
@@ -301,7 +307,7 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// [`Access::wait_for`] for [`Access::look`], whose calls share one patience.
+    /// [`Access::wait_for`] for [`Access::look`], whose calls share one timeout.
     pub(super) fn wait_to_look(
         &mut self,
         shard: u16,
@@ -321,8 +327,8 @@ impl<'e> Access<'e> {
     }
 }
 
-/// Takes a lock within the patience: spins for a while, then sleeps. While the lock `is_taken` it is only read, which
-/// leaves its cache line with the thread that holds it.
+/// Takes a lock within the timeout: spins for a while, then sleeps. While the lock `is_taken` it is
+/// only read, which leaves its cache line with the thread that holds it.
 #[inline]
 fn within<G>(
     patience: Duration,

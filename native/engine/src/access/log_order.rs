@@ -10,7 +10,7 @@ use crate::shard::Space;
 /// Identifies an entry, whether or not its value is in memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Located {
-    /// Of its newest record.
+    /// Address of the entry's newest record.
     address: u64,
     shard: u16,
     hash: u32,

@@ -16,7 +16,8 @@ use crate::shard::{Shard, Space};
 use crate::usage::Use;
 
 impl Locked<'_, '_> {
-    /// [`Access::key`](crate::Access::key), for keys that are found while shards are locked. Their own shards must be among these.
+    /// [`Access::key`](crate::Access::key), for keys that are found while shards are locked. Their
+    /// own shards must be among these.
     pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
         self.access.key(space, shard, bytes)
     }
@@ -46,7 +47,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// The value that the store has, noting the access if `touch` says so.
+    /// The stored value, ignoring pending writes. Notes the access if `touch` is set.
     pub(super) fn get_stored(
         &mut self,
         key: &Key<'_>,
@@ -77,8 +78,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// What is known of the key's live value without looking at it: only its name need be in memory.
-    /// Notes no access.
+    /// The metadata of the key's live value. Only its name must be in memory. Notes no access.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
@@ -122,8 +122,8 @@ impl Locked<'_, '_> {
         Ok(true)
     }
 
-    /// Sets the access time or frequency of a key that was just written, whichever the store records. Has no effect in
-    /// a transaction, where the key counts as new.
+    /// Sets the access time or frequency of a key that was just written, whichever the store
+    /// records. Has no effect in a transaction, where the key counts as new.
     pub fn set_use(&mut self, key: &Key<'_>, given: Use) {
         if self.access.is_in_transaction() {
             return;
@@ -199,7 +199,8 @@ impl Locked<'_, '_> {
         position
     }
 
-    /// The reply depends on whatever removed the key: a deletion, an expiry, a flush or a swap.
+    /// Makes the reply depend on the operation that removed the key: a deletion, expiry, flush or
+    /// swap.
     pub(super) fn depend_on_absence(&mut self, key: &Key<'_>) {
         let shard = self.shard(key);
         let lsn = shard.view.deleted(key.hash).max(shard.spaces[usize::from(key.space)].lsn);

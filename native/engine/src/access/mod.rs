@@ -1,4 +1,4 @@
-//! Reading and writing: what a batch of commands uses while it runs.
+//! The interface through which a batch of commands reads and writes.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -73,7 +73,7 @@ impl Key<'_> {
     }
 }
 
-/// Where a key will be looked for; see [`Access::warm_up`].
+/// A key's location in the index, for prefetching; see [`Access::warm_up`].
 #[derive(Clone, Copy, Debug)]
 pub struct Hint {
     space: u16,
@@ -87,8 +87,8 @@ impl From<Key<'_>> for Hint {
     }
 }
 
-/// The engine as one batch of commands sees it: one time, one epoch, and the log position that its replies depend on.
-/// Short-lived: no memory is reclaimed while it exists.
+/// The engine as one batch of commands sees it: one time, one epoch, and the log position that its
+/// replies depend on. Short-lived: no memory is reclaimed while it exists.
 pub struct Access<'e> {
     core: &'e Core,
     guard: Guard,
@@ -110,7 +110,8 @@ pub struct Access<'e> {
     blocking: bool,
     /// The open transaction, if there is one.
     transaction: Option<Box<Transaction<'e>>>,
-    /// Whether a command leaves its shard locked for the next one, and the shard that is locked now.
+    /// Whether a command leaves its shard locked for the next one, and the shard that is locked
+    /// now.
     keeps: bool,
     kept: KeptLock<'e>,
     /// Commands since a kept lock was last released to let other threads in.
@@ -122,13 +123,13 @@ pub struct Access<'e> {
     uses: u64,
     recent: Option<Recent>,
     loan: Option<Loan<'e>>,
-    /// Whether the caller has the log synced.
+    /// Whether the caller takes care of syncing the log.
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
     tends: bool,
-    /// Values that the running command has made too large for their roots.
+    /// Values that the running command has made too large for their root records.
     spills: Vec<pages::Due>,
-    /// The page that was last read from disk past the cache.
+    /// The page that was last read from disk, bypassing the cache.
     loaded_page: Option<LoadedPage>,
     /// How much of the disk's reserve its writes may use.
     pub(crate) tier: Tier,
@@ -172,14 +173,15 @@ impl<'e> Access<'e> {
         self.core
     }
 
-    /// Whether the caller has what this batch writes synced, by [`Engine::commit`](crate::Engine::commit) or by waiting for it; else the
-    /// engine's own thread is woken for that.
+    /// Sets whether the caller syncs this batch's writes, with
+    /// [`Engine::commit`](crate::Engine::commit) or by waiting for them. Otherwise the engine's own
+    /// thread is woken to sync them.
     pub fn set_commits(&mut self, commits: bool) {
         self.commits = commits;
     }
 
-    /// Whether the writes from now on may add data, as they may at first. Those that do not, such as
-    /// pops and trims, are still accepted on a full disk. Deletions and flushes always are.
+    /// Whether the writes from now on may add data, as they may at first. Those that do not, such
+    /// as pops and trims, are still accepted on a full disk. Deletions and flushes always are.
     #[inline]
     pub fn set_adds_data(&mut self, adds: bool) {
         self.tier = if adds { Tier::Write } else { Tier::Shrink };
@@ -203,8 +205,8 @@ impl<'e> Access<'e> {
         self.now_ms = if replaying { 0 } else { self.clock_ms + self.margin_ms };
     }
 
-    /// Says that the result of the running read depends on the clock, so that a follower leaves it
-    /// to the leader.
+    /// Marks the running read as depending on the clock, so that a follower leaves it to the
+    /// leader.
     #[inline]
     pub fn depend_on_clock(&self) {
         self.met_expired.set(true);
@@ -215,7 +217,7 @@ impl<'e> Access<'e> {
         self.core.time.is_steady()
     }
 
-    /// Whether expired data must stay, because somebody replays a log.
+    /// Whether expired data must be kept because a log is being replayed.
     pub fn is_expiry_held(&self) -> bool {
         self.core.log.expiry_holds.any()
     }
@@ -225,13 +227,14 @@ impl<'e> Access<'e> {
         self.core.log.expiry_holds.has_source.load(Ordering::Acquire)
     }
 
-    /// Addresses `bytes` in key space `space`; `shard` must be what the store's route says.
+    /// Builds the key for `bytes` in key space `space`. `shard` must match the store's routing
+    /// function.
     pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
         Key { space, shard, hash: self.core.hash(bytes), bytes }
     }
 
-    /// The log position that must be durable before the replies of this batch may be sent, so that no client sees what
-    /// a crash could take back; 0 when it is durable already.
+    /// The log position that must be durable before the replies of this batch may be sent, so that
+    /// no client sees what a crash could take back; 0 when it is durable already.
     pub fn depends_on(&self) -> Lsn {
         if self.depends > self.core.log.durable() { self.depends } else { 0 }
     }
@@ -241,12 +244,13 @@ impl<'e> Access<'e> {
         self.depends = self.depends.max(self.core.log.written());
     }
 
-    /// Makes the replies depend on what another access depended on, as [`Access::depends_on`] has said.
+    /// Makes the replies depend on a position that [`Access::depends_on`] returned for another
+    /// access.
     pub fn depend_on_position(&mut self, position: Lsn) {
         self.depends = self.depends.max(position);
     }
 
-    /// Counts a hit in the read cache, which keeps what is used.
+    /// Counts a hit in the read cache, so that the record stays cached.
     #[inline]
     fn count_read(&self, address: u64) {
         if region(address) == Region::Cache {

@@ -18,15 +18,16 @@ use crate::record::delta::{DeltaHead, LEAD, Member, change_head, change_len};
 use crate::record::total_len;
 use crate::shard::{Damage, Shard, Space};
 
-/// An image up to this length is decoded by the command that needs it, under the lock, which takes about a hundred
-/// microseconds. A longer one is left to the engine's threads.
+/// An image up to this length is decoded by the command that needs it, under the lock, which takes
+/// about a hundred microseconds. A longer one is left to the engine's threads.
 pub(super) const DECODED_AT_ONCE: usize = 64 << 10;
 
-/// Deltas that a value may collect while its object is not in memory. The next one loads the object, so that its image
-/// can be rewritten when that is due. Since format 5 such deltas replace each other instead.
+/// Deltas that a value may collect while its object is not in memory. The next one loads the
+/// object, so that its image can be rewritten when that is due. Since format 5 such deltas replace
+/// each other instead.
 const MOST_WITHOUT_OBJECT: u32 = 64;
 
-/// What has to be done to a value before it is used.
+/// The preparation that a value needs before use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     Nothing,
@@ -35,15 +36,15 @@ pub(super) enum Need {
 }
 
 impl Access<'_> {
-    /// Notes that the value of a slot, about `len` bytes long, has to be loaded as an object. `stamp` is that of its
-    /// chain, 0 without one.
+    /// Notes that the value of a slot, about `len` bytes long, has to be loaded as an object.
+    /// `stamp` is that of its chain, 0 without one.
     pub(super) fn note_value(&mut self, shard: u16, space: u32, slot: Slot, stamp: u64, len: u64) {
         let (hash, address) = (slot.hash(), slot.address());
         self.missing.add_value(ColdValue { shard, space, hash, address, stamp }, len);
     }
 
-    /// What has to be done to the key's value before it is used. If that is too much for the caller, the value is noted
-    /// as missing.
+    /// Returns the preparation that the key's value needs. If that is too slow for the calling
+    /// thread, the value is noted as missing.
     pub(super) fn check_object(
         &mut self,
         shard: &Shard,
@@ -123,7 +124,7 @@ impl Locked<'_, '_> {
         };
         let what = ((key.bytes, key.hash), found.meta, u64::from(header.value_len));
         let number = usize::from(key.space);
-        // There is no memory for as many objects as there are handles.
+        // Memory runs out before handles do.
         let handle = core
             .found_chain(shard, number, found.place, what, object, guard)
             .ok_or(ReadError::Cold)?;
@@ -131,8 +132,8 @@ impl Locked<'_, '_> {
         Ok(Found { slot, value: Location::Chain(handle), ..found })
     }
 
-    /// Provides the object whose image was just put as the key's value, which saves decoding that at the next use. Only
-    /// a hint: ignored if there is no room, or in a transaction.
+    /// Provides the object whose image was just put as the key's value, which saves decoding it at
+    /// the next use. Only a hint: ignored in a transaction, or if the object memory is full.
     pub fn give_object(&mut self, key: &Key<'_>, object: Box<dyn Object>) {
         let core = self.access.core;
         if self.access.is_in_transaction() || !core.objects.has_room() {
@@ -158,8 +159,8 @@ impl Locked<'_, '_> {
         chain.map_or_else(alone, |(_, chain)| chain.records.newest().address())
     }
 
-    /// The chain that a delta of `len` bytes belongs to, what stands before it, and whether it takes
-    /// the place of the chain's newest record.
+    /// Returns the chain that a delta of `len` bytes belongs to, the delta's header, and whether
+    /// the delta replaces the chain's newest record.
     pub(super) fn delta_head(
         &mut self,
         key: &Key<'_>,
@@ -191,7 +192,8 @@ impl Locked<'_, '_> {
         Ok((handle, DeltaHead { previous, deltas: deltas.and(change_len(len)) }, false))
     }
 
-    /// Has the value's image written anew if it is where no other record may name it: at once if it is small.
+    /// Rewrites the value's base if it is stored where no other record may refer to it. A small one
+    /// is rewritten at once.
     fn renew_base(&mut self, key: &Key<'_>, handle: u32) -> Result<(), WriteError> {
         let (position, core) = (self.position(key), self.access.core);
         if !core.is_replayable {
@@ -200,7 +202,7 @@ impl Locked<'_, '_> {
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
         let space = &shard.spaces[number];
         let chain = space.chains.get(handle).ok_or(WriteError::NoObject)?;
-        // Changes are never merged: there would be another base before.
+        // Deltas are never compacted: the value gets a new base first.
         let put = chain.records.single_put().map(Member::address);
         if put.is_none_or(|address| core.may_be_named(address)) {
             return Ok(());
@@ -221,8 +223,8 @@ impl Locked<'_, '_> {
         Err(WriteError::Cold)
     }
 
-    /// Logs a delta by adding it to the record of the one before, if nothing has been logged since, and
-    /// makes the change. False if that is not so: nothing has happened then.
+    /// Appends a delta to the previous delta's record, if nothing has been logged since, and
+    /// applies it. Otherwise returns false and changes nothing.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
@@ -268,7 +270,7 @@ impl Locked<'_, '_> {
             }
         }
         self.apply_deltas(key, place, (handle, newest.address()), meta, [delta]);
-        // A new record follows within 4 KiB of changes, and does both in any case.
+        // Can be skipped: a new record follows within 4 KiB of changes, and always does both.
         if !self.space(key).chains.get(handle).is_some_and(Chain::is_about_as_measured) {
             self.space_mut(key).chains.measure(handle);
             self.fold_if_due(key, handle);
@@ -306,7 +308,8 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// Applies changes that were logged in the record at `address`, which is part of the chain already.
+    /// Applies changes that were logged in the record at `address`, which is part of the chain
+    /// already.
     pub(super) fn make<'d>(
         &mut self,
         key: &Key<'_>,
@@ -365,8 +368,8 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// Writes the value's image anew if it has too many deltas: at once if it is small, else in the background. If it
-    /// cannot be written now, a later change tries again.
+    /// Rewrites the value's base if it has too many deltas: at once if it is small, else in the
+    /// background. If the write fails now, a later change retries it.
     fn fold_if_due(&mut self, key: &Key<'_>, handle: u32) {
         let (position, core) = (self.position(key), self.access.core);
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);

@@ -18,28 +18,28 @@ use crate::paged::{NewPage, PageError, PageId, PageRequest, Paged};
 use crate::pages::{PageReader, Pages, keys};
 use crate::spaces::PAGES;
 
-/// Bytes that are spilled after one command: on a thread that must not block, and on one that may.
-/// Both are more than such a command usually adds. The rest is left to the background.
+/// Maximum bytes spilled after one command, on a non-blocking and on a blocking thread. Both exceed
+/// what such a command usually adds. The rest is left to the background.
 const QUICK_SPILL: usize = 1 << 20;
 const LONG_SPILL: usize = 32 << 20;
-/// Values that are spilled after one command or transaction.
+/// Maximum values spilled after one command or transaction.
 const MAX_DUE: usize = 64;
 
 /// A value whose root has grown too large.
 pub(super) struct Due {
-    /// The incarnation of its key space, whose number the same batch may change.
+    /// The generation of its key space, since the same batch may change the space's number.
     space: u32,
     shard: u16,
     name: Box<[u8]>,
 }
 
-/// What a long read of pages needs to stay as it is.
+/// The data that must stay unchanged during a long read of pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// Only the pages, except on a follower, where reading one that has been deleted meanwhile is
-    /// an error. The locks are released for good where that is possible.
+    /// an error. Where possible, the locks are released and not taken again.
     Pages,
-    /// All keys of the locked shards, because the command goes on to use them.
+    /// All keys of the locked shards, because the command uses them afterwards.
     Keys,
 }
 
@@ -90,7 +90,8 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// Has a value spilled when the running command or transaction is done with its locks.
+    /// Schedules a value to be spilled when the running command or transaction is done with its
+    /// locks.
     pub(super) fn note_spill(&mut self, key: &Key<'_>, space: u32) {
         let is_noted = |due: &Due| due.space == space && *due.name == *key.bytes;
         if self.spills.len() < MAX_DUE && !self.spills.iter().any(is_noted) {
@@ -159,7 +160,7 @@ impl<'e> Locked<'_, 'e> {
     /// which waits for the disk. No lock is held meanwhile. Only for a thread that may block.
     ///
     /// # Errors
-    /// The key has no object in memory: the command has not looked.
+    /// The key has no object in memory: the command has not looked it up first.
     pub fn read_pages<R>(
         &mut self,
         key: &Key<'_>,
@@ -178,8 +179,8 @@ impl<'e> Locked<'_, 'e> {
             let result = read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
             (result, { reader }.loaded)
         };
-        // A follower must not block replication, so it deletes pages whoever reads them. The read
-        // then fails, and the leader answers it.
+        // A follower must not block replication, so it deletes pages even while they are being
+        // read. The read then fails, and the leader answers it.
         if keep == Keep::Pages && !self.access.is_in_transaction() {
             core.pages.readers.lock().push(Arc::clone(&root));
             let _pinned = Pinned(&core.pages, Arc::clone(&root));
@@ -191,7 +192,8 @@ impl<'e> Locked<'_, 'e> {
         let _reserved: Vec<_> = unreserved.map(|(_, shard)| shard.reserve()).collect();
         let (result, loaded) = self.unlocked(|access| access.guard.repin_after(read));
         self.access.loaded_page = loaded;
-        // The root may have left memory meanwhile. Starting over for that might never end.
+        // The root may have been evicted meanwhile. Restarting the command for that might never
+        // finish.
         for attempts in 0.. {
             if self.peek(key).err() != Some(ReadError::Cold) {
                 break;
@@ -210,8 +212,8 @@ impl<'e> Locked<'_, 'e> {
         result
     }
 
-    /// Lets `target` name the pages of `source`, if that has any. To be called before the value is
-    /// renamed or copied, under the same locks. It has no effect that clients can see.
+    /// Lets `target` refer to the pages of `source`, if it has any. Must be called before the value
+    /// is renamed or copied, under the same locks. Has no effect that clients can see.
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -230,8 +232,8 @@ impl<'e> Locked<'_, 'e> {
         self.put(&self.key(core.page_space(), target.shard, &holder), Meta::default(), &[])
     }
 
-    /// Spills the values that were noted. A failure is no client's concern: the value is whole
-    /// either way, and the next change or the background tries again.
+    /// Spills the scheduled values. A failure is not reported to the client: the value is intact
+    /// either way, and the next change or the background retries.
     #[cold]
     pub(super) fn spill_due(&mut self) {
         if self.shards.is_empty() || self.access.is_in_transaction() || std::thread::panicking() {
@@ -248,7 +250,7 @@ impl<'e> Locked<'_, 'e> {
         self.access.spills.clear();
     }
 
-    /// Moves about `most` bytes at most from a root to pages. False if there was nothing to move.
+    /// Moves up to about `most` bytes from a root to pages. False if there was nothing to move.
     pub(crate) fn spill(&mut self, key: &Key<'_>, most: usize) -> Result<bool, WriteError> {
         let core = self.access.core;
         let mut written = 0;
@@ -280,12 +282,12 @@ impl<'e> Locked<'_, 'e> {
         self.note_pages(reader);
         self.access.spills.clear();
         let Some(len) = len? else { return Ok(false) };
-        // The value holds as much as before, so its root does not show what was replaced.
+        // The value's size is unchanged, so its root does not account for the replaced bytes.
         core.sizes[usize::from(key.shard)].release(len as u64);
         Ok(true)
     }
 
-    /// Writes the page that `make` makes of the key's object, if it makes one; returns its length.
+    /// Writes the page, if any, that `make` builds from the key's object, and returns its length.
     fn add_page(
         &mut self,
         key: &Key<'_>,
@@ -323,7 +325,7 @@ impl<'e> Locked<'_, 'e> {
         let (core, name) = (self.access.core, keys::of_page(id));
         let key = self.key(core.page_space(), root.shard, &name);
         if self.index(&key).find(key.hash, |_| true).is_some() {
-            // It may be a page of the same number. The next attempt draws another one.
+            // A page with this number may exist. The next attempt draws another number.
             return Err(WriteError::Busy);
         }
         let holder = match core.pages.registry.lock().has_holder(id.family, root.bytes) {

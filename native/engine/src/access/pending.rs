@@ -1,4 +1,4 @@
-//! What a transaction has written so far: for each key its newest value, in the order in which the keys got one.
+//! A transaction's write buffer: the newest value of each key, in the order of first writes.
 
 use hashbrown::HashTable;
 use smallvec::SmallVec;
@@ -10,17 +10,18 @@ use crate::meta::Meta;
 use crate::object::{Codec, Malformed, Object};
 use crate::observer::Change as Becomes;
 
-/// Keys and values of up to so many bytes need no memory of their own.
+/// Keys and values that fit inline need no heap allocation.
 type Text = SmallVec<[u8; 64]>;
 
-/// So many keys are looked through; more are found by their hashes.
+/// Up to this many keys are searched linearly; more are found by their hashes.
 const FEW: usize = 16;
 
-/// The pending writes. Keys are addressed by the numbers that their spaces had before the transaction.
+/// The pending writes. Keys are addressed by the numbers that their spaces had before the
+/// transaction.
 #[derive(Default)]
 pub(super) struct Pending {
     changes: Vec<Change>,
-    /// The places of all changes, once there are more than a few.
+    /// The indexes of all changes, once there are more than `FEW`.
     places: HashTable<usize>,
     /// How many times a key was given a value or deleted.
     made: u64,
@@ -38,7 +39,7 @@ pub(super) struct Change {
     /// Whether the store has the key.
     pub stored: bool,
     value: Value,
-    /// When the key was first written, by [`Pending::made`]: observers are told in this order.
+    /// When the key was first written, by [`Pending::made`]. Observers are notified in this order.
     came: u64,
     /// How it is reported if the key had a value before.
     pub update: Becomes,
@@ -47,15 +48,15 @@ pub(super) struct Change {
 pub(super) enum Value {
     /// The key is deleted.
     Gone,
-    /// It gets a value with this image.
+    /// The key gets a value with this image.
     Image(Text),
-    /// It gets this object.
+    /// The key gets this object.
     Object(Box<dyn Object>),
     /// The stored object with these deltas, which have not been applied to a copy yet.
     Delta(Text),
-    /// The same, with the copy to which they have been applied.
+    /// Deltas, and a copy of the stored object to which they have been applied.
     Patched(Text, Box<dyn Object>),
-    /// The same, with the stored object itself, to which they have been applied on trial.
+    /// Deltas, and the stored object itself, to which they have been applied tentatively.
     Borrowed(Text, Box<Trial>),
 }
 
@@ -113,8 +114,8 @@ impl Change {
         Entry { meta: self.meta, value, object, idle_seconds: 0 }
     }
 
-    /// Makes an object of an image that is kept as one. True if there are deltas that have to be applied to a copy of the
-    /// stored object before the value can be read.
+    /// Decodes the image if its type is kept as an object. True if there are deltas that have to be
+    /// applied to a copy of the stored object before the value can be read.
     pub(super) fn decode(&mut self, codec: &dyn Codec) -> Result<bool, Malformed> {
         if let Value::Image(image) = &self.value
             && codec.is_object(self.meta, image.len())
@@ -143,7 +144,7 @@ impl Change {
         applied
     }
 
-    /// Changes the object that is the value.
+    /// Applies a delta to the pending value.
     pub(super) fn patch(
         &mut self,
         codec: &dyn Codec,
@@ -180,7 +181,7 @@ impl Change {
         applied.map_err(|Malformed| WriteError::Damaged)
     }
 
-    /// What is to be written, if anything. An object has become its image before.
+    /// The operation to write, if any. An object must have been converted to its image first.
     fn op(&self) -> Option<Op<'_>> {
         let (key, meta) = (self.key(), self.meta);
         Some(match &self.value {
@@ -195,19 +196,19 @@ impl Change {
     }
 }
 
-/// A key's hash with all bits of a long one, which the table of places looks at.
+/// Spreads a key's hash over 64 bits, since the hash table uses all of them.
 fn spread(hash: u32) -> u64 {
     // The golden ratio: Knuth, "The Art of Computer Programming" 3, 6.4, multiplicative hashing.
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// How two updates are reported as one.
+/// Combines two updates into the one that is reported.
 fn more(one: Becomes, other: Becomes) -> Becomes {
     if one == Becomes::Tended { other } else { one }
 }
 
 impl Pending {
-    /// The place of a key's change.
+    /// The index of a key's change.
     #[inline]
     pub(super) fn find(&self, key: &Key<'_>) -> Option<usize> {
         if self.changes.len() <= FEW {
@@ -217,7 +218,7 @@ impl Pending {
         self.places.find(spread(key.hash), is_it).copied()
     }
 
-    /// The change at a place that [`Pending::find`] has returned.
+    /// The change at an index that [`Pending::find`] has returned.
     #[inline]
     pub(super) fn at(&mut self, place: usize) -> &mut Change {
         &mut self.changes[place]
@@ -227,8 +228,8 @@ impl Pending {
         self.changes.iter()
     }
 
-    /// The key, whose change is at `place` if there is one, gets a value or is deleted. `stored` says whether the store has
-    /// it.
+    /// Buffers a write or deletion of the key. `place` is the index of its earlier change, if any,
+    /// and `stored` says whether the store has the key.
     pub(super) fn write(
         &mut self,
         key: &Key<'_>,
@@ -251,14 +252,14 @@ impl Pending {
         let Key { space, shard, hash, bytes } = *key;
         let (key, came) = (Text::from_slice(bytes), self.made);
         if self.changes.len() == 4 {
-            // Who has written so many keys writes more, and changes are large to be moved often.
+            // A transaction with this many keys likely writes more, and changes are costly to move.
             self.changes.reserve(FEW - 4);
         }
         self.changes.push(Change { space, shard, hash, key, meta, stored, value, came, update });
         self.note_places();
     }
 
-    /// Notes the places that are not noted yet, if there are more than a few.
+    /// Adds new changes to the hash table, once there are more than `FEW`.
     fn note_places(&mut self) {
         let Pending { changes, places, .. } = self;
         if changes.len() > FEW {
@@ -283,7 +284,7 @@ impl Pending {
         self.note_places();
     }
 
-    /// Calls `write` with all that is to be written, and with how each operation is reported if its key had a value.
+    /// Calls `write` with all operations, and with how each is reported if its key had a value.
     pub(super) fn finish<R>(mut self, write: impl FnOnce(&[Op<'_>], &[Becomes]) -> R) -> R {
         if !self.changes.is_sorted_by_key(|change| change.came) {
             self.changes.sort_by_key(|change| change.came);
@@ -294,7 +295,8 @@ impl Pending {
                     let (meta, image) = change.entry().record();
                     (change.meta, change.value) = (meta, Value::Image(image.into_owned().into()));
                 }
-                // The copy shares what is large with the stored object, which could not be changed in place.
+                // The copy shares large parts with the stored object, which would prevent an
+                // in-place update.
                 Value::Patched(deltas, _) => change.value = Value::Delta(std::mem::take(deltas)),
                 Value::Gone | Value::Image(_) | Value::Delta(_) | Value::Borrowed(..) => {}
             }

@@ -10,12 +10,12 @@ use crate::record::delta::Member;
 
 /// A value up to this length that is no object takes no deltas: it is put again.
 pub const MAX_REWRITTEN: usize = 4 << 10;
-/// Up to this length that is also the better way to change its metadata: it costs about as much as
-/// a sync's padding, and the value needs no chain and can be read without a lock.
+/// Up to this length, putting a value again is also the better way to change its metadata: it costs
+/// about as much as a sync's padding, and the value needs no chain and can be read without a lock.
 pub const MAX_REWRITTEN_FOR_META: usize = 16 << 10;
 
 impl Locked<'_, '_> {
-    /// Whether an empty delta is the way to change the entry's metadata.
+    /// Whether the entry's metadata should be changed with an empty delta.
     pub(super) fn prefers_meta_delta(&self, found: &Found) -> bool {
         let len = match found.value {
             Location::Chain(_) => return true,
@@ -26,8 +26,8 @@ impl Locked<'_, '_> {
         len > MAX_REWRITTEN_FOR_META as u64 && self.access.core.codec.takes_deltas(found.meta)
     }
 
-    /// Makes a chain of an ordinary record for a delta of `delta_len` bytes, and returns its handle.
-    /// For an empty delta the value is neither read nor copied, unless it is short.
+    /// Makes a chain of an ordinary record for a delta of `delta_len` bytes, and returns its
+    /// handle. For an empty delta the value is neither read nor copied, unless it is short.
     pub(super) fn begin_chain(
         &mut self,
         key: &Key<'_>,
@@ -44,7 +44,7 @@ impl Locked<'_, '_> {
                 if len <= MAX_REWRITTEN {
                     return Err(WriteError::NoObject);
                 }
-                // Otherwise the next read would wait for what is in memory now.
+                // Otherwise the next read would have to load data that is in memory now.
                 let is_cheap = len <= DECODED_AT_ONCE && !core.codec.is_object(found.meta, len);
                 delta_len > 0 || is_cheap && core.objects.has_room()
             }
@@ -58,7 +58,7 @@ impl Locked<'_, '_> {
             true => self.decode(key, *found)?.handle(),
             false => self.chain_without_object(key, found),
         };
-        // There is no memory for as many chains as there are handles.
+        // Memory runs out before handles do.
         Ok(handle.ok_or(ReadError::Cold)?)
     }
 

@@ -1,4 +1,4 @@
-//! Bringing into the processor's caches what a batch of commands is about to need.
+//! Prefetching a batch's keys into the CPU caches.
 
 use smallvec::SmallVec;
 
@@ -6,26 +6,28 @@ use super::{Access, Hint};
 use crate::index::Slot;
 use crate::prefetch::prefetch;
 
-/// With at most so many index tables, of up to 4,096 keys each, a key space and its small records fit into the
-/// processor's caches.
+/// With at most this many index tables, of up to 4,096 keys each, a key space and its small records
+/// fit into the CPU caches.
 const CACHED_TABLES: usize = 4;
 
 impl Access<'_> {
-    /// Whether a key space is too large for the processor's caches, so that [`Access::warm_up`] pays.
+    /// Whether a key space is too large for the CPU caches, so that [`Access::warm_up`] is
+    /// worthwhile.
     pub fn is_large(&self, space: u16) -> bool {
         let spaces = self.core.views.iter().filter_map(|view| view.space(space, &self.guard));
         spaces.map(|space| space.index.len(&self.guard)).sum::<usize>() > CACHED_TABLES
     }
 
-    /// The number of the key space with this incarnation, if [`Access::is_large`] and its shards are free.
+    /// The number of the key space with this generation, if [`Access::is_large`] and its shards are
+    /// free.
     pub(crate) fn large_space(&self, id: u32) -> Option<u16> {
         let shard = self.core.shards[0].try_read()?;
         let number = shard.spaces.iter().position(|space| space.id == id)? as u16;
         self.is_large(number).then_some(number)
     }
 
-    /// Prefetches index slots and records of these keys, so that their cache misses overlap. Only a hint: it changes
-    /// nothing and never blocks.
+    /// Prefetches index slots and records of these keys, so that their cache misses overlap. Only a
+    /// hint: it changes nothing and never blocks.
     pub fn warm_up(&mut self, hints: &[Hint]) {
         let (core, guard) = (self.core, &self.guard);
         let spaces = hints.iter().filter_map(|hint| {

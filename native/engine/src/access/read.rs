@@ -1,10 +1,10 @@
 //! Reading one key without its shard's lock.
 //!
-//! The index is searched under the epoch that the access holds anyway, and the record is read where
-//! it is: records that were handed to the committer never change, and memory outlives the epoch.
-//! A record that may still be updated in place, and a value that is an object, are read under the lock
-//! together with other readers. What has to change something is done under the lock alone: one that has expired
-//! is removed, a value becomes an object.
+//! The index is searched under the epoch that the access holds anyway, and the record is read in
+//! place: records that were handed to the committer never change, and memory outlives the epoch. A
+//! record that may still be updated in place, and a value that is an object, are read under the
+//! shared lock. A read that changes something takes the exclusive lock: to remove an expired key,
+//! or to turn a value into an object.
 
 use super::find::{Found, Location};
 use super::locks::KeptLock;
@@ -26,7 +26,7 @@ enum Look<'a> {
     Unclear,
 }
 
-/// What a lookup is for.
+/// Options of a lookup.
 #[derive(Clone, Copy)]
 struct Purpose {
     /// Whether to record it as an access to the key.
@@ -43,8 +43,8 @@ enum Together<R, F> {
 }
 
 impl Access<'_> {
-    /// Hands the key's live value, if it has one, to `use_entry`; notes the access if `touch` says
-    /// so. Waits for no lock but where it is needed, and then within the patience that was set.
+    /// Passes the key's live value, if it has one, to `use_entry`, and notes the access if `touch`
+    /// is set. Takes a lock only where needed, subject to the lock timeout.
     ///
     /// # Errors
     /// The key is not in memory, or damaged; or its shard is locked for too long. `use_entry` has
@@ -56,8 +56,8 @@ impl Access<'_> {
         touch: bool,
         use_entry: impl FnOnce(Option<Entry<'_>>) -> R,
     ) -> Result<R, ReadError> {
-        // If the lock is held already, a lookup without it would gain nothing, and would miss a transaction's pending
-        // writes.
+        // If the lock is held already, a lookup without it would gain nothing, and would miss a
+        // transaction's pending writes.
         let (look, depends) = if self.has_locked(key.shard) {
             (Look::Unclear, 0)
         } else {
@@ -85,8 +85,7 @@ impl Access<'_> {
         Ok(use_entry(entry))
     }
 
-    /// [`Access::read`] under the lock that readers share, if the value is there and nothing has to be changed for
-    /// it.
+    /// [`Access::read`] under the shared lock, if the value exists and reading it changes nothing.
     fn read_together<R, F: FnOnce(Option<Entry<'_>>) -> R>(
         &mut self,
         key: &Key<'_>,
@@ -118,7 +117,8 @@ impl Access<'_> {
             }
         };
         let value = match value {
-            // SAFETY: records change under the lock alone, and `shard` is dropped after the last use of the value.
+            // SAFETY: records change only under the exclusive lock, and `shard` is dropped after
+            // the last use of the value.
             Location::Record(record) => unsafe { record.content(&record.header()).1 },
             Location::Chain(_) | Location::Disk | Location::Lost(_) => match object {
                 Some(object) => object.bytes(),
@@ -143,7 +143,7 @@ impl Access<'_> {
         Ok(Together::Done(result))
     }
 
-    /// What is known of the key's live value without looking at it, see [`super::Locked::about`].
+    /// The metadata of the key's live value; see [`super::Locked::about`].
     ///
     /// # Errors
     /// As for [`Access::read`].
@@ -163,11 +163,13 @@ impl Access<'_> {
         Ok(about)
     }
 
-    /// A number for the live value that the key has now, which it never has for another value while the store is open.
-    /// Whoever keeps a copy of the value beside the number can ask for little whether the copy is still right; that
-    /// counts as a use of the key. `None` if there is no value, if it is on disk only, and for a moment after each
-    /// change: until the change is on its way to the disk, further ones may replace it in place. Contents that expire
-    /// by themselves, such as fields of a hash, are no change.
+    /// A version of the key's live value, which the key never has for another value while the store
+    /// is open. A caller that caches the value with its version can cheaply check that the copy is
+    /// current; the check counts as a use of the key.
+    ///
+    /// `None` if there is no value, if it is on disk only, and briefly after each change: until a
+    /// change is submitted to the disk, further ones may replace it in place. Contents that expire
+    /// by themselves, such as fields of a hash, do not change the version.
     pub fn version(&mut self, key: &Key<'_>) -> Option<u64> {
         match self.look_at(key, Purpose { touch: true, value: true }).0 {
             Look::Entry(_, address) => return Some(number([0, 0, address])),
@@ -214,7 +216,7 @@ impl Access<'_> {
         let mut record: Option<RecordRef> = None;
         let found = space.index.find(key.hash, guard, |slot| {
             let address = slot.address();
-            // Loaded before the record is read: what lies below this position no longer changes.
+            // Loaded before the record is read: records below this position no longer change.
             let settled = !is_in_log(address) || address < core.log.submitted();
             record = if settled { core.record(address, guard) } else { None };
             // A record that cannot be read here may be the key's: the search ends there.
@@ -225,7 +227,7 @@ impl Access<'_> {
             // An index that was emptied meanwhile loses its keys without a note in this view.
             let current = view.space(key.space, guard);
             let unchanged = current.is_some_and(|current| std::ptr::eq(current, space));
-            // A change of several keys may have deleted it, and not be done.
+            // A multi-key change that is still in progress may have deleted the key.
             let unchanged = unchanged && below == NO_BATCH && view.settled_below() == NO_BATCH;
             return if unchanged { (Look::Absent, deleted) } else { UNCLEAR };
         };
@@ -260,7 +262,8 @@ impl Access<'_> {
     }
 }
 
-/// One number for what tells a value from all others. It is short enough to be one word for whoever keeps it.
+/// Hashes a value's identity into a version that is short enough for the caller to keep in one
+/// machine word.
 fn number(identity: [u64; 3]) -> u64 {
     let mut bytes = [0; 24];
     for (part, number) in bytes.chunks_exact_mut(8).zip(identity) {

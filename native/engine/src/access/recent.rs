@@ -8,7 +8,7 @@ use crate::index::{Place, Slot};
 use crate::object::Upcoming;
 use crate::shard::Space;
 
-/// An object of this size does not stay in a core's own caches.
+/// An object of this size does not fit into a CPU core's private caches.
 const LARGE_OBJECT: usize = 256 << 10;
 
 /// Only a hint: the entry may have moved or gone, so each use checks it.

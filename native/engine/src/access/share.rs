@@ -1,7 +1,7 @@
 //! Renaming and copying large values without writing them again.
 //!
-//! The log gets a record that lists the records of the value. These stay where they are until their segments are
-//! merged; then the value gets a base of its own.
+//! The log gets a record that lists the records of the value. These stay in place until their
+//! segments are compacted; then the value gets a base of its own.
 
 use smallvec::SmallVec;
 
@@ -20,11 +20,11 @@ use crate::observer::Change;
 use crate::record::Kind;
 use crate::record::delta::{Base, Member};
 
-/// Shortest value that is shared if it is not an object, such as a string. Writing a shorter one again takes about a
-/// millisecond, and the next read need not wait for an object.
+/// Shortest value that is shared if it is not an object, such as a string. Writing a shorter one
+/// again takes about a millisecond, and the next read need not wait for an object.
 const LONG: u64 = 1 << 20;
 
-/// What happens to the source key.
+/// Whether the source key is deleted or kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// It is deleted.
@@ -34,8 +34,9 @@ pub enum Source {
 }
 
 impl Locked<'_, '_> {
-    /// Gives `target` the value of `source`, and `meta`, in constant time. Returns false, having done nothing, if that
-    /// is impossible or not worth it: then the value has to be put. The last thing a command does.
+    /// Gives `target` the value of `source`, and `meta`, in constant time. Returns false, having
+    /// done nothing, if that is impossible or not worth it: then the value has to be put. The last
+    /// thing a command does.
     ///
     /// # Errors
     /// See [`WriteError`]; nothing has happened then.
@@ -95,7 +96,7 @@ impl Locked<'_, '_> {
         Ok(true)
     }
 
-    /// The records that a value is in, if they will not change any more and it is long enough.
+    /// The records of a value, if they will not change any more and the value is long enough.
     fn records_of(&self, key: &Key<'_>, found: &Found, becomes: Source) -> Option<Base> {
         let core = self.access.core;
         let (image_len, parts, carried, carried_bytes) = match found.value {
@@ -112,7 +113,8 @@ impl Locked<'_, '_> {
                 let (header, address) = (record.header(), found.slot.address());
                 let len = u64::from(header.value_len);
                 let is_object = core.codec.is_object(found.meta, header.value_len as usize);
-                // One that stays its key's may be overwritten until it is handed to the committer.
+                // If the source key is kept, its record may be overwritten until it is handed to
+                // the committer.
                 let lasts = becomes == Source::Goes
                     || !is_in_log(address)
                     || address < core.log.submitted();
@@ -133,7 +135,8 @@ impl Locked<'_, '_> {
         may_be.then_some(Base { image_len, parts, carried, carried_bytes })
     }
 
-    /// The object that the target gets, if there is one: else it is made of the records when it is wanted.
+    /// The object for the target, if there is one. Otherwise it is built from the records on
+    /// demand.
     fn object_for(
         &mut self,
         source: &Key<'_>,
@@ -151,7 +154,7 @@ impl Locked<'_, '_> {
         chain.object.as_ref()?.snapshot()
     }
 
-    /// The key's entry, which leads to the newest record of the chain, leads to the chain from now on.
+    /// Repoints the key's index entry from the chain's newest record to the chain itself.
     pub(super) fn lead_to(&mut self, key: &Key<'_>, chain: Chain) {
         let (position, core) = (self.position(key), self.access.core);
         let (number, newest) = (usize::from(key.space), chain.records.newest().address());

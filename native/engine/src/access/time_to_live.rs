@@ -4,7 +4,7 @@ use super::Access;
 use crate::error::Contended;
 use crate::index::EXPIRY_UNIT_S;
 
-/// Index entries that are looked at in each shard.
+/// Index entries sampled in each shard.
 const SAMPLES: usize = 32;
 
 impl Access<'_> {

@@ -1,12 +1,13 @@
 //! Transactions: several commands as one.
 //!
-//! While a transaction is open, the writes of its commands are buffered, and its reads see these pending writes, else
-//! what is stored. At the end everything is written as one atomic batch. Until then nothing has happened: if a command
-//! needs a key that is on disk only, the whole transaction is run again. The shards stay locked throughout, so it is
-//! isolated from others.
+//! While a transaction is open, the writes of its commands are buffered, and its reads see these
+//! pending writes, else what is stored. At the end everything is written as one atomic batch. Until
+//! then nothing has happened: if a command needs a key that is on disk only, the whole transaction
+//! is run again. The shards stay locked throughout, so it is isolated from others.
 //!
-//! A transaction that meets many such keys may wait for them instead ([`Access::let_transaction_wait`]).
-//! Its shards are reserved then rather than locked, see [`crate::shard::Reserved`].
+//! A transaction that meets many such keys may wait for them instead
+//! ([`Access::let_transaction_wait`]). Its shards are reserved then rather than locked, see
+//! [`crate::shard::Reserved`].
 
 use std::collections::HashSet;
 
@@ -26,40 +27,40 @@ use crate::object::Malformed;
 use crate::observer::Change as Becomes;
 use crate::shard::{Reserved, Shard};
 
-/// Most bytes of pending writes: they have to fit into one batch of the log.
+/// Maximum bytes of pending writes: they have to fit into one batch of the log.
 const MAX_PENDING: usize = 1 << 30;
 /// After this many pauses a transaction copies objects instead of changing them in place: each
-/// pause ends its trials, and the next read applies all their changes again.
+/// pause reverts its tentative changes, and the next read applies them all again.
 const MAX_PAUSES_WITH_TRIALS: u32 = 4;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
-    /// The locked shards; lent to each command.
+    /// The locked shards, which each command borrows.
     shards: LockedShards<'e>,
     /// Whether it waits for keys on disk instead of being run again.
     pub(super) waits: bool,
-    /// Its shards, from the first wait on.
+    /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_trials: bool,
     pauses: u32,
     /// A command needed a shard that is not locked.
     widen: bool,
-    /// What has become of the key spaces, if anything.
+    /// The pending flushes and swaps, if any.
     arrangement: Option<Arrangement>,
     pending: Pending,
     /// Bytes of keys, values and deltas that were buffered.
     bytes: usize,
-    /// Keys that count as changed though nothing is written, by the numbers of the spaces before.
+    /// Keys that count as changed though nothing is written, with their old space numbers.
     claimed: Vec<(u16, Box<[u8]>)>,
 }
 
-/// Where the newest value of a key is, as the commands of a batch see it. The key is addressed as it was before the
-/// transaction, if there is one.
+/// Where the newest value of a key is, as the commands of a batch see it. The key is addressed as
+/// it was before the transaction, if there is one.
 pub(super) enum Newest<'k> {
     /// Stored, if the key exists.
     Stored(Key<'k>),
-    /// Written or deleted by the transaction: the place among the pending writes.
+    /// Written or deleted by the transaction: the index among the pending writes.
     Pending(usize),
     /// Flushed by the transaction.
     Gone,
@@ -91,7 +92,7 @@ impl<'e> Transaction<'e> {
         Ok(std::mem::take(&mut self.shards))
     }
 
-    /// Takes the locks back that a command has had.
+    /// Takes back the locks that a command borrowed.
     pub(super) fn take_back(&mut self, shards: LockedShards<'e>) {
         self.shards = shards;
     }
@@ -102,7 +103,7 @@ impl<'e> Transaction<'e> {
         access.wait_reserved(&mut self.shards, &mut self.reserved, attempts);
     }
 
-    /// Returns the objects that it has changed in place, as they were.
+    /// Reverts the objects that were changed in place, and returns them to their chains.
     fn end_trials(&mut self, now_s: u32) {
         if std::mem::take(&mut self.has_trials) {
             self.pauses += 1;
@@ -128,7 +129,7 @@ impl<'e> Transaction<'e> {
         }
     }
 
-    /// The key counts as changed, though nothing is written.
+    /// Marks the key as changed, though nothing is written.
     pub(super) fn claim(&mut self, key: &Key<'_>) {
         let key = self.stored_key(key);
         self.claimed.push((key.space, key.bytes.into()));
@@ -139,12 +140,12 @@ impl<'e> Transaction<'e> {
         self.arrangement.as_ref().map_or(space, |it| it.order[usize::from(space)])
     }
 
-    /// The key with that number.
+    /// The key with the space number from before the transaction.
     fn stored_key<'k>(&self, key: &Key<'k>) -> Key<'k> {
         Key { space: self.space_before(key.space), ..*key }
     }
 
-    /// Whether a key space, by its number before, has been emptied.
+    /// Whether the key space with this old number has been emptied.
     fn empties(&self, space: u16) -> bool {
         self.arrangement.as_ref().is_some_and(|it| it.empties(space))
     }
@@ -163,7 +164,7 @@ impl<'e> Transaction<'e> {
         }
     }
 
-    /// The pending writes to a key space, in figures.
+    /// Counts the pending writes to a key space.
     fn pending_of(&self, space: u16, now_ms: u64) -> PendingSpace {
         let space = self.space_before(space);
         let (mut more, mut live) = (0, 0);
@@ -175,7 +176,7 @@ impl<'e> Transaction<'e> {
     }
 }
 
-/// The pending writes to a key space, in figures.
+/// A summary of the pending writes to a key space.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingSpace {
     /// The space's number before the transaction.
@@ -189,11 +190,11 @@ pub(super) struct PendingSpace {
 }
 
 impl<'e> Access<'e> {
-    /// Opens a transaction: until [`Access::commit`] or [`Access::roll_back`], writes are buffered. These shards, or all if
-    /// it is `None`, stay locked until then.
+    /// Opens a transaction: until [`Access::commit`] or [`Access::roll_back`], writes are buffered.
+    /// These shards, or all if it is `None`, stay locked until then.
     ///
     /// # Errors
-    /// Somebody else has one of the shards for longer.
+    /// One of the shards stayed locked past the timeout.
     pub fn begin(
         &mut self,
         shards: Option<&mut dyn Iterator<Item = u16>>,
@@ -240,14 +241,14 @@ impl<'e> Access<'e> {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
     }
 
-    /// Whether the transaction needed keys whose shards it has not locked. The replies of its commands are invalid
-    /// then.
+    /// Whether the transaction needed keys whose shards it has not locked. The replies of its
+    /// commands are invalid then.
     pub fn is_too_narrow(&self) -> bool {
         self.transaction.as_ref().is_some_and(|transaction| transaction.widen)
     }
 
-    /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had not locked: it has
-    /// to be run again with all shards locked.
+    /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had
+    /// not locked: it has to be run again with all shards locked.
     pub fn roll_back(&mut self) -> bool {
         let Some(mut transaction) = self.transaction.take() else { return false };
         transaction.end_trials(self.now_s);
@@ -270,12 +271,12 @@ impl<'e> Access<'e> {
             loop {
                 let outcome = match (ops, updates, plan) {
                     ([], _, None) => Ok(()),
-                    // What is written alone may take the place of what is there.
+                    // A single write may overwrite the existing record in place.
                     ([_], [Becomes::Tended], None) => locked.tend(ops),
                     ([_], _, None) => locked.write(ops),
                     _ => locked.write_arranged(ops, updates, plan),
                 };
-                // What the commands have seen may have left memory during their waits.
+                // Data that the commands read may have been evicted during their waits.
                 if !(waits && outcome == Err(WriteError::Cold) && locked.access.misses_anything()) {
                     return outcome;
                 }
@@ -291,7 +292,7 @@ impl<'e> Access<'e> {
         Ok(())
     }
 
-    /// The pending writes to a key space, in figures; zeros if no transaction is open.
+    /// Counts the pending writes to a key space; zeros if no transaction is open.
     pub(super) fn pending_of(&self, space: u16) -> PendingSpace {
         match &self.transaction {
             None => PendingSpace { space, emptied: false, more: 0, live: 0 },
@@ -305,14 +306,15 @@ impl<'e> Access<'e> {
         all.filter(move |change| change.space == space)
     }
 
-    /// Visits the live keys with pending writes in a key space, given by its number before the transaction.
+    /// Visits the live keys with pending writes in a key space, given by its number before the
+    /// transaction.
     pub(super) fn visit_pending(&self, space: u16, visit: &mut dyn FnMut(&[u8], Entry<'_>)) {
         self.changes_of(space)
             .filter(|change| change.is_live(self.now_ms))
             .for_each(|change| visit(change.key().bytes, change.entry()));
     }
 
-    /// The live key with this number, from 0, of those.
+    /// The `number`-th live key, from 0, with a pending write in the key space.
     pub(super) fn live_pending(&self, space: u16, number: u64) -> Option<Vec<u8>> {
         let mut live = self.changes_of(space).filter(|change| change.is_live(self.now_ms));
         Some(live.nth(number as usize)?.key().bytes.to_vec())
@@ -346,7 +348,8 @@ impl<'e> Locked<'_, 'e> {
         }
     }
 
-    /// Where the newest value of a key is: the one place that decides between the store and an open transaction.
+    /// Where the newest value of a key is. Only this function decides between the store and an open
+    /// transaction.
     #[inline]
     pub(super) fn newest<'k>(&self, key: &Key<'k>) -> Newest<'k> {
         match &self.access.transaction {
@@ -355,7 +358,7 @@ impl<'e> Locked<'_, 'e> {
         }
     }
 
-    /// The pending value at a place, if it is live.
+    /// The pending value at an index, if it is live.
     pub(super) fn get_pending(
         &mut self,
         key: &Key<'_>,
@@ -389,7 +392,7 @@ impl<'e> Locked<'_, 'e> {
         })
     }
 
-    /// Applies a key's pending deltas to the stored object if it can take them back, else to a copy.
+    /// Applies a key's pending deltas to the stored object if it can revert them, else to a copy.
     fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
         let codec = &*self.access.core.codec;
         let found = self.read(key, Part::Value)?.ok_or(ReadError::Damaged)?;
@@ -425,7 +428,7 @@ impl<'e> Locked<'_, 'e> {
             ops.iter().map(|op| self.before(op)).collect();
         let before = before.inspect_err(|_| self.transaction().bytes = bytes)?;
         for (op, Before { stored, .. }) in ops.iter().zip(before) {
-            // An earlier operation may be about the same key.
+            // An earlier operation may have written the same key.
             let transaction = self.transaction();
             let place = transaction.pending.find(&transaction.stored_key(op.key()));
             self.buffer_one(op, Before { place, stored })?;
@@ -433,7 +436,8 @@ impl<'e> Locked<'_, 'e> {
         Ok(())
     }
 
-    /// What there is before an operation, which has to fit into the batch.
+    /// Returns the key's state before an operation, and checks that the operation fits into the
+    /// batch.
     fn before(&mut self, op: &Op<'_>) -> Result<Before, WriteError> {
         let key = op.key();
         let len = match op {
@@ -489,9 +493,9 @@ impl<'e> Locked<'_, 'e> {
     }
 }
 
-/// What a transaction knows of a key before an operation on it.
+/// A key's state in a transaction before an operation on it.
 struct Before {
-    /// The place of its pending write, if there is one.
+    /// The index of its pending write, if there is one.
     place: Option<usize>,
     /// Whether the store has the key.
     stored: bool,

@@ -1,9 +1,9 @@
-//! Objects that a transaction changes in place.
+//! Objects that a transaction changes tentatively in place.
 //!
-//! A transaction must read its own changes, and a copy of some objects costs as much as they are
-//! long. It borrows those from their chains instead, and takes its changes back before anybody else
-//! can look: when it ends, and before it waits. If an object is not returned, its chain is merely
-//! without one, and the next command loads it from the log.
+//! A transaction must read its own changes, and copying some objects takes time proportional to
+//! their size. It borrows those from their chains instead, and reverts its changes before another
+//! thread can see them: when it ends, and before it waits. If an object is not returned, its chain
+//! merely has none, and the next command loads it from the log.
 
 use super::locks::LockedShards;
 use crate::object::{Malformed, Object};
@@ -21,7 +21,7 @@ pub(super) struct Trial {
 }
 
 impl Trial {
-    /// `object` has begun a trial.
+    /// `object` must already be recording tentative changes.
     pub(super) fn new(
         (shard, space): (u16, u16),
         (handle, stamp): (u32, u64),
@@ -41,7 +41,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Takes the changes back and returns the object to its chain.
+    /// Reverts the changes and returns the object to its chain.
     pub(super) fn end(mut self, shards: &mut LockedShards<'_>, now_s: u32) {
         let is_restored = self.is_intact && self.object.end_trial().is_ok();
         let Some((_, shard)) = shards.iter_mut().find(|(number, _)| *number == self.shard) else {

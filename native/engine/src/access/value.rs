@@ -1,4 +1,4 @@
-//! What commands are told of a value.
+//! The views of a value that commands receive.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::object::Object;
 pub struct Entry<'a> {
     /// Type, flags and expiry.
     pub meta: Meta,
-    /// The value; of an object [`Object::bytes`].
+    /// The value's bytes; for an object, [`Object::bytes`].
     pub value: &'a [u8],
     /// The value as a structure, when it is one.
     pub object: Option<&'a dyn Object>,
@@ -29,7 +29,7 @@ impl<'a> Entry<'a> {
         if self.value.is_empty() { self.record().1 } else { Cow::Borrowed(self.value) }
     }
 
-    /// What a [`crate::Op::Put`] needs to give a key this value.
+    /// The metadata and image for a [`crate::Op::Put`] of this value.
     pub fn record(&self) -> (Meta, Cow<'a, [u8]>) {
         let Some(object) = self.object else { return (self.meta, Cow::Borrowed(self.value)) };
         let (mut image, mut out) = (object.freeze(), Vec::with_capacity(object.image_len()));
@@ -37,13 +37,13 @@ impl<'a> Entry<'a> {
         (Meta { flags: object.image_flags(self.meta.flags), ..self.meta }, Cow::Owned(out))
     }
 
-    /// Length of the image in bytes; of an object's, about.
+    /// Length of the image in bytes; approximate for an object.
     pub fn image_len(&self) -> usize {
         self.object.map_or(self.value.len(), |object| object.image_len())
     }
 }
 
-/// What is known of a live value without looking at it.
+/// The metadata of a live value, available without reading the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct About {
     /// Type, flags and expiry.

@@ -34,7 +34,8 @@ impl Order {
     }
 }
 
-/// A key that was chosen, identified by its index entry: the key itself may have to be read from disk.
+/// A key chosen for eviction, identified by its index entry: the key itself may have to be read
+/// from disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Victim {
     /// Key space.
@@ -47,23 +48,26 @@ pub struct Victim {
 }
 
 impl Access<'_> {
-    /// Whether the data take more than `limit` bytes, in memory or not. Returns false while the size is unknown, for a
-    /// moment after a flush, or until the collector has measured the values with pages.
+    /// Whether the data take more than `limit` bytes, in memory or not. Returns false while the
+    /// size is unknown, for a moment after a flush, or until the collector has measured the values
+    /// with pages.
     #[inline]
     pub fn exceeds(&self, limit: u64) -> bool {
         self.core.record_bytes() > limit
-            // Garbage is known by its elements. Their pages are longer, but hardly twice as long.
+            // Garbage is measured by its elements. Their pages are longer, but hardly twice as
+            // long.
             && self.core.record_bytes().saturating_sub(2 * self.core.garbage_bytes()) > limit
             && self.core.spaces.uncounted.load(Relaxed) == 0
             && !self.core.awaits_collection()
     }
 
-    /// The most urgent of about `samples` entries of each key space but the reserved one, all of one shard; with `expiring`,
-    /// only of those that were given an expiry. `None` if there are none.
+    /// The best victim among about `samples` entries of each key space except the reserved one, all
+    /// from one shard. With `expiring`, only keys that were given an expiry count. `None` if there
+    /// are none.
     ///
     /// # Errors
-    /// Somebody else has a shard for longer, or those with an expiry are so few that they were not found this
-    /// time.
+    /// A shard stayed locked past the timeout, or keys with an expiry are so rare that this sample
+    /// found none.
     pub fn victim(
         &mut self,
         order: Order,
@@ -125,8 +129,8 @@ impl Access<'_> {
 }
 
 impl Locked<'_, '_> {
-    /// How often a key is used, from 0 to 255, where that is kept (see [`crate::Usage`]); as for a new key
-    /// if the store has none.
+    /// The key's access frequency, from 0 to 255, if the store tracks it (see [`crate::Usage`]). A
+    /// key that is not stored has the frequency of a new one.
     ///
     /// # Errors
     /// The key is not in memory, or damaged.

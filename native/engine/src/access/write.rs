@@ -20,9 +20,9 @@ use crate::record::{self, Kind, MAX_KEY, MAX_VALUE};
 /// One change of an atomic batch.
 #[derive(Clone, Copy, Debug)]
 pub enum Op<'a> {
-    /// The key gets this value, whatever it had.
+    /// Sets the key's value, replacing any earlier one.
     Put {
-        /// Whose value.
+        /// The key to write.
         key: Key<'a>,
         /// Type, flags and expiry.
         meta: Meta,
@@ -31,25 +31,26 @@ pub enum Op<'a> {
     },
     /// The key is deleted; fine if it does not exist.
     Delete {
-        /// Which key.
+        /// The key to delete.
         key: Key<'a>,
     },
-    /// The key's object changes. It must have been read under the same lock, and no earlier
-    /// operation of the batch may be about the key. A value longer than [`crate::MAX_REWRITTEN`]
-    /// becomes an object for it, if [`crate::Codec::takes_deltas`].
+    /// Applies a delta to the key's object. The object must have been read under the same lock, and
+    /// no earlier operation of the batch may have the same key. A value longer than
+    /// [`crate::MAX_REWRITTEN`] is turned into an object for this, if
+    /// [`crate::Codec::takes_deltas`].
     Patch {
-        /// Whose object.
+        /// The key to change.
         key: Key<'a>,
         /// Type, flags and expiry afterwards.
         meta: Meta,
-        /// What is different, see [`crate::Object::apply`]; if empty, nothing but `meta`, and then
-        /// the object need not be in memory, unless that has been so very often.
+        /// The change; see [`crate::Object::apply`]. If empty, only `meta` changes, and the object
+        /// need not be in memory unless very many such deltas have accumulated.
         delta: &'a [u8],
     },
 }
 
 impl<'a> Op<'a> {
-    /// The key that it is about.
+    /// The key that the operation changes.
     pub fn key(&self) -> &Key<'a> {
         match self {
             Op::Put { key, .. } | Op::Delete { key } | Op::Patch { key, .. } => key,
@@ -65,13 +66,13 @@ impl<'a> Op<'a> {
     }
 }
 
-/// What there is before an operation.
+/// A key's state before an operation.
 struct Old {
     /// The address of the key's slot, 0 if it has none.
     address: u64,
     /// When its value expires, or has expired; `None` without a value.
     end: Option<End>,
-    /// What is logged before the operation's own bytes.
+    /// The prefix that is logged before the operation's own bytes.
     lead: Lead,
     /// How the operation is reported if there is a value.
     update: Change,
@@ -143,7 +144,8 @@ impl Locked<'_, '_> {
         if is_refused { Err(WriteError::IndexFull) } else { Ok(()) }
     }
 
-    /// [`Locked::write`] of what belongs to a value but is not read with it. Reported as [`Change::Tended`].
+    /// [`Locked::write`] for data that belongs to a value but is not read with it. Reported as
+    /// [`Change::Tended`].
     ///
     /// # Errors
     /// See [`WriteError`]; nothing has happened then.
@@ -178,9 +180,9 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// [`Locked::write`], in one batch with flushes and swaps of key spaces. Keys are addressed by the numbers that the
-    /// spaces had before; those written to a flushed space exist afterwards. `updates` says how each operation on a
-    /// live value is reported, where the caller knows better.
+    /// [`Locked::write`], in one batch with flushes and swaps of key spaces. Keys are addressed by
+    /// the old space numbers; those written to a flushed space exist afterwards. `updates`
+    /// overrides how each operation on a live value is reported.
     pub(super) fn write_arranged(
         &mut self,
         ops: &[Op<'_>],
@@ -204,7 +206,7 @@ impl Locked<'_, '_> {
                 (Op::Patch { key, meta, delta }, Lead::Delta(_, head, _)) => {
                     self.record(key, Kind::Delta, *meta, head, delta, arranging)
                 }
-                // A key that an earlier operation of the batch puts counts as there.
+                // A key that an earlier operation of the batch puts counts as existing.
                 (Op::Delete { key }, Lead::Ended(ended))
                     if old.address != 0 || ops[..number].iter().any(|op| op.puts(key)) =>
                 {
@@ -294,7 +296,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    /// What there is before each operation, and what it will log before its own bytes.
+    /// The key's state before each operation, and the prefix that the operation will log.
     fn old(
         &mut self,
         ops: &[Op<'_>],
@@ -317,7 +319,7 @@ impl Locked<'_, '_> {
             let update = updates.get(number).copied().unwrap_or_else(|| self.access.update());
             match self.old_of(op, update, arranging) {
                 Ok(before) => old.push(before),
-                // Goes on, so that what the other operations need is fetched at the same time.
+                // Continues, so that the data for the other operations is fetched at the same time.
                 Err(WriteError::Cold) if !self.access.is_note_full() => is_cold = true,
                 Err(error) => return Err(error),
             }
@@ -342,7 +344,7 @@ impl Locked<'_, '_> {
             }
             Op::Patch { delta, .. } => {
                 let (handle, head, replaces) = self.delta_head(key, found.as_ref(), delta.len())?;
-                // `check_sizes` has seen that the length fits.
+                // `check_sizes` has verified that the length fits.
                 Lead::Delta(handle, head.lead(delta.len() as u32), replaces)
             }
         };
@@ -367,8 +369,8 @@ impl Locked<'_, '_> {
         Write { kind, space, tag, expiry_ms, key: key.bytes, lead, value }
     }
 
-    /// Updates the index for the record at `address`, in a batch that begins at `first`. The key's entry still leads to
-    /// `old`, unless an earlier operation of the batch has changed it.
+    /// Updates the index for the record at `address`, in a batch that begins at `first`. The key's
+    /// entry still leads to `old`, unless an earlier operation of the batch has changed it.
     fn apply(&mut self, op: &Op<'_>, old: u64, first: u64, address: u64) {
         let key = op.key();
         let (core, guard) = (self.access.core, &self.access.guard);
@@ -437,7 +439,7 @@ impl Locked<'_, '_> {
     }
 }
 
-/// The record that says which incarnation each key space has.
+/// The record that lists the generation of each key space.
 fn table_record(value: &[u8], flush: Option<Flush>) -> Write<'_> {
     let tag = flush.map_or(0, |flush| flush as u8);
     Write { kind: Kind::Spaces, space: 0, tag, expiry_ms: 0, key: &[], lead: &[], value }

@@ -1,8 +1,8 @@
-//! The read cache's memory: chunks, and the way from a cache address to the bytes.
+//! The read cache's memory: chunks, and the mapping from cache addresses to bytes.
 //!
-//! A cache address is `CACHE | number << shift | offset`, the offset counting within the chunk of
-//! that number. Readers resolve addresses without a lock, under an epoch (crossbeam-epoch), as they
-//! do those of the log: a chunk is used again only when no reader can have a pointer into it.
+//! A cache address is `CACHE | number << shift | offset`, where the offset is within the chunk of
+//! that number. Readers resolve addresses without a lock, under an epoch (crossbeam-epoch), as for
+//! the log: a chunk is reused only when no reader can have a pointer into it.
 
 use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,16 +16,16 @@ use crate::trash::Trash;
 
 /// Bounds of the chunk size, as powers of two: 64 KiB and 1 MiB.
 const SHIFTS: std::ops::RangeInclusive<u32> = 16..=20;
-/// A shard's part of the budget is about this many chunks: few enough to be quick to count, enough
-/// that a partly used chunk at either end of a queue costs little of it.
+/// A shard's share of the budget is about this many chunks: few enough to count quickly, and enough
+/// that a partly used chunk at either end of a queue wastes little.
 const CHUNKS_PER_SHARD: u64 = 128;
-/// Unused chunks that are kept for the next taker; more are given back to the system.
+/// Unused chunks that are kept for reuse; more are returned to the system.
 const SPARE: usize = 16;
 /// Entries of the first table of bases; each further table is twice as long as the one before.
 const FIRST_TABLE: u64 = 64;
 /// Tables that cover all 2^32 numbers of the smallest chunks.
 const TABLES: usize = 27;
-/// Hits are counted in this many places, so that readers of different chunks do not meet there.
+/// Number of hit counters, so that readers of different chunks do not contend on one.
 const STRIPES: usize = 16;
 
 /// A counter on a cache line of its own.
@@ -40,10 +40,10 @@ pub(crate) struct Chunks {
     /// never moves, so that readers need nothing but two loads.
     bases: [OnceLock<Box<[AtomicPtr<u8>]>>; TABLES],
     pool: Mutex<Pool>,
-    /// Bytes of chunks that are let go of but may still be read.
+    /// Bytes of retired chunks that may still be read.
     waiting: AtomicU64,
     max_waiting: AtomicU64,
-    /// Bytes of all memory had from the system.
+    /// Bytes allocated from the system.
     allocated: AtomicU64,
     hits: [Stripe; STRIPES],
     trash: Trash,
@@ -60,8 +60,8 @@ struct Pool {
 }
 
 impl Chunks {
-    /// Chunks for caches of `shards` shards that will use about `budget` bytes together. What is
-    /// given back to the system is freed by whoever empties the bin of `trash`.
+    /// Chunks for the caches of `shards` shards that will use about `budget` bytes together. Memory
+    /// is returned to the system by the thread that drains the queue of `trash`.
     pub(crate) fn new(budget: u64, shards: u16, trash: Trash) -> Arc<Chunks> {
         let share = budget / u64::from(shards.max(1)) / CHUNKS_PER_SHARD;
         let shift = share.max(1).ilog2().clamp(*SHIFTS.start(), *SHIFTS.end());
@@ -79,15 +79,15 @@ impl Chunks {
         Arc::new(chunks)
     }
 
-    /// Changes the budget. It bounds what may wait for readers on top of it: an eighth, or a few
-    /// chunks. The caches have limits of their own.
+    /// Changes the budget, which bounds the retired memory that may wait for readers on top of it:
+    /// an eighth, or a few chunks. The caches have limits of their own.
     pub(crate) fn set_budget(&self, budget: u64) {
         let max = (budget / 8).max(SPARE as u64 * self.size() as u64);
         self.max_waiting.store(max, Ordering::Relaxed);
     }
 
-    /// Lets what waits for readers now be within the bound, until the budget is set again: somebody
-    /// has waited long enough for readers to go on.
+    /// Raises the bound to cover all memory that now waits for readers, until the budget is set
+    /// again. For a caller that has waited long enough for readers to finish.
     pub(crate) fn concede(&self) {
         self.max_waiting.fetch_max(self.waiting.load(Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -97,7 +97,8 @@ impl Chunks {
         1 << self.shift
     }
 
-    /// Bytes had from the system: chunks in the caches, spare ones, and those that wait for readers.
+    /// Bytes allocated from the system: chunks in the caches, spare ones, and those that wait for
+    /// readers.
     pub(crate) fn allocated(&self) -> u64 {
         self.allocated.load(Ordering::Relaxed)
     }
@@ -116,8 +117,8 @@ impl Chunks {
     /// The memory behind a cache address, valid while `guard` lives.
     ///
     /// The address must have been read, under `guard` or under the shard's lock, from an index slot
-    /// (or be known to the holder of that lock otherwise); then the whole record can be reached from
-    /// the pointer, and its bytes do not change.
+    /// (or be known to the holder of that lock otherwise); then the whole record can be reached
+    /// from the pointer, and its bytes do not change.
     pub(crate) fn at(&self, address: u64, _guard: &Guard) -> *mut u8 {
         let position = position(address);
         let base = self.base(position >> self.shift).load(Ordering::Acquire);
@@ -125,8 +126,8 @@ impl Chunks {
         base.wrapping_add(position as usize & (self.size() - 1))
     }
 
-    /// A chunk of the common size; `None` if there is no memory, or too much of it still waits for
-    /// readers: then later.
+    /// A chunk of the common size. `None` if there is no memory, or too much still waits for
+    /// readers; the caller retries later.
     pub(super) fn take(self: &Arc<Self>) -> Option<Chunk> {
         if self.is_clogged() {
             return None;
@@ -138,18 +139,18 @@ impl Chunks {
         }
     }
 
-    /// A chunk of `len` bytes, more than the common size or not; `None` as for `take`.
+    /// A chunk of `len` bytes, which may exceed the common size; `None` as for `take`.
     pub(super) fn take_sized(self: &Arc<Self>, len: usize) -> Option<Chunk> {
         if self.is_clogged() { None } else { self.allocate(len) }
     }
 
-    /// Whether so much memory waits for readers that nobody gets any now.
+    /// Whether allocation is refused because too much memory waits for readers.
     pub(crate) fn is_clogged(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > self.max_waiting.load(Ordering::Relaxed)
     }
 
     fn allocate(self: &Arc<Self>, len: usize) -> Option<Chunk> {
-        // The system is asked first, so that the pool's lock is not held meanwhile.
+        // Allocates first, so that the pool's lock is not held meanwhile.
         let buffer = Buffer::new(len).ok()?;
         let mut pool = self.pool.lock();
         let number = match pool.vacant.pop() {
@@ -169,7 +170,7 @@ impl Chunks {
         Some(Chunk { number, len, pool: Arc::clone(self) })
     }
 
-    /// Takes back a chunk nobody can be reading.
+    /// Takes back a chunk that no thread can be reading.
     fn release(&self, number: u32, len: usize) {
         let mut pool = self.pool.lock();
         if len == self.size() && pool.spare.len() < SPARE {
@@ -196,8 +197,8 @@ impl Chunks {
     }
 }
 
-/// A piece of memory that one cache has for itself. Dropping it gives the memory to the next taker
-/// at once: only for a chunk that no index slot ever pointed into; see [`Chunk::retire`].
+/// A block of memory owned by one cache. Dropping it makes the memory reusable at once, which is
+/// allowed only if no index slot ever pointed into it; see [`Chunk::retire`].
 pub(super) struct Chunk {
     number: u32,
     len: usize,
@@ -219,7 +220,7 @@ impl Chunk {
         self.pool.base(self.number.into()).load(Ordering::Relaxed)
     }
 
-    /// Gives the chunk back when nobody can be reading it any more. No index slot points into it.
+    /// Releases the chunk once no thread can be reading it. No index slot may point into it.
     pub(super) fn retire(self, guard: &Guard) {
         let pool = Arc::clone(&self.pool);
         let len = self.len as u64;

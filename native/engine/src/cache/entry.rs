@@ -13,19 +13,19 @@ pub(super) const HEAD: usize = size_of::<Head>();
 
 /// Inserted and not yet read: the command that asked for the record has not run again.
 const UNREAD: u8 = 0;
-/// Read once since: that was the command that asked.
+/// Read once, by the command that requested the record.
 const READ: u8 = 1;
-/// Reads are counted up to here: three that were reuse.
+/// The read count saturates here, at three reuses.
 const MOST: u8 = 4;
 /// No slot points to the entry any more.
 const DEAD: u8 = u8::MAX;
 
-/// What the cache knows of an entry. Only the atomic fields change once a slot points to it.
+/// The header of a cache entry. Only the atomic fields change once a slot points to it.
 #[repr(C)]
 pub(super) struct Head {
     /// Address of the record in the log or a merged segment.
     origin: AtomicU64,
-    /// Incarnation of its key space.
+    /// Generation of its key space.
     pub space: u32,
     /// The index's bits of its key's hash.
     pub hash: u32,
@@ -47,7 +47,7 @@ impl Head {
         self.origin.load(Ordering::Acquire)
     }
 
-    /// How often it was used again, up to 3.
+    /// How often the entry was reused, up to 3.
     pub(super) fn reuse(&self) -> u8 {
         self.reads.load(Ordering::Relaxed).saturating_sub(READ).min(MOST - READ)
     }
@@ -57,7 +57,7 @@ impl Head {
         self.reads.load(Ordering::Relaxed) == UNREAD
     }
 
-    /// Sets what `reuse` returns; a reader who counts at the same moment may be lost.
+    /// Sets the value that `reuse` returns. A concurrent reader's count may be lost.
     pub(super) fn set_reuse(&self, reuse: u8) {
         self.reads.store(READ + reuse, Ordering::Relaxed);
     }
@@ -76,13 +76,13 @@ impl Chunks {
         unsafe { &*head }
     }
 
-    /// Counts a read of an entry, without a lock. Reads that meet at the same moment may count as
-    /// one. For the address the same holds as for [`Chunks::at`].
+    /// Counts a read of an entry, without a lock. Concurrent reads may count as one. The address
+    /// must meet the conditions of [`Chunks::at`].
     pub(crate) fn touch(&self, address: u64, guard: &Guard) {
         let reads = &self.head(address, guard).reads;
         let now = reads.load(Ordering::Relaxed);
         if now < MOST {
-            // A lost race is a read nearly at once with another one: one count serves both.
+            // A lost race means two nearly simultaneous reads, and one count serves both.
             let _ = reads.compare_exchange(now, now + 1, Ordering::Relaxed, Ordering::Relaxed);
         }
         if now != UNREAD {
@@ -90,20 +90,19 @@ impl Chunks {
         }
     }
 
-    /// Where the record of an entry is on disk. For the address the same holds as for
-    /// [`Chunks::at`].
+    /// The disk address of an entry's record. `address` must meet the conditions of [`Chunks::at`].
     pub(crate) fn origin(&self, address: u64, guard: &Guard) -> u64 {
         self.head(address, guard).origin()
     }
 
-    /// Notes that the record of an entry is elsewhere on disk now: under the shard's lock.
+    /// Notes that an entry's record has moved on disk. The shard must be locked.
     pub(crate) fn set_origin(&self, address: u64, origin: u64, guard: &Guard) {
         self.head(address, guard).origin.store(origin, Ordering::Release);
     }
 
-    /// Notes that the slot which pointed to an entry has moved away (its key was overwritten or
-    /// deleted): under the shard's lock. The entry then leaves without a look at the index, and
-    /// never as a survivor. Not a duty: an entry without a slot is also found when it leaves.
+    /// Notes that no slot points to an entry any more, because its key was overwritten or deleted.
+    /// The shard must be locked. The entry is then evicted without an index lookup, and is never
+    /// retained. Optional: eviction also detects an entry without a slot.
     pub(crate) fn forget(&self, address: u64, guard: &Guard) {
         self.head(address, guard).reads.store(DEAD, Ordering::Relaxed);
     }

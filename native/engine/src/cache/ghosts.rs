@@ -1,13 +1,14 @@
-//! Keys that left the cache a short while ago without having been used again: the ghost queue of
-//! S3-FIFO, as a table of fingerprints.
+//! The ghost queue of S3-FIFO, as a table of fingerprints: keys that were recently evicted without
+//! having been reused.
 
 /// Fingerprints in a bucket, newest first: each bucket is a queue of its own.
 const WAYS: usize = 8;
 /// Buckets of the smallest table.
 const FEWEST: usize = 8;
 
-/// Remembers about as many keys as it was last told to, each for about as many additions. A key is
-/// 4 bytes of its hash, so that about one in 500 million strangers per place is taken for it.
+/// Remembers about as many keys as `fit` last asked for, each for about that many additions. A key
+/// is stored as 4 bytes of its hash, so the false positive rate is about one in 500 million per
+/// stored key.
 pub(super) struct Ghosts {
     buckets: Box<[[u32; WAYS]]>,
 }
@@ -26,8 +27,8 @@ impl Ghosts {
         size_of_val(&*self.buckets) as u64
     }
 
-    /// Makes it remember at least `keys` keys, or not many more. What it knew is lost when its size
-    /// changes, which is only for each doubling or quartering.
+    /// Sizes the table for at least `keys` keys, and not many more. A resize loses the contents,
+    /// and happens only when the size doubles or drops to a quarter.
     pub(super) fn fit(&mut self, keys: u64) {
         let wanted = (keys as usize).div_ceil(WAYS).next_power_of_two().max(FEWEST);
         if wanted > self.buckets.len() || wanted * 4 <= self.buckets.len() {
@@ -43,7 +44,7 @@ impl Ghosts {
         bucket[0] = mark;
     }
 
-    /// Whether the key is remembered; from now on it is not.
+    /// Removes a key, and returns whether it was present.
     pub(super) fn remove(&mut self, space: u32, hash: u32) -> bool {
         let mark = mark(space, hash);
         let found = self.bucket(mark).iter_mut().find(|other| **other == mark);

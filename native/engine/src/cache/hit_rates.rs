@@ -1,7 +1,7 @@
-//! How good the cache is at keeping what will be needed, beside plain FIFO, CLOCK and exact LRU.
+//! Compares the cache's hit rate with plain FIFO, CLOCK and exact LRU.
 //!
-//! Hits in percent with memory for a tenth of a million records of 600 bytes, and what the cache
-//! would reach if keys that come back soon (`ghosts`) were not let into the main queue:
+//! Hits in percent, with memory for a tenth of a million records of 600 bytes. The last column is
+//! the cache's rate if keys that return soon (`ghosts`) were not admitted to the main queue:
 //!
 //! | trace | FIFO | CLOCK | LRU | cache | without ghosts |
 //! |---|---|---|---|---|---|
@@ -11,10 +11,10 @@
 //! | Zipf 0.99 with scans | 46.5 | 48.5 | 46.4 | 54.6 | 55.6 |
 //! | Zipf 0.99, shifting | 72.0 | 73.7 | 73.8 | 70.7 | 66.1 |
 //!
-//! The ghosts are there for the last row: while popularity lasts they make no difference.
+//! The ghosts exist for the last row: while popularity is stable they make no difference.
 //!
-//! `FERRIC_TEST_KEYS=1000000 cargo test -p ferric-engine --lib hit_rates -- --nocapture` prints the table anew; the test
-//! makes do with fewer records otherwise.
+//! `FERRIC_TEST_KEYS=1000000 cargo test -p ferric-engine --lib hit_rates -- --nocapture` prints the
+//! table; by default the test uses fewer records.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -30,9 +30,9 @@ use crate::trash::trash;
 const RECORD: usize = 600;
 const ENTRY: usize = RECORD + 24;
 
-/// A cache policy seen from outside: a key is asked for, and is there or not.
+/// A cache policy, reduced to hits and misses.
 trait Policy {
-    /// Says whether the key was there; afterwards it is.
+    /// Returns whether the key was cached; afterwards it is.
     fn ask(&mut self, key: u32) -> bool;
 }
 
@@ -198,8 +198,8 @@ fn uniform(keys: u32, requests: usize) -> Vec<u32> {
     (0..requests).map(|_| (random.next() % u64::from(keys)) as u32).collect()
 }
 
-/// A Zipf trace into which scans break: as many keys in order as the cache holds, once in the time
-/// of twice as many requests. The scans go on where the last one ended.
+/// A Zipf trace interrupted by scans. Each scan reads as many consecutive keys as the cache holds,
+/// follows twice that many requests, and continues where the last one ended.
 fn with_scans(keys: u32, exponent: f64, requests: usize) -> Vec<u32> {
     let scan = keys as usize / 10;
     let mut next = 0;
@@ -212,7 +212,7 @@ fn with_scans(keys: u32, exponent: f64, requests: usize) -> Vec<u32> {
     trace
 }
 
-/// A Zipf trace whose popular keys become others, a tenth of the key space further, ten times.
+/// A Zipf trace whose popular keys shift ten times, each time by a tenth of the key space.
 fn shifting(keys: u32, exponent: f64, requests: usize) -> Vec<u32> {
     let part = requests / 10;
     let trace = zipf(keys, exponent, requests);
@@ -263,7 +263,7 @@ fn it_keeps_more_than_lru_does_while_popularity_lasts() {
     for (name, [fifo, clock, lru, cache]) in table(keys, 6 * keys as usize) {
         match name {
             "uniform" => assert!((cache - lru).abs() < 1.0, "{name}: nothing to choose by"),
-            // Recency is all that tells here, and half of what comes has to prove itself first.
+            // Only recency matters here, and half of the new keys have to pass probation first.
             "Zipf 0.99, shifting" => assert!(cache > lru - 5.0, "{name}"),
             _ => assert!(cache > lru && cache > clock && cache > fifo, "{name}"),
         }

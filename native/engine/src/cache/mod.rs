@@ -1,17 +1,17 @@
-//! The read cache of a shard: copies of records whose own place is on disk.
+//! The read cache of a shard: copies of records that are on disk.
 //!
 //! S3-FIFO (J. Yang, Y. Zhang, Z. Qiu, Y. Yue, K. V. Rashmi: FIFO queues are all you need for cache
-//! eviction, SOSP 2023). A record comes into the *probation* queue, about a tenth of the cache. At
-//! its end, one that was used again is copied to the *main* queue, and the others leave; keys that
-//! left this way are remembered for a while and go to the main queue when they come again. One that
-//! nobody has read yet is copied too, and counts as unused there: a command waits for it together with
-//! others, perhaps more than a tenth of the cache, which must not push each other out. At the
-//! end of the main queue, an entry that was used since goes round once more, at most three times
-//! for what it was used before. A hit thus writes one byte and moves nothing, and memory is given
-//! back in whole chunks, in order.
+//! eviction, SOSP 2023). A record enters the *probation* queue, about a tenth of the cache. At its
+//! end, a reused record is copied to the *main* queue, and the others are evicted. Keys evicted
+//! this way are remembered for a while, and go straight to the main queue if they return. A record
+//! that has not been read yet is copied too, and counts as unused there: a command waits for it
+//! together with others, perhaps more than a tenth of the cache, which must not evict each other.
+//! At the end of the main queue, an entry that was used meanwhile is reinserted, at most three
+//! times for its earlier uses. A hit thus writes one byte and moves nothing, and memory is released
+//! in whole chunks, in order.
 //!
-//! The index slot of a cached key points into the cache; its entry knows the record's true address,
-//! and an entry that leaves puts the slot back to it.
+//! The index slot of a cached key points into the cache. The entry holds the record's disk address,
+//! and eviction points the slot back to it.
 
 pub(crate) mod chunks;
 mod entry;
@@ -34,26 +34,26 @@ const PROBATION_PART: u64 = 10;
 /// Chunks that may be partly used at one time: the first and the last of each queue, of which the
 /// memory bound allows two on top of the limit.
 const PARTLY_USED: u64 = 2;
-/// What an insertion may do to make room, in bytes copied: the time of about 250 looks at the index,
-/// some tens of microseconds.
+/// Work that an insertion may spend on eviction, in bytes copied: the time of about 250 index
+/// lookups, some tens of microseconds.
 const WORK: u64 = 256 << 10;
-/// What one look at the index costs, in bytes that could be copied instead (cache misses).
+/// Cost of one index lookup (CPU cache misses), in bytes that could be copied instead.
 const LOOK: u64 = 1 << 10;
 
-/// An entry leaves its place: what the index has to be told.
+/// The index update for an entry that is moved or evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moved {
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     pub space: u32,
     /// The index's bits of the key's hash.
     pub hash: u32,
     /// Cache address that the slot has, unless its key was overwritten or deleted meanwhile.
     pub from: u64,
-    /// Address it gets: another cache address, or that of the record on disk.
+    /// The new address: another cache address, or that of the record on disk.
     pub to: u64,
 }
 
-/// Points the slot with the address `from` to `to`; says whether there was one.
+/// Repoints the slot with the address `from` to `to`; returns whether there was one.
 pub(crate) type Repoint<'a> = dyn FnMut(Moved) -> bool + 'a;
 
 /// A record to be inserted.
@@ -72,9 +72,9 @@ enum Body<'a> {
 
 impl<'a> Candidate<'a> {
     /// `record` is the whole record at `origin`, header and padding included, of a key with `hash`
-    /// in the key space incarnation `space`. A large record is copied here: without a lock.
+    /// in the key space generation `space`. A large record is copied here, without a lock.
     ///
-    /// `None` if there is no memory for it now: try again when readers have gone on.
+    /// `None` if there is no memory for it now: retry when readers have finished.
     pub(crate) fn new(
         origin: u64,
         space: u32,
@@ -97,19 +97,19 @@ fn len32(record: &[u8]) -> u32 {
     u32::try_from(record.len()).expect("no record is 4 GiB long")
 }
 
-/// What a cache has done, in entries.
+/// Counters of a cache, in entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CacheCounts {
     pub insertions: u64,
-    /// Of these, straight to the main queue: their key had left a short while ago.
+    /// Insertions straight into the main queue, because the key was recently evicted.
     pub returns: u64,
-    /// Left, and their slot points to disk again.
+    /// Entries evicted, whose slot points to disk again.
     pub evictions: u64,
-    /// Left after their slot had.
+    /// Entries dropped after their slot had moved away.
     pub stale: u64,
-    /// From probation to the main queue.
+    /// Entries moved from probation to the main queue.
     pub promotions: u64,
-    /// Once more through the main queue.
+    /// Entries reinserted into the main queue.
     pub rounds: u64,
 }
 
@@ -119,7 +119,7 @@ enum Which {
     Main,
 }
 
-/// See the module. All that takes `&mut self` happens under the shard's lock; readers use
+/// See the module. Methods that take `&mut self` run under the shard's lock; readers use
 /// [`Chunks`].
 pub(crate) struct Cache {
     chunks: Arc<Chunks>,
@@ -143,19 +143,19 @@ impl Cache {
         }
     }
 
-    /// Memory of the cache: at most the limit and two chunks, or, whatever the limit, a single large
-    /// record and two chunks. What waits for readers to let go of it is not in here.
+    /// Memory of the cache: at most the limit plus two chunks or, regardless of the limit, a single
+    /// large record plus two chunks. Excludes retired memory that waits for readers.
     pub(crate) fn bytes(&self) -> u64 {
         self.probation.bytes() + self.main.bytes()
     }
 
-    /// Memory for remembering keys that left, beyond the limit: about 4 to 8 bytes for each entry
-    /// of the main queue.
+    /// Memory of the ghost queue, on top of the limit: about 4 to 8 bytes for each entry of the
+    /// main queue.
     pub(crate) fn ghost_bytes(&self) -> u64 {
         self.ghosts.bytes()
     }
 
-    /// Entries, those included whose slot has moved away.
+    /// Number of entries, including those whose slot has moved away.
     #[cfg(test)]
     pub(crate) fn entries(&self) -> u64 {
         self.probation.entries() + self.main.entries()
@@ -170,18 +170,18 @@ impl Cache {
         self.limit = limit;
     }
 
-    /// Raises the limit by so many bytes.
+    /// Raises the limit by `more` bytes.
     pub(crate) fn add_limit(&mut self, more: u64) {
         self.limit = self.limit.saturating_add(more);
     }
 
-    /// Inserts a record and returns its cache address, to which the caller lets the slot point that
-    /// had its origin. Entries that have to go first are told to `repoint`.
+    /// Inserts a record and returns its cache address, to which the caller repoints the slot that
+    /// had its origin. Entries that are moved or evicted first are passed to `repoint`.
     ///
     /// # Errors
-    /// Gives the candidate back when room could not be made with a bounded amount of work, or when
-    /// too much memory still waits for readers. Then the caller lets go of lock and guard, and tries
-    /// again: each time more room is made.
+    /// Returns the candidate if a bounded amount of work did not free enough space, or too much
+    /// memory still waits for readers. The caller then releases lock and guard, and retries: each
+    /// attempt frees more space.
     pub(crate) fn insert<'a>(
         &mut self,
         candidate: Candidate<'a>,
@@ -221,9 +221,9 @@ impl Cache {
         Ok(address)
     }
 
-    /// Brings the cache nearer to its limit, with a bounded amount of work, given as bytes that
-    /// could be copied in that time; says whether it is there. If not: again, after letting go of
-    /// lock and guard.
+    /// Shrinks the cache towards its limit, and returns whether it has reached it. `work` bounds
+    /// the effort, in bytes that could be copied in that time. On false, the caller releases lock
+    /// and guard, and calls again.
     pub(crate) fn trim(&mut self, work: u64, repoint: &mut Repoint<'_>, guard: &Guard) -> bool {
         let done = self.make_room(0, work, repoint, guard);
         if done && self.bytes() > self.limit {
@@ -233,14 +233,14 @@ impl Cache {
         done
     }
 
-    /// What the queues may hold, so that with partly used chunks the memory bound is kept.
+    /// Bytes that the queues may hold, so that the memory bound is kept despite partly used chunks.
     fn goal(&self) -> u64 {
         self.limit.saturating_sub(PARTLY_USED * self.chunks.size() as u64)
     }
 
-    /// Lets entries go until `growth` bytes more can be held. What has been used stays; but at the
-    /// end of the main queue only in the first half of the work, so that any call gets on (but for
-    /// one made while too much memory waits for readers), however fast readers are.
+    /// Evicts entries until `growth` more bytes fit. Reused entries are retained, but at the end of
+    /// the main queue only during the first half of the work. So every call makes progress however
+    /// fast readers are, unless too much memory waits for readers.
     fn make_room(
         &mut self,
         growth: u64,
@@ -252,7 +252,7 @@ impl Cache {
         let mut done = 0;
         while self.probation.held() + self.main.held() + growth > goal {
             let Some((which, oldest)) = self.victim(goal, guard) else { return true };
-            // While too much waits for readers, letting go of more would not give any memory.
+            // While too much memory waits for readers, further evictions would free none.
             if done >= work || self.chunks.is_clogged() {
                 return false;
             }
@@ -272,7 +272,7 @@ impl Cache {
         true
     }
 
-    /// The entry that is to leave or to stay next.
+    /// The next entry to evict or retain.
     fn victim<'g>(&self, goal: u64, guard: &'g Guard) -> Option<(Which, Oldest<'g>)> {
         let probation = || Some((Which::Probation, self.probation.oldest(guard)?));
         let main = || Some((Which::Main, self.main.oldest(guard)?));
@@ -283,8 +283,8 @@ impl Cache {
         }
     }
 
-    /// Moves an entry to the end of the main queue; `false` if it is to leave instead, because there
-    /// is no memory.
+    /// Moves an entry to the end of the main queue. Returns false if there is no memory, so that it
+    /// must be evicted.
     fn keep(
         &mut self,
         which: Which,
@@ -293,7 +293,7 @@ impl Cache {
         guard: &Guard,
     ) -> bool {
         let reuse = match which {
-            // Its first read is still that of the command that asked, and no reuse.
+            // Its first read, by the command that requested it, is still to come and is no reuse.
             Which::Probation if oldest.head.is_unread() => None,
             Which::Probation => Some(0),
             Which::Main => Some(oldest.head.reuse().saturating_sub(1)),

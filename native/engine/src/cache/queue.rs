@@ -8,8 +8,8 @@ use crossbeam_epoch::Guard;
 use super::chunks::{Chunk, Chunks};
 use super::entry::{HEAD, Head};
 
-/// Part of a chunk at most that an entry of it takes, so that the room left over at the end of a
-/// chunk is less; what is larger has a chunk of its own.
+/// An entry takes at most this fraction (1/n) of a chunk, which bounds the space wasted at the
+/// chunk's end. A larger one gets a chunk of its own.
 const LARGEST_PART: usize = 4;
 
 /// A chunk in a queue. Its entries lie between `passed` and `used`.
@@ -20,26 +20,26 @@ struct Piece {
 }
 
 impl Piece {
-    /// Bytes behind its entries.
+    /// Unused bytes after its entries.
     fn slack(&self) -> u64 {
         (self.chunk.len() - self.used) as u64
     }
 }
 
-/// Entries in the order they came, with the memory they are in.
+/// Entries in insertion order, with the chunks that hold them.
 #[derive(Default)]
 pub(super) struct Queue {
     pieces: VecDeque<Piece>,
-    /// Whether entries can be added behind those of the last piece.
+    /// Whether entries can be appended to the last chunk.
     open: bool,
-    /// Bytes that leave with entries still to come: all of the memory but what lies in front of the
-    /// oldest entry, and the free end of the open piece.
+    /// Bytes that evicting the remaining entries would free: all memory except that before the
+    /// oldest entry and the free end of the open chunk.
     held: u64,
     bytes: u64,
     entries: u64,
 }
 
-/// The entry whose turn it is.
+/// The entry at the front of a queue.
 pub(super) struct Oldest<'g> {
     /// Its address, which is that of its record.
     pub address: u64,
@@ -61,7 +61,7 @@ impl Large {
     /// `None` if there is no memory for it now.
     pub(super) fn new(head: Head, record: &[u8], chunks: &Arc<Chunks>) -> Option<Large> {
         let chunk = chunks.take_sized(HEAD + record.len())?;
-        // SAFETY: the chunk is as long as the entry and nobody else has it.
+        // SAFETY: the chunk is as long as the entry and is not shared.
         unsafe { write(chunk.base(), head, record) };
         Some(Large(chunk))
     }
@@ -72,9 +72,10 @@ impl Large {
 }
 
 /// # Safety
-/// From `at`, a multiple of 8, there is room for head and record, which nobody else reads or writes.
+/// `at` must be a multiple of 8, with space for head and record that no other thread reads or
+/// writes.
 unsafe fn write(at: *mut u8, head: Head, record: &[u8]) {
-    // SAFETY: by this function's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         at.cast::<Head>().write(head);
         std::ptr::copy_nonoverlapping(record.as_ptr(), at.add(HEAD), record.len());
@@ -82,7 +83,6 @@ unsafe fn write(at: *mut u8, head: Head, record: &[u8]) {
 }
 
 impl Queue {
-    /// See the field.
     pub(super) fn held(&self) -> u64 {
         self.held
     }
@@ -96,7 +96,7 @@ impl Queue {
         self.entries
     }
 
-    /// By how much an entry of `len` bytes will add to what is held.
+    /// How much `held` grows with an entry of `len` bytes.
     pub(super) fn growth(&self, len: usize) -> u64 {
         let left_over = match self.pieces.back() {
             Some(last) if self.open && !self.has_room(len) => last.slack(),
@@ -123,8 +123,8 @@ impl Queue {
         }
         let last = self.pieces.back_mut().expect("an open piece");
         let at = last.used;
-        // SAFETY: there is room for the entry behind the used part, where no slot points to, and
-        // the caller has the cache for itself. Lengths are multiples of 8.
+        // SAFETY: the entry fits after the used part, into which no slot points, and the caller has
+        // exclusive access to the cache. Lengths are multiples of 8.
         unsafe { write(last.chunk.base().add(at), head, record) };
         last.used += len;
         self.held += len as u64;
@@ -132,7 +132,7 @@ impl Queue {
         Some(last.chunk.address() + (at + HEAD) as u64)
     }
 
-    /// Takes back the entry just added, of a record of `len` bytes: no slot ever pointed to it.
+    /// Removes the entry just added, for a record of `len` bytes. No slot ever pointed to it.
     pub(super) fn unpush(&mut self, len: usize) {
         let last = self.pieces.back_mut().expect("an entry was just added");
         last.used -= HEAD + len;
@@ -140,7 +140,7 @@ impl Queue {
         self.entries -= 1;
     }
 
-    /// Adds an entry with its chunk, before the open piece, and returns its address.
+    /// Adds an entry with its own chunk, before the open chunk, and returns its address.
     pub(super) fn push_large(&mut self, Large(chunk): Large) -> u64 {
         let (address, len) = (chunk.address() + HEAD as u64, chunk.len());
         let piece = Piece { chunk, used: len, passed: 0 };
@@ -152,13 +152,12 @@ impl Queue {
         address
     }
 
-    /// The entry that came first.
     pub(super) fn oldest<'g>(&self, _guard: &'g Guard) -> Option<Oldest<'g>> {
         let first = self.pieces.front().filter(|first| first.passed < first.used)?;
         let at = first.chunk.base().wrapping_add(first.passed).cast_const();
-        // SAFETY: `passed` stands at an entry, which `push` or `Large::new` wrote: a head, and as
-        // many bytes as it says. They do not change, but for atomics, and when the queue lets go
-        // of the chunk, the guard keeps it.
+        // SAFETY: `passed` is the offset of an entry that `push` or `Large::new` wrote: a head, and
+        // as many bytes as it says. They do not change, except for atomics, and the guard keeps the
+        // chunk after the queue has retired it.
         let (head, record) = unsafe {
             let head = &*at.cast::<Head>();
             (head, std::slice::from_raw_parts(at.add(HEAD), head.len as usize))
@@ -167,7 +166,7 @@ impl Queue {
         Some(Oldest { address, head, record, alone: HEAD + record.len() == first.chunk.len() })
     }
 
-    /// Goes past the entry that `oldest` returned: no slot points to it any more.
+    /// Removes the entry that `oldest` returned. No slot may point to it any more.
     pub(super) fn pass(&mut self, oldest: &Oldest<'_>, guard: &Guard) {
         let is_open = self.open && self.pieces.len() == 1;
         let Some(first) = self.pieces.front_mut() else { return };
@@ -195,20 +194,20 @@ impl Queue {
         Some(Large(first.chunk))
     }
 
-    /// Lets go of the open piece if there is no entry left in it.
+    /// Retires the open chunk if it has no entries left.
     pub(super) fn shrink(&mut self, guard: &Guard) {
         if self.entries == 0 {
             self.close(guard);
         }
     }
 
-    /// Lets go of everything; no slot points to any of it.
+    /// Retires all chunks. No slot may point into them.
     pub(super) fn clear(&mut self, guard: &Guard) {
         self.pieces.drain(..).for_each(|piece| piece.chunk.retire(guard));
         *self = Queue::default();
     }
 
-    /// Adds no more to the open piece.
+    /// Stops appending to the open chunk.
     fn close(&mut self, guard: &Guard) {
         if !std::mem::take(&mut self.open) {
             return;

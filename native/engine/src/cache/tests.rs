@@ -1,4 +1,4 @@
-//! The cache against a model: an index by key that its calls keep right.
+//! Tests the cache against a model index, which the cache's callbacks must keep correct.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ fn record_of(key: u32, version: u32, value_len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Where a key is, and what its record is.
+/// A key's current address, disk address and record.
 struct Slot {
     address: u64,
     origin: u64,
@@ -86,7 +86,7 @@ impl Model {
         true
     }
 
-    /// A key is written, and is on disk only.
+    /// Writes a key, leaving it on disk only.
     fn write(&mut self, key: u32, value_len: usize, forget: bool) {
         let guard = epoch::pin();
         let origin = self.origin();
@@ -97,7 +97,7 @@ impl Model {
         }
     }
 
-    /// A key is read, which brings it into the cache.
+    /// Reads a key, which brings it into the cache.
     fn read(&mut self, key: u32) {
         self.fetch(key);
         if let Some(slot) = self.index.get(&key) {
@@ -109,7 +109,7 @@ impl Model {
         self.index[&key].address & CACHE != 0
     }
 
-    /// A key is brought into the cache, for a command that will read it.
+    /// Brings a key into the cache, for a command that will read it.
     fn fetch(&mut self, key: u32) {
         let Some(slot) = self.index.get(&key) else { return };
         if slot.address & CACHE != 0 {
@@ -281,13 +281,12 @@ fn what_is_used_stays_and_a_scan_passes_through() {
     model.check();
 }
 
-/// Records of one large batch pushed each other out before the commands that waited for them could read
-/// them.
+/// Records of one large batch must not evict each other before the waiting commands have read them.
 #[test]
 fn what_was_fetched_in_one_batch_is_there_until_it_has_been_read() {
     let mut model = Model::new(64 << 16);
     (0..20_000).for_each(|key| model.write(key, 600, false));
-    // The main queue is full of what is used.
+    // Fill the main queue with entries that are in use.
     for _ in 0..3 {
         (0..5_000).for_each(|key| model.read(key));
     }
@@ -295,9 +294,9 @@ fn what_was_fetched_in_one_batch_is_there_until_it_has_been_read() {
     let batch = 10_000..12_000;
     batch.clone().for_each(|key| model.fetch(key));
     assert!(batch.clone().all(|key| model.is_cached(key)));
-    // Half of it is read by those who asked, which is no reuse; the other half by nobody.
+    // Half of the batch gets its first read, which is no reuse; the other half is never read.
     (10_000..11_000).for_each(|key| model.read(key));
-    // When what is used again needs the room, both leave.
+    // When reused entries need the space, both halves are evicted.
     (12_000..20_000).for_each(|key| (0..3).for_each(|_| model.read(key)));
     assert_eq!(batch.filter(|key| model.is_cached(*key)).count(), 0, "moves on only once");
     model.check();
@@ -308,7 +307,7 @@ fn a_key_that_comes_back_soon_goes_to_the_main_queue() {
     let mut model = Model::new(64 << 16);
     (0..9000).for_each(|key| model.write(key, 600, false));
     (0..9000).for_each(|key| model.read(key));
-    // The main queue is empty: what is remembered is the smallest table full.
+    // The main queue is empty, so the ghost table has its minimum size.
     let gone = (0..9000).rev().find(|key| model.index[key].address & CACHE == 0).expect("one left");
     model.read(gone);
     let counts = model.cache.counts();
@@ -421,8 +420,8 @@ fn memory_goes_back_when_a_cache_is_dropped() {
     });
 }
 
-/// Readers follow slots without the lock while entries come, move and go; each record they see is
-/// whole and of the key they looked for, for as long as they are pinned.
+/// Readers follow slots without the lock while entries are inserted, moved and evicted. Each record
+/// that they see is intact and belongs to their key, for as long as they are pinned.
 #[test]
 fn readers_without_a_lock_never_see_memory_used_again() {
     const KEYS: u32 = 4000;

@@ -1,8 +1,8 @@
-//! From the newest record of a chain to its base.
+//! Following a chain from its newest record to its base.
 //!
-//! What is in memory knows a chain's records; what is on disk only knows the newest one, and that
-//! names the others. Many chains are followed at once: what they want next is read in the order of
-//! addresses, neighbours together.
+//! A chain in memory lists its records. For a chain on disk only the newest record is known, and
+//! each record refers to the earlier ones. Many chains are followed at once: their next records are
+//! read in address order, and neighbours in one read.
 
 use super::Records;
 use crate::cloud::RemoteFile;
@@ -10,9 +10,10 @@ use crate::log::Place;
 use crate::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
 use crate::record::{HEADER, Header, Kind, View, u32_at};
 
-/// Bytes of a record that are read first: all of a usual delta, and what there is to know of an image.
+/// Size of the first read of a record. It covers a typical delta, and all that is needed of an
+/// image.
 const FIRST_READ: u64 = 4 << 10;
-/// Neighbours are read together when there is not more than this between them, up to so many bytes.
+/// Neighbouring records are read together if at most `MAX_GAP` bytes apart, up to `MAX_READ` bytes.
 const MAX_GAP: u64 = 16 << 10;
 const MAX_READ: u64 = 512 << 10;
 
@@ -20,15 +21,15 @@ const MAX_READ: u64 = 512 << 10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Start {
     pub newest: Member,
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     pub space: u32,
 }
 
-/// A chain as its records say. Its parts and carried deltas have not been looked at.
+/// A chain as its records describe it. Its parts and carried deltas have not been checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Followed {
     pub key: Box<[u8]>,
-    /// Of the newest record.
+    /// Header of the newest record.
     pub header: Header,
     pub records: Records,
     /// The newest record is a delta with one empty change.
@@ -38,7 +39,7 @@ pub(crate) struct Followed {
 /// Why a chain cannot be followed.
 #[derive(Clone, Debug)]
 pub(crate) struct Broken {
-    /// Where the record should be that is not there.
+    /// Address of the missing record.
     pub address: u64,
     pub what: String,
     /// The store has no segment there.
@@ -79,8 +80,8 @@ pub(crate) fn follow(
     }
 }
 
-/// The first part or delta of a chain that is not where it should be, and why not. Looks at no more
-/// than what the records there say of themselves.
+/// The first part or delta of a chain that is not at its address, and the reason. Checks only the
+/// records' headers and keys.
 pub(crate) fn missing(
     followed: &Followed,
     locate: &dyn Fn(u64) -> Option<Place>,
@@ -100,7 +101,7 @@ pub(crate) fn missing(
         let head = bytes.first_chunk::<HEADER>().and_then(Header::decode);
         let header = head.ok_or("no record at this address")?;
         let of_key = header.space == followed.header.space && bytes[HEADER..] == *key;
-        // That of another key may have been an image of its own.
+        // A part shared from another key may be a whole image.
         let is_kind = |shared| match header.kind {
             Kind::Put | Kind::PutCompressed => shared && kind == Kind::BasePart,
             found => found == kind,
@@ -116,28 +117,27 @@ pub(crate) fn missing(
     })
 }
 
-/// The beginning of the record that is `ahead` of `place`, if the segment is remote. Such a record
-/// is an image, of which the stub says enough.
+/// The beginning of the record `ahead` bytes after `place`, if the segment is remote. Such a record
+/// is an image, for which the stub has enough information.
 fn remote_head(place: &Place, ahead: u64) -> Option<Vec<u8>> {
     RemoteFile::of(&*place.file)?.head_bytes(place.offset + ahead)
 }
 
-/// How many bytes of an image's record are needed: header, key, and what a compressed value begins
-/// with.
+/// Bytes needed of an image's record: header, key, and the length prefix of a compressed value.
 fn image_head(header: &Header) -> u64 {
     (HEADER + header.key_len as usize + 4) as u64
 }
 
-/// What a walk wants: the bytes of a record, or its first ones.
+/// A walk's next read: a record, or its first bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Wanted {
     at: u64,
     len: u64,
-    /// Which walk it is.
+    /// Index of the walk.
     walk: usize,
 }
 
-/// How many of the first ones are read together, in a segment that ends at `limit`.
+/// How many of the first reads are combined into one, in a segment that ends at `limit`.
 fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
     let start = wanted[0].at;
     let mut end = start + wanted[0].len;
@@ -150,7 +150,7 @@ fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
     1 + wanted[1..].iter().take_while(near).count()
 }
 
-/// Reads what some walks want, the first of which begins at `place`, and has them go on.
+/// Performs the reads, the first of which begins at `place`, and advances their walks.
 fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
     let start = wanted[0].at;
     let heads: Option<Vec<_>> =
@@ -169,7 +169,7 @@ fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
         match &outcome {
             Ok(()) => walks[one.walk].feed(bytes.get(from..to).unwrap_or_default()),
             Err(error) if wanted.len() == 1 => walks[one.walk].stop(error.to_string(), false),
-            // One bad block is no reason not to read its neighbours.
+            // Retry separately, so that one bad block does not fail its neighbours.
             Err(_) => {
                 let (file, offset) = (place.file.clone(), place.offset + from as u64);
                 read(&Place { file, offset, end: place.end }, &[*one], walks);
@@ -179,31 +179,31 @@ fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
 }
 
 impl Records {
-    /// What is known of a chain that cannot be followed to its base: at least one record.
+    /// The known records, at least one, of a chain that cannot be followed to its base.
     pub(crate) fn broken(members: Vec<Member>) -> Records {
         Records { members, base: 0, shared: 0, image_len: 0, deltas: Deltas::default() }
     }
 
-    /// Adds deltas; with them the changes since the base are `all`.
+    /// Adds deltas. `all` counts the changes since the base, including these.
     pub(crate) fn extend(&mut self, deltas: impl IntoIterator<Item = Member>, all: Deltas) {
         self.members.extend(deltas);
         self.deltas = all;
     }
 }
 
-/// One chain.
+/// The state of following one chain.
 struct Walk {
     space: u32,
-    /// The record that is wanted, and how many of its bytes.
+    /// The next record to read, and how many of its bytes.
     next: Member,
     wants: u64,
     /// Key and header of the newest record.
     newest: Option<(Box<[u8]>, Header)>,
-    /// The changes so far, the newest first.
+    /// The deltas found so far, newest first.
     deltas: Vec<Member>,
-    /// What the newest of them says came since the base.
+    /// The head of the newest delta, which counts the changes since the base.
     since: Option<DeltaHead>,
-    /// Sequence number of the record before, and how many changes there have to be in front of it.
+    /// Sequence number of the record visited last, and how many deltas must precede it.
     sequence: u64,
     left: Option<u32>,
     outcome: Option<Result<Followed, Broken>>,
@@ -230,13 +230,13 @@ impl Walk {
         self.outcome = Some(Err(Broken { address, what, gone, newest, members }));
     }
 
-    /// Goes on with the bytes from the wanted record's beginning on.
+    /// Continues with `bytes`, which start at the next record.
     fn feed(&mut self, bytes: &[u8]) {
         let head = bytes.first_chunk::<HEADER>().and_then(Header::decode);
         let Some(header) = head else {
             return self.stop("no record at this address".into(), false);
         };
-        // Of an image no more is needed than whose it is and how long.
+        // For an image, only its key and length are needed.
         let is_image =
             self.newest.is_some() && matches!(header.kind, Kind::Put | Kind::PutCompressed);
         let len = header.total_len().min(self.next.size_bound());
@@ -260,7 +260,7 @@ impl Walk {
         if header.space != self.space || !of_key {
             return Err("the record belongs to another key");
         }
-        // Copies of one record have one number, but no record leads to its copy.
+        // Copies of a record share its sequence number, but no record refers to its own copy.
         if header.sequence >= self.sequence {
             return Err("the record is newer than the one that references it");
         }
@@ -288,7 +288,7 @@ impl Walk {
             return Err("deltas are missing between this and the next");
         }
         let (at, previous) = (self.next.address(), head.previous.address());
-        // In the log the older one is before the younger, so that every chain has an end.
+        // In the log an older record has a lower address, which guarantees that every walk ends.
         if crate::address::is_in_log(previous) && previous >= at {
             return Err("the delta references a later record");
         }
@@ -300,7 +300,7 @@ impl Walk {
         Ok(())
     }
 
-    /// `records` makes the chain's records of what the base lists.
+    /// `records` builds the chain's records from the base's list.
     fn base(
         &mut self,
         value: &[u8],
@@ -308,7 +308,7 @@ impl Walk {
     ) -> Result<(), &'static str> {
         let base = Base::decode(value).ok_or("malformed base record")?;
         let at = self.next.address();
-        // What merging has moved has an address of its own.
+        // A record moved by compaction has an address outside the log.
         let older = |member: &Member| {
             let address = member.address();
             !crate::address::is_in_log(address) || address < at
@@ -323,7 +323,7 @@ impl Walk {
         Ok(())
     }
 
-    /// The image of a record of its own. Its value is verified when it is used.
+    /// Handles an image that is a single record. Its value is verified when it is used.
     fn image(&mut self, header: &Header, bytes: &[u8]) -> Result<(), &'static str> {
         let key = bytes.get(HEADER..HEADER + header.key_len as usize);
         let key = key.ok_or("the record belongs to another key")?;
@@ -332,7 +332,7 @@ impl Walk {
             return Err("deltas are missing after the image");
         }
         let image_len = match header.kind {
-            // What it begins with is how long it was.
+            // The value begins with its uncompressed length.
             Kind::PutCompressed => bytes
                 .get(HEADER + key.len()..HEADER + key.len() + 4)
                 .map(|len| u32_at(len, 0))

@@ -1,4 +1,4 @@
-//! What an object is made of: the values of its chain's records, as they come in.
+//! Collects the values of a chain's records as they are read, and builds the object.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -17,13 +17,13 @@ use crate::record::{Header, Kind, MAX_VALUE, View};
 /// Bytes of records that are read before they are decoded, unless a single one is longer.
 const WINDOW: u64 = 4 << 20;
 
-/// An object that is being made.
+/// An object that is being loaded.
 pub(crate) struct Load {
     pub value: ColdValue,
     pub key: Box<[u8]>,
     pub meta: Meta,
     pub source: Source,
-    /// Approximate length of what it is made of, in bytes.
+    /// Approximate length of the source data, in bytes.
     len: u64,
     /// The first record that cannot be read, and why.
     unreadable: Mutex<Option<Unreadable>>,
@@ -33,18 +33,18 @@ pub(crate) struct Load {
 struct Unreadable {
     record: u64,
     what: String,
-    /// Its checksum is right, but the contents make no sense: reading it again is of no use.
+    /// The checksum is correct but the contents are invalid, so reading it again cannot help.
     is_lasting: bool,
 }
 
 pub(crate) enum Source {
-    /// An ordinary record that had this image. It is kept, to see whether the record still has it.
+    /// The image of an ordinary record. It is kept to check later that the record has not changed.
     Record(Vec<u8>),
     /// The records of a chain, and how far they have been decoded.
     Chain { records: Records, progress: Box<Progress> },
 }
 
-/// How far the records of a chain have become an object.
+/// The progress of decoding a chain's records.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// Which of [`Records::sources`] are being read.
@@ -70,7 +70,7 @@ impl Load {
         }
     }
 
-    /// Of the ordinary record with this image.
+    /// A load of the ordinary record with this image.
     pub(crate) fn of_record(
         value: ColdValue,
         (key, image): (&[u8], &[u8]),
@@ -87,7 +87,7 @@ impl Load {
         }
     }
 
-    /// Length of what it is made of in bytes.
+    /// Length of the source data in bytes.
     pub(crate) fn len(&self) -> u64 {
         self.len
     }
@@ -100,12 +100,12 @@ impl Load {
         }
     }
 
-    /// The record at `address` cannot be read.
+    /// Notes that the record at `address` cannot be read.
     pub(crate) fn fail(&self, address: u64, what: &str) {
         self.note(address, what, false);
     }
 
-    /// A record is not to be had now, which is no damage.
+    /// Gives up because a record is temporarily unavailable, which is not corruption.
     pub(crate) fn abandon(&self) {
         self.is_abandoned.store(true, Ordering::Release);
     }
@@ -121,7 +121,7 @@ impl Load {
 
     pub(crate) fn take(&self, address: u64, (header, key, value): (Header, &[u8], &[u8])) {
         let Source::Chain { records, progress } = &self.source else { return };
-        // What is in records of other keys may be in any: their addresses are in their checksums.
+        // A shared record may have any key. The address, which its checksum covers, identifies it.
         let shared = || !records.of_others().is_empty() && records.contain(address);
         let is_ours = header.space == self.value.space && *key == *self.key;
         let value = match header.kind {
@@ -137,8 +137,8 @@ impl Load {
         }
     }
 
-    /// The first record that cannot be read, if there is one: its address, what is wrong, and whether its bytes are what was
-    /// written.
+    /// The first unreadable record, if any: its address, the error, and whether its bytes are as
+    /// they were written.
     pub(crate) fn unreadable(&self) -> Option<(u64, String, bool)> {
         let unreadable = self.unreadable.lock();
         unreadable.as_ref().map(|it| (it.record, it.what.clone(), it.is_lasting))
@@ -170,7 +170,7 @@ impl Load {
     /// Decodes the records of the window. Returns the object if they were the last.
     ///
     /// # Errors
-    /// They make no sense, or some could not be read.
+    /// The records are malformed, or some could not be read.
     pub(crate) fn decode(&self, codec: &dyn Codec) -> Result<Option<Box<dyn Object>>, Malformed> {
         let (records, progress) = match &self.source {
             Source::Record(image) => return codec.decode(self.meta, image).map(Some),

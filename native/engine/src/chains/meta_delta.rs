@@ -1,8 +1,8 @@
 //! Deltas that change only a key's expiry or flags.
 //!
 //! Every record has the key's metadata, so such a delta is needed only while it is the newest. The
-//! next one takes its place by naming the record before it. A chain therefore does not grow, and is
-//! not rewritten, however often its expiry is renewed.
+//! next one replaces it by referring to the record before it. A chain therefore does not grow, and
+//! is not rewritten, however often its expiry is renewed.
 
 use crossbeam_epoch as epoch;
 
@@ -24,7 +24,7 @@ impl Records {
         (self.newest() == *last).then_some(DeltaHead { previous, deltas: self.deltas })
     }
 
-    /// `delta`, which has that head, is the newest record from now on.
+    /// Replaces the newest record by `delta`, whose head is from `head_in_place_of_last`.
     pub(crate) fn replace_last(&mut self, delta: Member, live: &mut Live) {
         live.add_member(delta);
         if let Some(old) = self.extend_last(delta, 0) {
@@ -42,7 +42,7 @@ impl Chain {
         may.then(|| self.records.head_in_place_of_last()).flatten()
     }
 
-    /// The records that the object is made of: without a delta that may be replaced meanwhile.
+    /// The records to build the object from, excluding a delta that may be replaced meanwhile.
     pub(super) fn records_of_object(&self) -> Records {
         let mut records = self.records.clone();
         if self.ends_in_meta && !records.deltas().is_empty() {
@@ -57,7 +57,7 @@ impl Chain {
 
 impl Core {
     /// Logs a value's newest delta again if it changes only metadata and is the value's only record
-    /// that `is_leaving`. If that is not done, the caller goes on to have a new base written.
+    /// that `is_leaving`. Otherwise the caller has the base rewritten.
     pub(crate) fn move_meta_delta(&self, value: ColdValue, is_leaving: impl Fn(&[Member]) -> bool) {
         let shard = &mut *self.shards[usize::from(value.shard)].write();
         let Some((number, handle)) = place_of(shard, value) else { return };

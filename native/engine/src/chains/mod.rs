@@ -1,11 +1,11 @@
 //! Values that are objects in memory and chains of records in the log.
 //!
 //! A *chain* is a base, which holds an image, and the deltas since: see [`crate::record::delta`].
-//! Each key space of a shard has a table of its chains; the index slot of such a key has the
-//! chain's number in the table for its address. A value gets a chain when it becomes an object, and
-//! loses it when all that is left of it is one ordinary record.
+//! Each key space of a shard has a table of its chains; the address in such a key's index slot is
+//! the chain's number in the table. A value gets a chain when it becomes an object, and loses it
+//! when only one ordinary record is left.
 //!
-//! All records of a chain count as live, and merging never moves one: it has a new base written
+//! All records of a chain count as live. Compaction never moves one: it has a new base written
 //! instead.
 
 mod assembly;
@@ -31,8 +31,8 @@ use crate::record::delta::{Base, Deltas, LEAD, Member};
 use crate::record::{HEADER, align_up};
 use crate::trash::Trash;
 
-/// Memory of a chain beside its key, its members and its object: what its place in the table, its
-/// box and their allocations take.
+/// Memory of a chain apart from its key, members and object: its table entry, its box, and their
+/// allocation overhead.
 const OVERHEAD: usize = size_of::<Chain>() + 40;
 
 /// A value that is, or may become, an object.
@@ -45,31 +45,32 @@ pub(crate) struct Chain {
     /// The value; `None` while it is on disk only.
     pub object: Option<Box<dyn Object>>,
     pub records: Records,
-    /// The newest change: a crash could take it back while the log is not durable behind it. Writing
-    /// a new base changes nothing.
+    /// Address of the newest change, which a crash can lose until the log is durable past it. A
+    /// base rewrite does not update it.
     pub changed: u64,
     /// A base is being written in the background, or is going to be.
     pub folding: bool,
-    /// The newest record is a delta that may get further changes: nothing but this table, under the
-    /// shard's lock, knows how long it is, or whether a base contains it.
+    /// The newest record is a delta that may be extended. Only this table, under the shard's lock,
+    /// knows its length, or whether a base contains it.
     pub open: bool,
     /// The newest record is a delta with one empty change: see [`meta_delta`].
     pub ends_in_meta: bool,
-    /// The parts of a base are being written of its object, which is not evicted meanwhile.
+    /// The parts of a base are being written from its object, which is not evicted meanwhile.
     pub is_being_written: bool,
     /// Its object is large and in use, and is not evicted.
     pub is_kept: bool,
     /// Its object has been evicted before.
     pub was_evicted: bool,
-    /// For how long after a use its object counts as in use, if it had to be loaded again; else 0.
+    /// Seconds after an access for which its object counts as in use, if it had to be reloaded;
+    /// else 0.
     pub in_use_s: u16,
-    /// The operator has been told that its object exceeds the memory budget.
+    /// A warning that its object exceeds the memory budget has been logged.
     pub is_reported: bool,
     /// Its table lists it among those with a large object.
     is_large: bool,
-    /// After a failed attempt to write a base, the number of deltas at which the next one is made.
+    /// After a failed base rewrite, the number of deltas at which it is retried.
     pub fold_at: u32,
-    /// The object could not be made of the records.
+    /// The object could not be built from the records.
     pub damaged: bool,
     /// How [`large::LargeChains`] counts it.
     size_class: u8,
@@ -78,18 +79,18 @@ pub(crate) struct Chain {
     /// Memory of the object, and of the whole chain, as last measured.
     object_bytes: usize,
     usage: Usage,
-    /// What it counts for in the size of the data, in bytes.
+    /// Its contribution to the data size, in bytes.
     size: u64,
     /// Set once its object has been seen with pages.
     root: Option<Box<RootSize>>,
-    /// Unix seconds.
+    /// Time of the last use, in Unix seconds.
     used_s: u32,
     /// Neighbours in the LRU list, which has the chains with an object.
     newer: u32,
     older: u32,
 }
 
-/// What was last measured of a root. It outlasts the object in memory.
+/// The last measured sizes of a root. They are kept when the object is evicted.
 #[derive(Default)]
 struct RootSize {
     /// Bytes in its pages.
@@ -139,7 +140,7 @@ impl Chain {
         }
     }
 
-    /// Tells the chain from all others that its table ever had.
+    /// Distinguishes the chain from all others that its table ever had.
     pub(crate) fn stamp(&self) -> u64 {
         self.stamp
     }
@@ -209,7 +210,7 @@ impl Chain {
         !self.damaged && !self.records.deltas().is_empty()
     }
 
-    /// The address that the key's slot has once the chain is gone from memory, and in checkpoints.
+    /// The address that the key's slot has in checkpoints, and once the chain has left memory.
     pub(crate) fn lasting_address(&self) -> u64 {
         match self.records.single_put() {
             Some(put) => put.address(),
@@ -222,7 +223,7 @@ impl Chain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ColdValue {
     pub shard: u16,
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     pub space: u32,
     /// The index's bits of the key's hash.
     pub hash: u32,
@@ -237,13 +238,13 @@ pub(crate) struct ColdValue {
 pub(crate) struct Records {
     /// The base (a `Put`, or a `Base` and its parts in order), then the deltas in order.
     members: Vec<Member>,
-    /// How many of them are the base's.
+    /// How many members belong to the base.
     base: u32,
-    /// How many, from the second on, are records of other keys, which the first lists.
+    /// How many members, from the second on, are records of other keys, which the first lists.
     shared: u32,
     /// Length of the base's image in bytes.
     pub image_len: u64,
-    /// The changes since.
+    /// The changes since the base.
     pub deltas: Deltas,
 }
 
@@ -275,7 +276,7 @@ impl Records {
         records
     }
 
-    /// The same of a `Shared` record: the records that it lists are those of other keys.
+    /// Like `based`, for a `Shared` record: the records that it lists belong to other keys.
     pub(crate) fn shared(at: Member, base: Base) -> Records {
         let mut records = Records::based(at, base);
         // A `Base` counts what it lists in 32 bits.
@@ -283,12 +284,12 @@ impl Records {
         records
     }
 
-    /// The records of other keys that the value is in.
+    /// The value's records that belong to other keys.
     pub(crate) fn of_others(&self) -> &[Member] {
         self.members.get(1..1 + self.shared as usize).unwrap_or_default()
     }
 
-    /// Counts them as live.
+    /// Counts the records as live.
     fn count_in(&self, live: &mut Live) {
         self.count_lone(live, true);
         let others = self.shared as usize;
@@ -300,7 +301,7 @@ impl Records {
         }
     }
 
-    /// Discounts them, as the chain no longer needs them.
+    /// Stops counting the records as live.
     fn count_out(&self, live: &mut Live) {
         self.count_lone(live, false);
         let others = self.shared as usize;
@@ -312,7 +313,7 @@ impl Records {
         }
     }
 
-    /// Notes that a single `Put` is, or ceases to be, all that the chain has.
+    /// Notes that a single `Put` is, or ceases to be, the chain's only record.
     pub(crate) fn count_lone(&self, live: &mut Live, is_lone: bool) {
         if let Some(put) = self.single_put() {
             live.set_lone(put, is_lone);
@@ -327,8 +328,8 @@ impl Records {
         self.deltas = self.deltas.and(len);
     }
 
-    /// The newest record, a delta, has `len` bytes of changes more, and is `delta` now; returns what it
-    /// was.
+    /// Replaces the newest record, a delta, by `delta`, which has `len` more bytes of changes.
+    /// Returns the old one.
     pub(crate) fn extend_last(&mut self, delta: Member, len: usize) -> Option<Member> {
         self.deltas = self.deltas.and_more(len);
         self.members.last_mut().map(|last| std::mem::replace(last, delta))
@@ -344,7 +345,7 @@ impl Records {
         &self.members[usize::from(self.has_parts())..self.base as usize]
     }
 
-    /// What an object is made of, in order: the image's records, and the deltas.
+    /// The records that an object is built from, in order: those of the image, then the deltas.
     pub(crate) fn sources(&self) -> &[Member] {
         &self.members[usize::from(self.has_parts())..]
     }
@@ -376,7 +377,7 @@ impl Records {
         self.newest_with(self.deltas().last())
     }
 
-    /// The same if `last` were the last delta.
+    /// The newest record if `last` were the last delta.
     fn newest_with(&self, last: Option<&Member>) -> Member {
         let base = self.members[0];
         let is_carried =
@@ -413,28 +414,29 @@ impl Records {
 #[derive(Clone, Default)]
 pub(crate) struct HeapGauge(Arc<Gauges>);
 
-/// In bytes.
+/// Sizes in bytes, unless noted otherwise.
 #[derive(Default)]
 struct Gauges {
-    /// Of all chains in tables.
+    /// Memory of all chains in tables.
     used: AtomicU64,
-    /// The part of it that chains without an object take.
+    /// The part of `used` that chains without an object take.
     idle: AtomicU64,
-    /// Of the records of chains that have deltas.
+    /// Size of the records of chains that have deltas.
     changed: AtomicU64,
-    /// Of objects that are no longer in use and not freed yet.
+    /// Memory of discarded objects that are not yet freed.
     discarded: AtomicU64,
-    /// How many of these wait to be freed in the background, and how many have been.
+    /// Number of discarded objects that wait to be freed in the background, and that have been
+    /// freed there.
     unfreed: AtomicU64,
     freed: AtomicU64,
-    /// Heap memory that objects and their loads have given back, ever.
+    /// Cumulative heap memory released by objects and their loads.
     released: AtomicU64,
-    /// From how many bytes on tables list an object as large; 0 before that is known.
+    /// Size from which tables list an object as large; 0 until it is known.
     min_large: AtomicU64,
     large: large::LargeChains,
 }
 
-/// What a chain, or a table, takes in memory, and on disk as far as it has deltas.
+/// The memory of a chain or table, and the disk space of its chains that have deltas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Usage {
     used: usize,
@@ -443,12 +445,12 @@ struct Usage {
 }
 
 impl HeapGauge {
-    /// Bytes of all of it.
+    /// Total bytes, including discarded objects.
     pub(crate) fn bytes(&self) -> u64 {
         self.used() + self.0.discarded.load(Ordering::Relaxed)
     }
 
-    /// The same without what is about to be freed.
+    /// Bytes excluding discarded objects.
     pub(crate) fn used(&self) -> u64 {
         self.0.used.load(Ordering::Relaxed)
     }
@@ -458,7 +460,7 @@ impl HeapGauge {
         (self.0.unfreed.load(Ordering::Relaxed), self.0.freed.load(Ordering::Relaxed))
     }
 
-    /// Bytes that objects and their loads have given back to the allocator, ever.
+    /// Cumulative bytes that objects and their loads have returned to the allocator.
     pub(crate) fn released(&self) -> u64 {
         self.0.released.load(Ordering::Relaxed)
     }
@@ -481,12 +483,12 @@ impl HeapGauge {
         &self.0.large
     }
 
-    /// What chains with deltas take on disk.
+    /// Disk bytes of chains with deltas.
     pub(crate) fn changed(&self) -> u64 {
         self.0.changed.load(Ordering::Relaxed)
     }
 
-    /// What chains without an object take.
+    /// Memory of chains without an object, in bytes.
     fn idle(&self) -> u64 {
         self.0.idle.load(Ordering::Relaxed)
     }
@@ -521,7 +523,7 @@ impl Discarded {
 
     /// Frees it in the background, or at once if it is small.
     pub(crate) fn leave_to(mut self, trash: &Trash) {
-        /// Freeing so much is a matter of microseconds.
+        /// Freeing up to this many bytes takes only microseconds.
         const SMALL: usize = 4 << 10;
         if self.bytes > SMALL {
             self.waits = true;

@@ -1,6 +1,6 @@
-//! The queue of the thread that makes objects.
+//! The work queue of the thread that loads objects.
 //!
-//! Callers leave requests with a callback; [`crate::objects`] has the thread that works on them.
+//! Callers submit requests with a callback; the thread that serves them is in [`crate::objects`].
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,39 +12,39 @@ use super::load::Load;
 use super::{ColdValue, HeapGauge};
 use crate::fetch::{Flights, Waiter};
 
-/// Most bytes that are read at a time to make objects, unless a single one is larger: one in so many of the budget for
-/// objects, and never more than `MOST_LOADING`.
+/// Bytes being loaded at once are limited to this fraction (1/n) of the object budget, and to
+/// `MOST_LOADING`, unless a single object is larger.
 const LOADING_PART: u64 = 4;
 const MOST_LOADING: u64 = 64 << 20;
-/// Chains without an object may take one in so many bytes of the budget for objects. Beyond that, small images are
-/// always written anew.
+/// Chains without an object may take this fraction (1/n) of the object budget. Beyond that, small
+/// images are always rewritten.
 const IDLE_PART: u64 = 8;
-/// One in so many bytes of the boost wears off in a round.
+/// The boost decays by this fraction (1/n) in each round.
 const BOOST_DECAY: u64 = 8;
-/// Beside kept objects, the others get at least one in so many bytes of the capacity.
+/// Objects other than the kept ones get at least this fraction (1/n) of the capacity.
 const OTHERS_PART: u64 = 8;
 
-/// How writing a base has gone.
+/// The outcome of a base rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Folded {
-    /// It is written.
+    /// The base has been written.
     Done,
     /// There is no such chain any more.
     Gone,
-    /// Only the object can say what the image is.
+    /// The object is needed to produce the image.
     NotInMemory,
-    /// The log takes no writes now, or the value is damaged, or the store is closed.
+    /// The log takes no writes now, the value is corrupt, or the store is closed.
     Refused,
     /// More is to be written.
     NotYet,
-    /// More is to be written when there is room for it.
+    /// More is to be written when the log has space.
     Busy,
 }
 
 /// Where to look for chains without an object.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IdleCursor {
-    /// Of the parts of key spaces, shard by shard.
+    /// Index of a shard's part of a key space, counted shard by shard.
     pub part: usize,
     pub handle: u32,
 }
@@ -52,7 +52,7 @@ pub(crate) struct IdleCursor {
 /// Called with the outcome of writing a new base.
 pub(crate) type FoldDone = Box<dyn FnOnce(Folded) + Send>;
 
-/// The thread's queue, and figures for other threads.
+/// The thread's queue, and statistics for other threads.
 pub(crate) struct Objects {
     state: Mutex<State>,
     wake: Condvar,
@@ -60,23 +60,23 @@ pub(crate) struct Objects {
     pub heap: HeapGauge,
     /// Accesses to objects since the store was opened.
     pub uses: AtomicU64,
-    /// What objects may take, in bytes.
+    /// Memory limit for objects, in bytes.
     limit: AtomicU64,
-    /// What they may take beyond that, for commands that need more at a time. Wears off.
+    /// Extra bytes above the limit, for commands that need more at once. Decays over time.
     boost: AtomicU64,
-    /// What objects and records may take together, in bytes.
+    /// Memory limit for objects and records together, in bytes.
     capacity: AtomicU64,
-    /// What the objects take that are kept although they may exceed the limit.
+    /// Bytes of the objects that are kept even if they exceed the limit.
     kept: AtomicU64,
-    /// Held while these are chosen.
+    /// Held while the kept objects are chosen.
     pub choosing: Mutex<()>,
     /// How many objects in memory each exceed the whole budget.
     pub oversized: AtomicU64,
-    /// When the next of them may be named in the log, in seconds.
+    /// Earliest time of the next warning about an oversized object, in seconds.
     pub next_warning_s: AtomicU32,
-    /// The warnings that wait for that.
+    /// Warnings that wait for `next_warning_s`.
     pub warnings: Mutex<VecDeque<String>>,
-    /// The log position at which the base was begun that is being written; `u64::MAX` while there is none.
+    /// The log position at which the running base rewrite began; `u64::MAX` if there is none.
     folding_from: AtomicU64,
     /// The thread has ended.
     ended: AtomicBool,
@@ -95,13 +95,13 @@ struct State {
     /// Loads whose records have been read.
     landed: VecDeque<Arc<Load>>,
     folds: VecDeque<FoldJob>,
-    /// The log had no room for the base that is being written.
+    /// The log had no space for the base that is being written.
     waits_for_room: bool,
     /// Objects may have to be evicted.
     trim: bool,
     /// Chains without an object take too much memory: some have to be replaced by plain records.
     tidy: bool,
-    /// How many of them are being written anew, and where to look for more.
+    /// How many such chains are being rewritten, and where to look for more.
     tidied: usize,
     tidy_from: IdleCursor,
     running: bool,
@@ -111,7 +111,8 @@ struct State {
 /// A base to be written.
 pub(crate) struct FoldJob {
     pub value: ColdValue,
-    /// The callback, if the base was requested: then it is always written, and the object is loaded first if need be.
+    /// The callback, if the base was requested: then it is always written, and the object is loaded
+    /// first if need be.
     done: Option<FoldDone>,
     /// How often the object has been brought into memory for it.
     pub loads: u32,
@@ -160,12 +161,12 @@ impl Drop for Ended<'_> {
     }
 }
 
-/// What the thread does next.
+/// The thread's next task.
 pub(crate) enum Job {
     Finish(Arc<Load>),
     Begin(ColdValue),
     Fold(FoldJob),
-    /// Goes on with the base that is being written.
+    /// Continues the running base rewrite.
     GoOn,
     Trim,
     Tidy,
@@ -198,7 +199,7 @@ impl Objects {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Whether there is room for another object without evicting one.
+    /// Whether another object fits without an eviction.
     pub(crate) fn has_room(&self) -> bool {
         self.heap.used() < self.limit()
     }
@@ -245,19 +246,19 @@ impl Objects {
         }
     }
 
-    /// Whether chains without an object take more than their part.
+    /// Whether chains without an object exceed their share of the budget.
     pub(crate) fn is_untidy(&self) -> bool {
         self.heap.idle() > self.limit() / IDLE_PART
     }
 
-    /// Gives room for so many bytes more for a while.
+    /// Temporarily raises the limit by `bytes`.
     pub(crate) fn add_boost(&self, bytes: u64) {
         self.boost.fetch_max(bytes, Ordering::Relaxed);
     }
 
-    /// Where the log was when the base began that is being written. Its parts, which no chain has yet,
-    /// are behind that place; `u64::MAX` while none is written. Merging asks after it has chosen
-    /// segments, and leaves those alone that reach beyond.
+    /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its
+    /// parts, which belong to no chain yet, lie after this position. Compaction checks it after
+    /// choosing segments, and skips those that extend beyond it.
     pub(crate) fn folding_from(&self) -> u64 {
         self.folding_from.load(Ordering::Acquire)
     }
@@ -266,8 +267,8 @@ impl Objects {
         self.folding_from.store(position, Ordering::Release);
     }
 
-    /// Makes objects of `values`, and calls `waiter` when each of them is in memory or has turned out to be unreadable.
-    /// After [`Objects::stop`] it is called at once.
+    /// Makes objects of `values`, and calls `waiter` when each of them is in memory or has turned
+    /// out to be unreadable. After [`Objects::stop`] it is called at once.
     pub(crate) fn load(&self, values: Vec<ColdValue>, waiter: Waiter) {
         let mut state = self.state.lock();
         if state.stopped {
@@ -280,12 +281,13 @@ impl Objects {
         self.wake.notify_one();
     }
 
-    /// Queues writing a new base of the value, which is merely due.
+    /// Queues a base rewrite that is due, without a callback.
     pub(crate) fn fold_later(&self, value: ColdValue) {
         self.push_fold(FoldJob { value, done: None, loads: 0 });
     }
 
-    /// Queues writing a new base of the value, whose object need not be in memory; `done` is called once.
+    /// Queues writing a new base of the value, whose object need not be in memory; `done` is called
+    /// once.
     pub(crate) fn fold(&self, value: ColdValue, done: FoldDone) {
         self.push_fold(FoldJob { value, done: Some(done), loads: 0 });
     }
@@ -329,13 +331,13 @@ impl Objects {
         (self.waiters_called)();
     }
 
-    /// Calls those who wait for a value.
+    /// Calls the waiters for a value.
     pub(crate) fn finish(&self, value: ColdValue) {
         let waiters = self.state.lock().flights.finish([value]);
         self.call(waiters);
     }
 
-    /// Waits for something to do; `None` when stopped. `folding` says that a base is being written.
+    /// Waits for the next job; `None` when stopped. `folding` says that a base is being written.
     pub(crate) fn next(&self, folding: bool) -> Option<Job> {
         let mut state = self.state.lock();
         loop {
@@ -371,7 +373,7 @@ impl Objects {
         if tidy { Some(Job::Tidy) } else { fold }
     }
 
-    /// All records of a load have been read, or cannot be.
+    /// Notes that all reads of a load have completed or failed.
     pub(crate) fn landed(&self, number: u64) {
         let mut state = self.state.lock();
         if let Some(load) = state.reading.remove(&number) {
@@ -381,13 +383,13 @@ impl Objects {
         self.wake.notify_one();
     }
 
-    /// The thread runs from now on, until what is returned is dropped.
+    /// Marks the thread as running until the result is dropped.
     pub(crate) fn begin(&self) -> Ended<'_> {
         self.state.lock().running = true;
         Ended(self)
     }
 
-    /// A number for another load.
+    /// Allocates a number for a load.
     pub(crate) fn next_load(&self) -> u64 {
         let mut state = self.state.lock();
         state.next_load += 1;
@@ -399,8 +401,8 @@ impl Objects {
         self.state.lock().bytes += load.len();
     }
 
-    /// Keeps a load with a number until it can go on: at once if nothing has to be read for it, or
-    /// else when the records of its window have [`landed`](Objects::landed).
+    /// Keeps a numbered load until it can continue: at once if it needs no reads, or else when the
+    /// records of its window have [`landed`](Objects::landed).
     pub(crate) fn keep(&self, number: u64, load: Arc<Load>, is_complete: bool) {
         let mut state = self.state.lock();
         if is_complete {
@@ -410,14 +412,14 @@ impl Objects {
         }
     }
 
-    /// A load is done with.
+    /// Ends a load and calls its waiters.
     pub(crate) fn finished(&self, load: &Load) {
         self.state.lock().bytes -= load.len();
         self.finish(load.value);
     }
 
-    /// Continues the search for chains without an object, which `find` does from the cursor on. Counts what it returns
-    /// as being written anew.
+    /// Continues the search for chains without an object, which `find` does from the cursor on.
+    /// Counts those that it returns as being rewritten.
     pub(crate) fn tidy<T>(&self, find: impl FnOnce(&mut IdleCursor) -> Vec<T>) -> Vec<T> {
         let mut from = self.state.lock().tidy_from;
         let found = find(&mut from);
@@ -426,15 +428,15 @@ impl Objects {
         found
     }
 
-    /// One of them has been written anew, or could not be.
+    /// Notes that the rewrite of one such chain has finished or failed.
     pub(crate) fn tidied(&self, outcome: Folded) {
         let mut state = self.state.lock();
         state.tidied -= 1;
-        // If the log takes nothing, the next round of the budget tries again.
+        // If the log takes no writes, the next round of the budget retries.
         state.tidy |= outcome == Folded::Done && self.is_untidy();
     }
 
-    /// The base that is being written waits for room in the log, or no longer does.
+    /// Sets whether the running base rewrite waits for space in the log.
     pub(crate) fn wait_for_room(&self, waits: bool) {
         self.state.lock().waits_for_room = waits;
         if !waits {

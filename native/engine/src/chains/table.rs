@@ -13,23 +13,23 @@ use crate::record::delta::Member;
 /// No chain has this number.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// A table of chains by handle. Those with an object are also in the order of their last use, to the
-/// second.
+/// A table of chains by handle. Those with an object are also in an LRU list, with a resolution of
+/// one second.
 pub(crate) struct Chains {
     slots: Vec<Option<Box<Chain>>>,
     vacant: Vec<u32>,
     next_stamp: u64,
-    /// Ends of the order of use.
+    /// Ends of the LRU list.
     newest: u32,
     oldest: u32,
     gauge: HeapGauge,
-    /// This table's part of what the gauge shows.
+    /// This table's share of the gauge.
     usage: Usage,
-    /// Chains with an object.
+    /// Number of chains with an object.
     objects: u64,
-    /// Entries of chains that have not been looked through since the store was opened.
+    /// Number of entries whose chains have not been resolved since the store was opened.
     unsettled: u64,
-    /// The newest records of those that could not be: see [`Chains::keep_unreadable`].
+    /// The newest records of chains that could not be resolved: see [`Chains::keep_unreadable`].
     unreadable: HashMap<u64, Member>,
     /// Chains with records of other keys.
     sharing: BTreeSet<u32>,
@@ -55,18 +55,18 @@ impl Chains {
         }
     }
 
-    /// Notes an entry whose chain has not been looked through.
+    /// Notes an entry whose chain is unresolved.
     pub(crate) fn add_unsettled(&mut self) {
         self.unsettled += 1;
     }
 
-    /// Whether there are entries whose chains have not been looked through.
+    /// Whether any entry's chain is unresolved.
     pub(crate) fn has_unsettled(&self) -> bool {
         self.unsettled > 0
     }
 
-    /// The entry with a chain whose newest record is at `newest`, and which is not in the table, goes,
-    /// or leads to a chain of the table from now on.
+    /// Notes that the unresolved entry whose newest record is at `newest` has been removed, or now
+    /// points to a chain in the table.
     pub(crate) fn settled(&mut self, newest: u64, live: &mut Live) {
         self.unsettled = self.unsettled.saturating_sub(1);
         if let Some(member) = self.unreadable.remove(&newest) {
@@ -74,16 +74,16 @@ impl Chains {
         }
     }
 
-    /// A chain cannot be looked through since not even the key of its newest record can be read. The
-    /// entry stays as it is, and its record where it is.
+    /// Notes a chain that cannot be resolved because not even the key of its newest record is
+    /// readable. The entry is unchanged, and its record stays in place.
     pub(crate) fn keep_unreadable(&mut self, newest: Member, live: &mut Live) {
         if self.unreadable.insert(newest.address(), newest).is_none() {
             live.add_member(newest);
         }
     }
 
-    /// Adds a chain, counts its records as live, and returns its handle; `None` if there are as many
-    /// as there can be.
+    /// Adds a chain, counts its records as live, and returns its handle; `None` if no handle is
+    /// left.
     pub(crate) fn insert(&mut self, mut chain: Chain, live: &mut Live) -> Option<u32> {
         let handle = match self.vacant.pop() {
             Some(handle) => handle,
@@ -124,7 +124,7 @@ impl Chains {
         self.get_mut(handle).filter(|chain| chain.stamp == stamp)
     }
 
-    /// What has been begun for a chain is given up: it does not know the newest change.
+    /// Invalidates work in progress on a chain, because that work lacks the newest change.
     pub(crate) fn renew_stamp(&mut self, handle: u32) {
         let stamp = self.next_stamp;
         self.next_stamp += 1;
@@ -133,8 +133,8 @@ impl Chains {
         }
     }
 
-    /// Takes a chain out, and its records out of the accounts; returns its object, to be freed
-    /// without the lock.
+    /// Removes a chain and stops counting its records. Returns its object, to be freed without the
+    /// lock.
     pub(crate) fn take(&mut self, handle: u32, live: &mut Live) -> Option<Discarded> {
         if self.get(handle)?.object.is_some() {
             self.unlink(handle);
@@ -161,8 +161,8 @@ impl Chains {
         self.large.iter().filter_map(|handle| Some((*handle, self.get(*handle)?)))
     }
 
-    /// Takes a chain's object for a trial, if it can have one; also returns the chain's stamp. Its
-    /// memory still counts.
+    /// Takes a chain's object for tentative changes, if it supports them; also returns the chain's
+    /// stamp. The object's memory still counts.
     pub(crate) fn lend(&mut self, handle: u32) -> Option<(u64, Box<dyn Object>)> {
         let chain = self.get_mut(handle)?;
         let lent = (chain.stamp, chain.object.take_if(|object| object.begin_trial())?);
@@ -176,7 +176,7 @@ impl Chains {
             self.unlink(handle);
         }
         let chain = self.get_mut(handle)?;
-        // Its pages go with it, and are no garbage.
+        // The pages move with the object, and are not garbage.
         chain.root.iter_mut().for_each(|root| root.paged = 0);
         let object = chain.object.take();
         self.measure(handle);
@@ -215,7 +215,7 @@ impl Chains {
         self.get(handle)?.object.as_deref()
     }
 
-    /// Asks the processor for the chain that a slot leads to.
+    /// Prefetches the chain that a slot points to.
     pub(crate) fn prefetch(&self, slot: Slot) {
         if let Some(ChainPlace::Handle(handle)) = ChainPlace::of(slot.address())
             && let Some(Some(chain)) = self.slots.get(handle as usize)
@@ -233,8 +233,8 @@ impl Chains {
         }
     }
 
-    /// Takes the copy that merging has made of a chain's record for that, if it is the only one: others
-    /// say where it is. Returns whether it is.
+    /// Repoints a chain to the copy that compaction has made of its record. Returns false unless
+    /// that is the chain's only record, since other records would hold its old address.
     pub(crate) fn move_put(&mut self, handle: u32, to: Member, live: &mut Live) -> bool {
         let Some(chain) = self.get_mut(handle) else { return false };
         if chain.records.single_put().is_none() {
@@ -246,7 +246,7 @@ impl Chains {
         true
     }
 
-    /// The slot as it is on disk: without a handle, which means nothing there.
+    /// The slot in its on-disk form, without a handle, which is meaningful only in memory.
     pub(crate) fn lasting(&self, slot: Slot) -> Slot {
         debug_assert_ne!(region(slot.address()), Region::Cache, "the origin lasts");
         self.of_slot(slot).map_or(slot, |(_, chain)| {
@@ -255,8 +255,7 @@ impl Chains {
         })
     }
 
-    /// Gives a chain this object, or none, for the one it had; that one is to be freed without the
-    /// lock.
+    /// Replaces or removes a chain's object. Returns the old one, to be freed without the lock.
     pub(crate) fn set_object(
         &mut self,
         handle: u32,
@@ -290,7 +289,7 @@ impl Chains {
     /// Gives a chain other records for the same value.
     pub(crate) fn rebase(&mut self, handle: u32, records: Records, live: &mut Live) {
         let Some(chain) = self.get_mut(handle) else { return };
-        // First those that come: what stays does not cease to be live meanwhile.
+        // Count the new records first, so that those in both sets stay live throughout.
         records.count_in(live);
         let old = std::mem::replace(&mut chain.records, records);
         old.count_out(live);
@@ -302,7 +301,7 @@ impl Chains {
         self.measure(handle);
     }
 
-    /// Notes what a chain takes in memory now: after each change of its object or its records.
+    /// Measures a chain's memory. Must follow each change of its object or records.
     pub(crate) fn measure(&mut self, handle: u32) {
         let Some(chain) = self.slots.get_mut(handle as usize).and_then(Option::as_deref_mut) else {
             return;
@@ -321,7 +320,7 @@ impl Chains {
         self.count(before, after);
     }
 
-    /// What was counted as `before` takes what is in `after` from now on.
+    /// Replaces `before` by `after` in the table's and the store's totals.
     fn count(&mut self, before: Usage, after: Usage) {
         self.usage.used = self.usage.used - before.used + after.used;
         self.usage.idle = self.usage.idle - before.idle + after.idle;
@@ -348,19 +347,20 @@ impl Chains {
         Some((self.oldest, self.get(self.oldest)?))
     }
 
-    /// The least recently used one whose object may be evicted. Few are passed over: each is large.
+    /// The least recently used chain whose object may be evicted. Few are skipped, since each of
+    /// them is large.
     pub(crate) fn oldest_evictable(&self) -> Option<(u32, &Chain)> {
         std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle))
             .find(|(_, chain)| !chain.is_kept && !chain.is_being_written)
     }
 
-    /// The one used next after it.
+    /// The next newer chain in the LRU list.
     pub(crate) fn next_newer(&self, handle: u32) -> Option<(u32, &Chain)> {
         let newer = self.get(handle)?.newer;
         Some((newer, self.get(newer)?))
     }
 
-    /// Puts a chain at the newer end of the order of use.
+    /// Adds a chain at the newest end of the LRU list.
     fn link(&mut self, handle: u32) {
         self.objects += 1;
         let newest = std::mem::replace(&mut self.newest, handle);
@@ -373,7 +373,7 @@ impl Chains {
         }
     }
 
-    /// Takes a chain out of the order of use.
+    /// Removes a chain from the LRU list.
     fn unlink(&mut self, handle: u32) {
         self.objects -= 1;
         let Some(chain) = self.get_mut(handle) else { return };
@@ -426,7 +426,7 @@ mod tests {
         Chain::new((&n.to_le_bytes(), n as u32), Meta::default(), records, object, 0)
     }
 
-    /// The handles from the oldest to the newest, both ways.
+    /// The handles from oldest to newest, checked against the reverse links.
     fn order(chains: &Chains) -> Vec<u32> {
         let next = |(handle, _): &(u32, &Chain)| chains.next_newer(*handle);
         let order: Vec<u32> =

@@ -1,7 +1,7 @@
-//! The bytes of a checkpoint file; FORMAT.md draws them.
+//! The format of a checkpoint file; FORMAT.md has the diagrams.
 //!
-//! Blocks of index entries, a section of them for each shard, and a footer that says what they are.
-//! The footer is last since what it says is known last.
+//! The file has blocks of index entries, in one section per shard, and a footer that describes
+//! them. The footer comes last because its contents are known only at the end.
 
 use std::io::Result as IoResult;
 use std::sync::Arc;
@@ -16,15 +16,17 @@ use crate::spaces::SpaceTable;
 const HEADER_MAGIC: u64 = 0x3150_4b43_5243_5246; // "FRCRCKP1"
 const FOOTER_MAGIC: u64 = 0x3146_4b43_5243_5246; // "FRCRCKF1"
 const VERSION: u32 = 2;
-/// Its entries do not say whose expiry they have, which has its seconds, and its footer has no `used_s`.
+/// In this version an entry's expiry is 32 bits of seconds, without the flag for an expiry of
+/// elements, and the footer has no `used_s`.
 pub(crate) const FIRST_VERSION: u32 = 1;
 /// The file begins with its magic number and version.
 const HEADER: usize = 16;
 const BLOCK_HEADER: usize = 32;
 const SLOT: usize = 16;
-/// Most entries of a block: what a table of the index holds.
+/// Maximum entries of a block: the capacity of an index table.
 const MAX_SLOTS: usize = 1 << 12;
-/// What the footer has of fixed length, and the file's last bytes, which say how long it is.
+/// Lengths of the footer's fixed part (now and in the first version), and of the file's trailer,
+/// which holds the footer's length.
 const FOOTER: usize = 104;
 const FIRST_FOOTER: usize = 96;
 const END: usize = 32;
@@ -34,7 +36,7 @@ const CHUNK: usize = 1 << 20;
 
 /// One table of the index.
 pub(crate) struct Block {
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     pub space: u32,
     pub shard: u32,
     pub table: TableCopy,
@@ -43,29 +45,30 @@ pub(crate) struct Block {
 /// The blocks of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Section {
-    /// Where in the file they begin, and their length.
+    /// File offset and length of the blocks.
     pub offset: u64,
     pub len: u64,
     pub slots: u64,
 }
 
-/// What a checkpoint says of itself, but for where its blocks are.
+/// A checkpoint's metadata, except for the locations of its blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FooterOf {
     pub log_id: u64,
     pub id: u64,
-    /// Where reading the log begins.
+    /// Where log replay begins.
     pub mark: Mark,
-    /// All blocks are of moments before this position; the log was durable up to here.
+    /// All blocks were copied before the log passed this position, and the log was durable up to
+    /// it.
     pub end: u64,
     /// At least the highest sequence number of the records below `end`.
     pub sequence: u64,
     pub hash_seed: u64,
-    /// The second that uses of keys were noted with when taking it began; 0 if that is not known.
+    /// The second that key accesses were stamped with when the checkpoint began; 0 if unknown.
     pub used_s: u32,
     /// The table of key spaces that was logged last.
     pub spaces: SpaceTable,
-    /// Numbers of the segments that entries may point to, beside those of the log behind `mark`.
+    /// Numbers of the segments that entries may point to, apart from those of the log after `mark`.
     pub segments: Vec<u64>,
 }
 
@@ -146,7 +149,7 @@ impl Footer {
 pub(crate) struct Writer {
     file: Arc<dyn File>,
     buffer: Vec<u8>,
-    /// Bytes written, and of these synced.
+    /// Bytes written, and bytes synced.
     written: u64,
     synced: u64,
     sections: Vec<Section>,
@@ -201,7 +204,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Adds the footer and makes the file durable; its length.
+    /// Adds the footer, makes the file durable, and returns its length.
     pub(crate) fn finish(mut self, of: FooterOf) -> IoResult<u64> {
         let sections = std::mem::take(&mut self.sections);
         let footer = Footer { version: VERSION, of, sections }.encode();
@@ -226,10 +229,10 @@ fn header(version: u32) -> [u8; HEADER] {
     out
 }
 
-/// Reads the footer of a checkpoint. Takes no more memory than the file has bytes.
+/// Reads the footer of a checkpoint. Allocates no more than the file's length.
 ///
 /// # Errors
-/// The file cannot be read, or is no whole checkpoint.
+/// The file cannot be read, or is not a complete checkpoint.
 pub(crate) fn read_footer(file: &Arc<dyn File>) -> Result<Footer, String> {
     let failed = |error: std::io::Error| error.to_string();
     let len = file.len().map_err(failed)?;
@@ -267,7 +270,7 @@ pub(crate) fn read_footer(file: &Arc<dyn File>) -> Result<Footer, String> {
 /// Reads the blocks of a section, one after another.
 pub(crate) struct SectionReader<'f> {
     file: &'f dyn File,
-    /// Where reading goes on, and how many bytes of the section are left there.
+    /// The next file offset to read, and the bytes of the section left from there.
     at: u64,
     left: u64,
     buffer: Vec<u8>,
@@ -285,7 +288,7 @@ impl<'f> SectionReader<'f> {
     /// The next block; `None` at the end of the section. `next` of its table is not set.
     ///
     /// # Errors
-    /// It cannot be read, or is damaged.
+    /// The block cannot be read, or is corrupt.
     pub(crate) fn next(&mut self) -> Result<Option<Block>, String> {
         if self.left == 0 && self.used == self.buffer.len() {
             return if self.slots == 0 { Ok(None) } else { Err("entries are missing".into()) };

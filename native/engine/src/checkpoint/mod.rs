@@ -1,10 +1,11 @@
-//! Checkpoints: the index on disk, so that opening a store does not mean reading its data.
+//! Checkpoints: the index on disk, so that opening a store does not have to read its data.
 //!
-//! A checkpoint is fuzzy: writes go on while it is taken. Its tables are copied one after another,
-//! each under its shard's lock, so each shows the index as of a moment between the positions `begin`
-//! and `end`. Replaying the log from `begin` over it gives the index at any later position: of the
-//! records of a key the one at the higher address counts, wherever the copy stands. This is the fuzzy
-//! checkpoint of ARIES (C. Mohan et al., ACM TODS 17(1), 1992) for a log that is the data.
+//! A checkpoint is fuzzy: writes continue while it is taken. Its tables are copied one after
+//! another, each under its shard's lock, so each shows the index as of a moment between the
+//! positions `begin` and `end`. Replaying the log from `begin` over it gives the index at any later
+//! position: a key's record with the highest address wins, whenever its table was copied. This is
+//! the fuzzy checkpoint of ARIES (C. Mohan et al., ACM TODS 17(1), 1992) for a log that is the
+//! data.
 
 mod format;
 
@@ -29,10 +30,10 @@ const STILL_IN_USE: &str = "a segment that is to be removed is still in use";
 pub(crate) struct Checkpointer {
     core: Arc<Core>,
     files: Arc<Files>,
-    /// What the list of segments is known to say on disk.
+    /// The checkpoint IDs that the segment list on disk is known to name.
     newest: u64,
     older: u64,
-    /// Ids are never used twice, also not that of a checkpoint that failed.
+    /// IDs are never reused, not even that of a failed checkpoint.
     next_id: u64,
 }
 
@@ -41,17 +42,17 @@ pub(crate) struct Checkpointer {
 pub(crate) struct Taken {
     /// The log is replayed from here on.
     pub begin: u64,
-    /// While the log has this sequence number, no record lies behind `begin`. 0 if some do.
+    /// While the log has this sequence number, no record lies after `begin`. 0 if some do.
     pub sequence: u64,
     /// Length of its file.
     pub bytes: u64,
-    /// What could not be removed that is not needed any more. It goes when the store is opened.
+    /// The error from removing obsolete files, if any. They are removed at the next open.
     pub left_over: Option<String>,
 }
 
 impl Checkpointer {
-    /// For a store whose list of segments names the checkpoints `newest` and `older` (0 = none), and
-    /// that has no checkpoint file with an id from `next_id` on.
+    /// For a store whose list of segments names the checkpoints `newest` and `older` (0 = none),
+    /// and that has no checkpoint file with an id from `next_id` on.
     pub(crate) fn new(
         core: Arc<Core>,
         files: Arc<Files>,
@@ -61,12 +62,12 @@ impl Checkpointer {
         Checkpointer { core, files, newest, older, next_id }
     }
 
-    /// Takes a checkpoint, and makes the segments that are present now, without those `removed`, the
-    /// ones that the store consists of. These are dropped and their files removed when that is
-    /// durable. No record of theirs may be in use any more.
+    /// Takes a checkpoint, and publishes the current segments, minus those `removed`, as the
+    /// store's segment list. Once that is durable, the removed segments are dropped and their files
+    /// deleted. None of their records may still be in use.
     ///
     /// # Errors
-    /// Says what went wrong. Nothing was dropped then, and what is on disk is still whole.
+    /// Describes the failure. Nothing was dropped then, and the files on disk are still consistent.
     pub(crate) fn publish(&mut self, removed: &[u64]) -> Result<Taken, String> {
         let id = self.next_id;
         self.next_id += 1;
@@ -76,18 +77,19 @@ impl Checkpointer {
         Ok(Taken { left_over, ..taken })
     }
 
-    /// Removes segments like [`Checkpointer::publish`], but without taking a checkpoint, and with
-    /// them those that there are. Until the next one, opening the store rebuilds the index from the
-    /// hints. Returns what could not be removed.
+    /// Removes segments like [`Checkpointer::publish`], but takes no checkpoint and removes the
+    /// existing ones. Until the next one, opening the store rebuilds the index from the hints.
+    /// Returns the cleanup error, if any.
     ///
     /// # Errors
-    /// As there.
+    /// As for `publish`.
     pub(crate) fn release(&mut self, removed: &[u64]) -> Result<Option<String>, String> {
         let doomed = self.ranges(removed);
         for shard in 0..self.core.shards.len() {
             self.spaces_without(shard, &doomed)?;
         }
-        // The writes that made their records garbage must outlast them.
+        // The writes that made their records garbage must be durable before the segments are
+        // removed.
         self.core.log.await_durable(self.core.log.written())?;
         self.commit(&self.list([0, 0], removed), removed)
     }
@@ -95,7 +97,7 @@ impl Checkpointer {
     /// Removes the checkpoint before the newest.
     ///
     /// # Errors
-    /// Says what went wrong.
+    /// Describes the failure.
     pub(crate) fn drop_older(&mut self) -> Result<(), String> {
         if self.older == 0 {
             return Ok(());
@@ -113,12 +115,12 @@ impl Checkpointer {
 
     /// See [`crate::io::Io::settle_removals`].
     pub(crate) fn settle_removals(&self) {
-        // Without it the space comes all the same, only later.
+        // If this fails, the space is still freed, only later.
         drop(self.files.io.settle_removals(&self.files.dir));
     }
 
-    /// Makes `list` the one that counts, and removes what it no longer has. Returns what could not
-    /// be removed.
+    /// Makes `list` the current segment list, and removes the files that it no longer names.
+    /// Returns the cleanup error, if any.
     fn commit(&mut self, list: &SegmentsFile, removed: &[u64]) -> Result<Option<String>, String> {
         let _layout = self.core.layout.lock();
         self.files
@@ -128,13 +130,15 @@ impl Checkpointer {
         Ok(self.clean_up(removed).err().map(|error| format!("cleaning up: {error}")))
     }
 
-    /// Writes a checkpoint and gives it its name; the list that will make it count.
+    /// Writes a checkpoint under its final name. Also returns the segment list that will publish
+    /// it.
     fn write(&self, id: u64, removed: &[u64]) -> Result<(Taken, SegmentsFile), String> {
         let failed = |error: std::io::Error| format!("writing checkpoint {id}: {error}");
         let core = &*self.core;
         let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
         let (mark, used_s) = (core.log.mark(), core.time.now_s());
-        // With a lock held that whoever changes the table holds, too: it is not older than `mark`.
+        // Read under a lock that every writer of the table holds, so the table is not older than
+        // `mark`.
         let shard = core.shards[0].read();
         let spaces = core.spaces.logged.lock().clone();
         drop(shard);
@@ -148,7 +152,7 @@ impl Checkpointer {
         let sequence = core.log.sequence();
         let end = core.log.written();
         core.log.await_durable(end)?;
-        // The checkpoint before points into the removed segments, so it only takes space.
+        // The previous checkpoint points into the removed segments, so it only takes space.
         let is_wasted = !removed.is_empty() && core.log.admission.is_tight();
         let list = self.list([id, if is_wasted { 0 } else { self.newest }], removed);
         let segments = list.segments.iter().map(|listed| listed.number).collect();
@@ -168,8 +172,8 @@ impl Checkpointer {
         Ok((Taken { begin: mark.position, sequence: settled, bytes, left_over: None }, list))
     }
 
-    /// Copies the tables of one shard. Key spaces are known by their incarnations: their places
-    /// change when two are exchanged.
+    /// Copies the tables of one shard. Key spaces are identified by generation, since a swap
+    /// changes their numbers.
     fn copy_shard(
         &self,
         shard: usize,
@@ -192,8 +196,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// The key spaces of a shard, none of whose records is in one of the `doomed` ranges: not those
-    /// that entries lead to by way of a chain either.
+    /// The generations of a shard's key spaces. Fails if a live record, including one of a chain,
+    /// is in a `doomed` range.
     fn spaces_without(&self, shard: usize, doomed: &[Range<u64>]) -> Result<Vec<u32>, String> {
         let size = self.core.log.segments.size();
         let shard = self.core.shards[shard].read();
@@ -205,8 +209,9 @@ impl Checkpointer {
         Ok(shard.spaces.iter().map(|space| space.id).collect())
     }
 
-    /// One table, with the addresses that its records have on disk. Of a key space that has been
-    /// emptied meanwhile, what would complete it: an empty table, as large as may begin there.
+    /// Copies one table, with the disk addresses of its records. For a key space that has been
+    /// emptied meanwhile, returns what completes it: the largest empty table that can begin at
+    /// `from`.
     fn copy_table(&self, shard: usize, id: u32, from: u64) -> Option<TableCopy> {
         let guard = epoch::pin();
         let shard = self.core.shards[shard].read();
@@ -236,8 +241,8 @@ impl Checkpointer {
             .collect()
     }
 
-    /// Makes the merged segments that are present now lasting parts of the store, as the segments of the
-    /// log are from their beginning on: so that records may say where in them others are.
+    /// Makes the current merged segments durable parts of the store, as log segments are from their
+    /// creation, so that other records may refer to addresses in them.
     ///
     /// # Errors
     /// The list could not be replaced, or it is not known whether it was.
@@ -246,8 +251,8 @@ impl Checkpointer {
         self.files.replace_list(&self.list([self.newest, self.older], &[]).encode())
     }
 
-    /// What the store consists of, with two checkpoints (0 = none). Segments without a file have nothing
-    /// durable.
+    /// The store's segment list, with two checkpoints (0 = none). Segments without a file hold
+    /// nothing durable.
     fn list(&self, [newest, older]: [u64; 2], removed: &[u64]) -> SegmentsFile {
         let segments = &self.core.log.segments;
         let in_log = |number: u64| region(segments.start(number)) == Region::Log;
@@ -271,12 +276,12 @@ impl Checkpointer {
         }
     }
 
-    /// Drops segments that are no longer part of the store, and checkpoints but the last two.
+    /// Drops segments that are no longer part of the store, and all but the last two checkpoints.
     fn clean_up(&self, removed: &[u64]) -> std::io::Result<()> {
         let (mut unused, mut outcome) = (Vec::new(), Ok(()));
         for &number in removed {
             let file = self.core.log.segments.remove(number, &self.core.log.trash);
-            // Somebody may still read it: a backup, for instance.
+            // It may still have readers, such as a backup.
             match file.filter(|file| Arc::strong_count(file) > 1).map_or(Ok(()), |file| file.pin())
             {
                 Ok(()) => unused.push(number),
@@ -297,7 +302,8 @@ impl Checkpointer {
     }
 }
 
-/// The segment in which the log goes on: the first one without a file, also if merging has taken away what was before it.
+/// The segment in which the log continues: the first one without a file, even if compaction has
+/// removed those before it.
 fn log_next<'s>(log: impl Iterator<Item = &'s SegmentState>) -> Option<u64> {
     let mut next = None;
     for state in log {
@@ -331,7 +337,7 @@ mod tests {
         assert_eq!(next(&[]), None);
         assert_eq!(next(&[state(0, 1, true), state(1, 3, true)]), Some(4));
         assert_eq!(next(&[state(0, 1, true), state(1, 1, false)]), Some(1));
-        // 1 to 4 have been merged, and nothing is in 5 yet.
+        // Segments 1 to 4 have been compacted, and 5 is still empty.
         assert_eq!(next(&[state(0, 1, true), state(5, 1, false)]), Some(5));
     }
 }

@@ -1,6 +1,6 @@
-//! The disk cache: blocks of remote segments in one file without a name, which ends with the
-//! process. Memory has each block's checksum, so a failed write, a bad disk or a slot that is
-//! reused during a read all count as a miss.
+//! The disk cache: blocks of remote segments in one unlinked file, which disappears with the
+//! process. Each block's checksum is kept in memory, so a failed write, a bad disk or a slot that
+//! is reused during a read all count as a miss.
 
 use std::collections::HashMap;
 use std::io::Result;
@@ -90,7 +90,7 @@ impl BlockCache {
         }
     }
 
-    /// Fills `buf`, which is as long as the block was, if the cache has it.
+    /// Fills `buf`, which must have the block's length, if the cache has the block.
     pub(super) fn read(&self, block: BlockId, buf: &mut [u8]) -> bool {
         let mut state = self.state.lock();
         let (Some(&at), Some(file)) = (state.by_block.get(&block), state.file.clone()) else {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use ferric_bucket::{Bucket, Error, ObjectInfo, Payload, Result};
 use parking_lot::{Condvar, Mutex};
 
-/// Requests that may be unfinished, abandoned ones included.
+/// Maximum unfinished requests, abandoned ones included.
 const MAX_REQUESTS: usize = 256;
 /// How often a waiting caller checks whether it has been cancelled.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
@@ -22,9 +22,9 @@ const FAILURES_OF_OUTAGE: u32 = 3;
 /// The slowest transfer, in bytes per second, that is not a timeout: for a read, and a write.
 const MIN_READ_RATE: u64 = 4 << 20;
 const MIN_WRITE_RATE: u64 = 256 << 10;
-/// The least timeout of a write or a listing, for which no command waits.
+/// The minimum timeout of a write or a listing, for which no command waits.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Objects in one listing.
+/// Objects per page of a listing.
 const PAGE: usize = 1000;
 
 /// The error of a read that says nothing about the data: the bucket cannot be used now.
@@ -37,7 +37,7 @@ pub(crate) fn is_unavailable(error: &IoError) -> bool {
     error.kind() == ErrorKind::NetworkDown
 }
 
-/// Ends a thread's sleep, or its next one.
+/// Wakes a thread from its current or next wait.
 #[derive(Default)]
 pub(super) struct Signal {
     is_raised: Mutex<bool>,
@@ -50,7 +50,7 @@ impl Signal {
         self.changed.notify_all();
     }
 
-    /// False if the time has passed without it.
+    /// Returns false on a timeout.
     pub(super) fn wait(&self, timeout: Duration) -> bool {
         let mut is_raised = self.is_raised.lock();
         if !*is_raised {
@@ -103,7 +103,7 @@ impl Client {
         (health.outage, health.failures) = (cause, 0);
     }
 
-    /// Says that a thread begins or ceases to probe the bucket.
+    /// Notes that a thread starts or stops probing the bucket.
     pub(super) fn set_watched(&self, is_watched: bool) {
         let mut health = self.health.lock();
         health.watchers = health.watchers.saturating_add_signed(if is_watched { 1 } else { -1 });
@@ -112,7 +112,7 @@ impl Client {
         }
     }
 
-    /// Records how a read has gone.
+    /// Records the outcome of a read.
     pub(super) fn note_read(&self, failure: Option<&IoError>) {
         let mut health = self.health.lock();
         let Some(error) = failure else {
@@ -127,7 +127,7 @@ impl Client {
         self.suspicion.raise();
     }
 
-    /// Requests that are given up once `is_cancelled` says so.
+    /// A session whose requests are abandoned once `is_cancelled` returns true.
     pub(super) fn session<'s>(&'s self, is_cancelled: &'s dyn Fn() -> bool) -> Session<'s> {
         Session { client: self, is_cancelled }
     }

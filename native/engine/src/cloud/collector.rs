@@ -1,12 +1,12 @@
-//! Deletes the objects that nothing needs, under the prefixes that this directory owns.
+//! Deletes unused objects under the prefixes that this directory owns.
 //!
-//! An object is garbage when its last lease ends, or when a listing shows it without one, as it
-//! does the uploads that a crash or a timeout has left. It is deleted after the delete delay, in
-//! which another copy of the data directory can place a hold.
+//! An object is garbage when its last lease ends, or when a listing shows it without a lease, as
+//! for uploads left by a crash or a timeout. It is deleted after the delete delay, during which
+//! another copy of the data directory can place a hold.
 //!
 //! An object from before this start may be needed by a stopped server whose volume snapshot this
 //! directory is. It is kept for the undo period. A *notice* in the bucket records since when it has
-//! been unused, or a server that restarts daily would never delete it.
+//! been unused; otherwise a server that restarts daily would never delete it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Collector {
         Ok(deleted)
     }
 
-    /// Notes an object that has been unused for `age_ms`, unless it is known as such.
+    /// Notes an object that has been unused for `age_ms`, unless it is already known as garbage.
     fn add(
         &mut self,
         tier: &CloudTier,

@@ -1,8 +1,8 @@
-//! The reads of commands from remote segments.
+//! Reads from remote segments on behalf of commands.
 //!
 //! They have a queue and threads of their own, so that local reads never wait behind them. Each
-//! ends within the tier's timeout. One that fails leaves a note, by which its command finds the
-//! value unavailable when it runs again.
+//! ends within the tier's timeout. A failure is recorded, so that the command finds the value
+//! unavailable when it runs again.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::Result;
@@ -22,11 +22,11 @@ use crate::core::Core;
 use crate::fetch::Job;
 use crate::missing::Part;
 
-/// Reads at a time. A thread ends when the queue is empty.
+/// Maximum concurrent reads. A thread ends when the queue is empty.
 const MAX_THREADS: usize = 32;
 /// Longer reads run one at a time, which bounds their memory.
 const LARGE_READ: u64 = 2 << 20;
-/// A read that would take more than one part in this many of the disk cache bypasses it.
+/// A read larger than this fraction (1/n) of the disk cache bypasses it.
 const CACHE_PART: u64 = 8;
 /// How long a failure is remembered, and for how many records.
 const FAILURE_MEMORY: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ const MAX_FAILURES: usize = 1 << 16;
 
 #[derive(Default)]
 struct Queue {
-    /// Bounded as the fetcher's queue is. With the time at which each was added.
+    /// The reads, each with the time when it was queued. Bounded like the fetcher's queue.
     jobs: VecDeque<(Job, Instant)>,
     threads: usize,
 }
@@ -140,12 +140,12 @@ impl Cloud {
         Ok(bytes)
     }
 
-    /// Notes that the record at `address` could not be downloaded. That is `for_name` only if the
+    /// Notes that the record at `address` could not be downloaded. `for_name` is true only if the
     /// stub's hint is corrupt.
     pub(crate) fn note_unavailable(&self, address: u64, for_name: bool) {
         let mut failures = self.downloads.failures.lock();
         if failures.len() >= MAX_FAILURES {
-            // A command whose note is lost asks once more.
+            // A command whose failure is forgotten retries the download.
             failures.clear();
         }
         failures.insert((address, for_name), Instant::now());
@@ -153,7 +153,7 @@ impl Cloud {
     }
 }
 
-/// Works off the queue.
+/// Serves the queue until it is empty.
 fn work(core: &Core) {
     let Some(cloud) = &core.cloud else { return };
     loop {

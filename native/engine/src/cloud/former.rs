@@ -47,7 +47,8 @@ impl Former {
         self.0.remove(&id);
     }
 
-    /// Those that this directory may delete in, or the others.
+    /// The prefixes that have been taken over, in which this directory may delete, or else the
+    /// others.
     pub(super) fn ids(&self, is_taken: bool) -> Vec<u64> {
         self.0.iter().filter(|it| *it.1 == is_taken).map(|it| *it.0).collect()
     }

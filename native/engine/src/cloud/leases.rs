@@ -1,7 +1,8 @@
 //! The names of objects, and which of them this process still needs.
 //!
-//! Whatever may read an object holds a [`Lease`] on it: the store's segment, a reader that began
-//! before the segment was removed, a backup, an upload. Only objects without one are deleted.
+//! Every potential reader of an object holds a [`Lease`] on it: the store's segment, a reader that
+//! began before the segment was removed, a backup, an upload. Only objects without a lease are
+//! deleted.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -25,7 +26,7 @@ pub(super) fn prefix(owner: u64) -> String {
     format!("tier/{owner:016x}")
 }
 
-/// A nonce is the object's number, followed by so many random bits.
+/// A nonce is the object's number, followed by this many random bits.
 pub(super) const RANDOM_BITS: u32 = 28;
 
 impl ObjectName {
@@ -64,7 +65,7 @@ struct Use {
 #[derive(Default)]
 struct State {
     used: HashMap<ObjectName, Use>,
-    /// Objects whose last lease has ended since the collector looked.
+    /// Objects whose last lease has ended since the collector last checked.
     released: Vec<ObjectName>,
 }
 
@@ -88,7 +89,7 @@ impl Leases {
         state.used.iter().filter(|(_, used)| !used.is_lost).map(|(name, _)| name.owner).collect()
     }
 
-    /// Whether no object is in use, or has been since the collector looked.
+    /// Whether no object is in use, or has been since the collector last checked.
     pub(super) fn is_idle(&self) -> bool {
         let state = self.0.lock();
         state.used.is_empty() && state.released.is_empty()

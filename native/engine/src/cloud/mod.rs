@@ -43,7 +43,7 @@ pub use view::RemoteSegments;
 pub(crate) use view::{remains_of, whole_file};
 pub(crate) use watcher::watch;
 
-/// What the threads of one open store share about its cloud tier.
+/// The cloud tier state that the threads of one open store share.
 pub(crate) struct Cloud {
     pub tier: Arc<CloudTier>,
     /// For the download threads, which start on demand.
@@ -55,7 +55,7 @@ pub(crate) struct Cloud {
     work: Signal,
     /// Remote segments whose stubs are corrupt.
     repairs: Mutex<Vec<u64>>,
-    /// The mover has failed several times in a row, so nobody should wait for it.
+    /// The mover has failed several times in a row, so callers should not wait for it.
     is_failing: AtomicBool,
     /// An upload or a download of a whole segment is under way.
     is_transferring: AtomicBool,
@@ -97,19 +97,19 @@ impl Cloud {
         self.tier.client.outage().is_none()
     }
 
-    /// Has the mover look for work now.
+    /// Wakes the mover to look for work now.
     pub(crate) fn wake(&self) {
         self.work.raise();
     }
 
-    /// Has the tier's threads notice that the store is closing.
+    /// Wakes the tier's threads, so that they see that the store is closing.
     pub(crate) fn stop(&self) {
         self.work.raise();
         self.tier.client.suspicion.raise();
         self.cache.set_capacity(0);
     }
 
-    /// Has the stub of a remote segment rebuilt from its object.
+    /// Schedules the stub of a remote segment to be rebuilt from its object.
     pub(crate) fn repair(&self, number: u64) {
         let mut repairs = self.repairs.lock();
         if !repairs.contains(&number) {

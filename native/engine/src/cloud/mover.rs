@@ -25,7 +25,7 @@ use crate::record::frame::BLOCK;
 use crate::record::summary::Summary;
 use crate::scrub::is_loss;
 
-/// Time between two looks for work.
+/// Time between two checks for work.
 const ROUND: Duration = Duration::from_millis(200);
 /// The pause after a failure doubles between these.
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
@@ -34,11 +34,11 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 const MAX_FAILURES: u32 = 5;
 /// The half-life of a segment's count of reads.
 const HEAT_HALF_LIFE: Duration = Duration::from_secs(60);
-/// How long a segment whose object is missing or corrupt is left alone.
+/// How long a segment whose object is missing or corrupt is skipped.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(600);
 
-/// Uploads at a time. Each has its segment in memory, so no other is added once they take one part
-/// in so many of the memory budget.
+/// Maximum concurrent uploads. Each has its segment in memory, so none is added once they take
+/// `1 / UPLOAD_MEMORY_PART` of the memory budget.
 const MAX_UPLOADS: usize = 4;
 const UPLOAD_MEMORY_PART: u64 = 8;
 
@@ -47,7 +47,7 @@ fn is_cancelled(core: &Core, cloud: &Cloud) -> bool {
     core.stopped.load(Ordering::Relaxed) || !cloud.is_available()
 }
 
-/// Tells writers, also after a panic, not to wait for this thread any more.
+/// Stops writers from waiting for this thread once it ends, even by a panic.
 struct Ended<'c>(&'c Cloud);
 
 impl Drop for Ended<'_> {
@@ -66,7 +66,7 @@ pub(crate) struct Mover<'m> {
 }
 
 impl Mover<'_> {
-    /// Works until the store is closed.
+    /// Runs until the store is closed.
     pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
         let Some(cloud) = &core.cloud else { return };
         let _ended = Ended(cloud);
@@ -113,7 +113,7 @@ impl Mover<'_> {
         tier.errors.lock()[1] = error;
     }
 
-    /// Does the most urgent piece of work. False if there is none.
+    /// Does the most urgent task. False if there is none.
     fn step(&mut self, owner: u64) -> Result<bool, Failure> {
         let (core, cloud) = (self.core, self.cloud);
         let is_cancelled = || is_cancelled(core, cloud);
@@ -127,11 +127,11 @@ impl Mover<'_> {
             drop(placement);
             moved
         } else {
-            // Its open files would keep the space of the segments that compaction removes.
+            // The placement's open files would keep the space of segments that compaction removes.
             drop(placement);
             self.offload_all(owner, uploads).map(|()| true)
         };
-        // Each goes on if the other fails: a bucket that is full needs the deletions.
+        // Each runs even if the other fails: a full bucket needs the deletions.
         let collected = cloud.tier.collector.lock().step(core, &cloud.tier, session, owner);
         match (moved?, collected) {
             (true, _) => Ok(true),
@@ -180,7 +180,7 @@ impl Mover<'_> {
     fn is_garbage(&self, segment: &Candidate) -> bool {
         let share = self.core.shares(std::slice::from_ref(&segment.state))[0];
         let is_pending = self.core.spaces.uncounted.load(Ordering::Relaxed) > 0;
-        // One with only tombstones may have to stay for long.
+        // A segment with only tombstones may have to stay for a long time.
         let has_values = |it: &Summary| it.records > 2 * it.tombstones;
         is_pending
             || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))
@@ -285,7 +285,7 @@ impl Mover<'_> {
         let lease = tier.new_object(owner, old.segment)?;
         let copied = session.copy(old.to_string(), lease.name.to_string(), remote.object_len());
         let is_lost = matches!(copied, Err(BucketError::NotFound(_)));
-        // A hold for an object that is gone would suspend the other copy's deletions for good.
+        // A hold for a missing object would suspend the other copy's deletions forever.
         remote.lease().inspect(|lease| lease.set_lost(is_lost));
         if is_lost {
             return Err(Failure::Corrupt);
@@ -313,7 +313,7 @@ impl Mover<'_> {
     }
 
     /// Replaces a segment's file by one that `write` fills, unless compaction has removed the
-    /// segment. `open` makes the segment of the new file.
+    /// segment. `open` wraps the new file for use as the segment.
     fn replace(
         &self,
         segment: &Candidate,

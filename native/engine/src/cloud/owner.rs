@@ -1,8 +1,8 @@
 //! Which copy of a store owns the objects under a prefix.
 //!
 //! A directory whose [marker](crate::origin) shows that it is a copy takes a new prefix at once. A
-//! volume snapshot cannot tell that it is one. So each start claims the prefix by creating
-//! its next *epoch*, and an owner checks that its epoch is the last before it deletes an object or
+//! volume snapshot cannot detect that it is one. So each start claims the prefix by creating its
+//! next *epoch*, and an owner checks that its epoch is the last before it deletes an object or
 //! gives up a local file. The copy that finds a later epoch takes a new prefix. It places a *hold*
 //! on the old one, which suspends deletions there until it has copied the objects that it needs.
 //!
@@ -29,7 +29,7 @@ const NEW_FILE: &str = "TIER.new";
 /// The files in a data directory that say what it owns in a bucket.
 pub const OWNERSHIP_FILES: [&str; 4] = [FILE, NEW_FILE, TIER_MARKER, ARCHIVE_MARKER];
 const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER2");
-/// Words of the file before the holds, and the most that are read.
+/// Number of 64-bit words before the holds, and the maximum bytes read from the file.
 const FIXED_WORDS: usize = 7;
 const MAX_FILE: u64 = 1 << 20;
 
@@ -163,7 +163,7 @@ impl Owner {
         Ok(identity.objects << RANDOM_BITS | random_u64() >> (u64::BITS - RANDOM_BITS))
     }
 
-    /// Goes on under a new ID. The first request for it saves it.
+    /// Continues under a new ID, which is saved before the first request that uses it.
     fn start_over(&mut self, log_id: u64) {
         *self = Owner { identity: Some(Identity::new(log_id)), ..Owner::default() };
     }
@@ -202,7 +202,7 @@ impl Owner {
         session: Session<'_>,
         log_id: u64,
     ) -> Result<u64, Failure> {
-        // A token from the file, a lost claim and a new prefix take one turn each.
+        // A token from the file, a lost claim and a new prefix take one iteration each.
         for _ in 0..4 {
             self.place_holds(tier, session, log_id)?;
             let identity @ Identity { id, .. } = self.identity(tier, log_id)?;

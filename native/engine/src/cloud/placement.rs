@@ -29,12 +29,12 @@ const CEILING: u64 = 14;
 /// The disk cache's index takes about a thousandth of its size in memory.
 const MAX_CACHE: u64 = 16 << 30;
 /// A remote segment replaces a local one if it is read this many times as often, and at least once
-/// for so many of its bytes: by then the misses have cost as much as its download.
+/// per `BYTES_PER_READ` of its size: by then the misses have cost as much as its download.
 const PROMOTION_FACTOR: u64 = 4;
 const BYTES_PER_READ: u64 = 64 << 10;
 const MIN_PROMOTION_READS: u64 = 64;
-/// The longest value that compaction rewrites as one record, which can then leave the log. It
-/// also takes at most one part in so many of the memory budget.
+/// The longest value that compaction rewrites as one record, which can then leave the log. It is
+/// also limited to `1 / IMAGE_MEMORY_PART` of the memory budget.
 const MAX_SINGLE_IMAGE: u64 = 64 << 20;
 const IMAGE_MEMORY_PART: u64 = 8;
 
@@ -48,7 +48,7 @@ pub(crate) fn heat(state: &SegmentState) -> u64 {
 pub(super) struct Candidate {
     pub state: SegmentState,
     pub file: Arc<dyn File>,
-    /// What it takes, or would take, on the local disk.
+    /// Bytes that it takes, or would take, on the local disk.
     pub bytes: u64,
 }
 
@@ -132,8 +132,8 @@ impl Cloud {
         (uploads, pace)
     }
 
-    /// What the disk cache may take now. It does not grow on a disk that is tight, and gives way
-    /// to writes that nothing else can make space for.
+    /// The disk cache's current capacity. The cache does not grow on a disk that is tight, and
+    /// gives way to writes that nothing else can make space for.
     pub(super) fn cache_capacity(&self, core: &Core, budget: &Budget) -> u64 {
         let limit =
             self.active_limit(core).unwrap_or(0).min(budget.capacity() + self.cache.bytes());
@@ -149,7 +149,7 @@ impl Cloud {
 }
 
 impl Core {
-    /// Whether data had to leave for the cloud tier when compaction last looked.
+    /// Whether data had to move to the cloud tier at compaction's last check.
     pub(crate) fn is_over_local_limit(&self) -> bool {
         self.cloud.as_ref().is_some_and(|cloud| cloud.is_over_limit.load(Ordering::Relaxed))
     }

@@ -23,9 +23,9 @@ use crate::record::segment_header::SegmentHeader;
 use crate::record::{Header, Kind, View};
 use crate::recovery::random_u64;
 
-/// Bytes of one request.
+/// Maximum bytes of one request.
 const MAX_RANGE: u64 = 8 << 20;
-/// A truncated object is recovered in pieces of this size.
+/// A truncated object is recovered in chunks of this size.
 const REMAINS_BYTES: u64 = 256 << 10;
 
 /// The bytes that a segment's file takes on the local disk.
@@ -33,7 +33,7 @@ pub(crate) fn stored_len(file: &dyn File) -> Result<u64> {
     RemoteFile::of(file).map_or_else(|| file.len(), |remote| Ok(remote.header.stub_len()))
 }
 
-/// What memory keeps of a stub's hint.
+/// The in-memory index of a stub's hint.
 struct Index {
     blocks: Arc<HintBlocks>,
     /// For each record of which the stub has a copy: its offset, and that of the copy.
@@ -55,7 +55,7 @@ impl RemoteFile {
     /// Opens the stub that begins with the bytes `head`.
     ///
     /// # Errors
-    /// What is wrong with the stub.
+    /// Describes the defect of the stub.
     pub(crate) fn open(
         stub: Arc<dyn File>,
         head: &[u8],
@@ -109,7 +109,7 @@ impl RemoteFile {
         self.header.raw_bytes
     }
 
-    /// Stops serving its blocks from the disk cache, which may have got them corrupt.
+    /// Stops serving its blocks from the disk cache, which may hold corrupt copies.
     pub(crate) fn forget_cached(&self) {
         self.cache_key.store(random_u64(), Ordering::Relaxed);
     }
@@ -173,7 +173,7 @@ impl RemoteFile {
         Some(bytes)
     }
 
-    /// What the stub is made of; `None` if any of it is corrupt.
+    /// The stub's contents; `None` if any part is corrupt.
     pub(super) fn contents(&self) -> Result<Option<Contents>> {
         let StubHeader { segment, object_len, hint_len, raw_bytes, was_hinted, .. } = self.header;
         let mut bytes = vec![0; self.header.stub_len() as usize];
@@ -272,7 +272,7 @@ impl RemoteFile {
         let session = client.session(is_cancelled);
         let outcome = match session.read(&object.to_string(), range, left) {
             Ok(bytes) => Ok(bytes),
-            // Only the right bucket can tell that an object is lost.
+            // An object counts as lost only if this is the right bucket.
             Err(error @ (BucketError::NotFound(_) | BucketError::Truncated(_))) => {
                 Err(match session.read_token(&epoch_name(object.owner, 1)) {
                     Ok(Some(_)) => Unreadable { offset, source: Error::other(error) }.into(),

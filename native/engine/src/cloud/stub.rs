@@ -1,4 +1,4 @@
-//! The file that stands for a remote segment. FORMAT.md draws it.
+//! The stub: the local file that stands for a remote segment. FORMAT.md has the diagram.
 
 use std::io::{ErrorKind, Result};
 use std::path::Path;
@@ -14,9 +14,9 @@ use crate::record::{Header, Kind, total_len, u32_at, u64_at};
 use crate::seal::each_record;
 use crate::spaces::RESERVED;
 
-/// A stub, or a segment that is coming back, while it is written.
+/// Temporary name of a stub, or of a returning segment, while it is written.
 pub(crate) const NEW_STUB: &str = "remote.new";
-/// The disk cache, between its creation and the removal of its name.
+/// Temporary name of the disk cache's file, until it is unlinked.
 pub(crate) const NEW_CACHE: &str = "cache.new";
 const MAGIC: u64 = u64::from_le_bytes(*b"FERCREM1");
 const VERSION: u32 = 1;
@@ -36,7 +36,7 @@ pub(super) fn is_kept(header: &Header) -> bool {
     header.space == RESERVED && matches!(header.kind, Kind::Put | Kind::PutCompressed)
 }
 
-/// Creates a file in place of whatever an earlier attempt has left.
+/// Creates a file, replacing any left by an earlier attempt.
 pub(super) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
     match io.remove(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -44,7 +44,7 @@ pub(super) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
     }
 }
 
-/// What the beginning of a stub says.
+/// The decoded header of a stub.
 #[derive(Clone, Copy)]
 pub(super) struct StubHeader {
     pub object: ObjectName,
@@ -117,7 +117,7 @@ fn start_of(header: &SegmentHeader) -> u64 {
     MERGED | header.id << header.shift
 }
 
-/// What stays local of a merged segment.
+/// The parts of a merged segment that stay local.
 pub(super) struct Contents {
     pub header: SegmentHeader,
     pub object_len: u64,
@@ -129,8 +129,8 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Of the bytes of a merged segment's file, with or without its hint. `None` unless all frames
-    /// are intact.
+    /// Builds the contents from a merged segment's file, with or without its hint. `None` unless
+    /// all frames are intact.
     pub(super) fn of_segment(bytes: &[u8]) -> Option<Contents> {
         let header = SegmentHeader::decode(bytes).ok().filter(|it| it.region == Region::Merged)?;
         let (start, covered) = (start_of(&header), (header.span as usize) << header.shift);

@@ -1,4 +1,4 @@
-//! A node's cloud tier. It outlives the openings of the store, as its leases must.
+//! A node's cloud tier. It survives reopening the store, as its leases must.
 
 use std::fmt;
 use std::io::Error as IoError;
@@ -28,7 +28,7 @@ use crate::recovery::MANIFEST_FILE;
 /// Settings of a cloud tier.
 #[derive(Clone)]
 pub struct CloudOptions {
-    /// Where remote segments are.
+    /// The bucket that holds remote segments.
     pub bucket: Arc<dyn Bucket>,
     /// How messages name the bucket.
     pub location: String,
@@ -42,8 +42,8 @@ pub struct CloudOptions {
     pub timeout: Duration,
     /// How long an unused object is kept, during which a copy of the data directory can claim it.
     pub delete_delay: Duration,
-    /// The same for an object from before this start, if that is longer. It is the time for
-    /// noticing that a server runs on a volume snapshot of another one.
+    /// How long an unused object from before this start is kept, if longer than `delete_delay`. It
+    /// is the time for noticing that a server runs on a volume snapshot of another one.
     pub undo_period: Duration,
 }
 
@@ -83,7 +83,7 @@ pub(super) enum Failure {
     Other(String),
 }
 
-/// The bucket of a store, and what this process knows about it. See [`crate::Options::cloud`].
+/// A store's bucket, and this process's state for it. See [`crate::Options::cloud`].
 pub struct CloudTier {
     pub(super) client: Client,
     pub(super) location: String,
@@ -101,13 +101,13 @@ pub struct CloudTier {
     pub(super) former: Mutex<Former>,
     /// The number of the last object that the prefix had before this process claimed it.
     pub(super) inherited_objects: AtomicU64,
-    /// Here, so that reopening the store does not restart the delays.
+    /// Kept here, so that reopening the store does not restart the delays.
     pub(super) collector: Mutex<Collector>,
     /// The ID of the prefix that was last confirmed, or 0.
     pub(super) id: AtomicU64,
     /// The bucket may have objects of this store, used or not.
     pub(super) has_history: AtomicBool,
-    /// Why the last claim failed, and the last step of the mover.
+    /// The errors of the last claim and of the mover's last step.
     pub(super) errors: Mutex<[Option<String>; 2]>,
     pub(super) read_failure: OnceLock<String>,
     pub(super) counters: Counters,
@@ -210,7 +210,7 @@ impl CloudTier {
         Ok(self.leases.acquire(ObjectName { owner, segment, nonce }))
     }
 
-    /// Verifies a merged segment and uploads its frames. Returns what its stub is made of.
+    /// Verifies a merged segment and uploads its frames. Returns the contents for its stub.
     pub(super) fn upload(
         &self,
         session: Session<'_>,

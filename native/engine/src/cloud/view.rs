@@ -16,7 +16,7 @@ use super::tier::CloudTier;
 use crate::io::{BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, read_only_file};
 use crate::scrub::is_loss;
 
-/// Objects that a view keeps in memory. Its callers read a file twice, and in small pieces.
+/// Objects that a view keeps in memory. Its callers read a file twice, and in small chunks.
 const KEPT_OBJECTS: usize = 2;
 
 type Downloaded = Arc<Mutex<VecDeque<(ObjectName, Arc<Vec<u8>>)>>>;
@@ -26,7 +26,7 @@ struct WholeFile {
     /// A [`RemoteFile`].
     file: Arc<dyn File>,
     downloaded: Downloaded,
-    /// Is not tried again: readers would do so for each block.
+    /// A failed download is not retried, since readers would retry it for each block.
     failure: OnceLock<Error>,
     /// See [`remains_of`].
     has_gaps: bool,
@@ -53,7 +53,7 @@ pub(crate) fn whole_file(file: Arc<dyn File>) -> Arc<dyn File> {
 }
 
 /// For a [`whole_file`] whose object is missing or truncated: the same segment with zeros in place
-/// of what is lost. It has its hint, which names the affected keys. `None` for other files.
+/// of the lost bytes. It has its hint, which names the affected keys. `None` for other files.
 pub(crate) fn remains_of(file: &dyn File) -> Option<Arc<dyn File>> {
     let whole: &WholeFile = (file as &dyn Any).downcast_ref()?;
     let again = || WholeFile::new(Arc::clone(&whole.file), Downloaded::default());
@@ -128,7 +128,7 @@ impl RemoteSegments {
         self.leases.extend(remote.lease().cloned());
     }
 
-    /// How many there are.
+    /// The number of remote segments.
     pub fn count(&self) -> usize {
         self.leases.len()
     }
@@ -186,7 +186,8 @@ impl Io for View {
         let file = self.io.open(path, mode)?;
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let mut head = [0; HEADER_LEN as usize];
-        // Whoever reads a file that is unreadable or corrupt here finds it so as well.
+        // A file that is unreadable or corrupt is returned as it is, so its reader meets the same
+        // error.
         if mode == OpenMode::Read
             && CloudTier::can_offload(name)
             && file.read_exact_at(&mut head, 0).is_ok()

@@ -1,5 +1,5 @@
-//! The thread that probes the bucket and keeps this copy's claim. It is apart from the mover so
-//! that a long transfer delays neither the notice of an outage nor that of another owner.
+//! The thread that probes the bucket and keeps this copy's claim. It is separate from the mover, so
+//! that a long transfer does not delay detecting an outage or another owner.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Another owner must be noticed well before it may delete: this many checks per delete delay.
 const CHECKS_PER_DELAY: u32 = 6;
-/// The least time between two probes, however many reads fail.
+/// The minimum time between two probes, however many reads fail.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// Probes, or claims, that must fail in a row before that counts as an outage or a failure.
 const MAX_FAILURES: u32 = 2;
@@ -30,7 +30,7 @@ impl Drop for Watching<'_> {
     }
 }
 
-/// Works until the store is closed.
+/// Runs until the store is closed.
 pub(crate) fn watch(core: &Core, disk: &Disk) {
     let Some(cloud) = &core.cloud else { return };
     let tier = &*cloud.tier;

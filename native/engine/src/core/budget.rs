@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The index may exceed the budget by a quarter, and a small budget up to this many bytes.
 const MIN_INDEX_LIMIT: u64 = 112 << 20;
 
-/// What memory may be used for what.
+/// The memory limits of a store.
 pub(crate) struct Budget {
-    /// Bytes that everything together may take; `u64::MAX` without a limit.
+    /// Total limit in bytes; `u64::MAX` if there is none.
     max: AtomicU64,
-    /// What the read cache may take beyond its part, for commands that need more at a time. Wears
-    /// off.
+    /// Extra bytes for the read cache, for commands that need more at once. Decays over time.
     pub cache_boost: AtomicU64,
-    /// Whether all segments have room in memory.
+    /// Whether all segments fit in memory.
     pub all_fits: AtomicBool,
     /// See [`Options::max_index_memory`](crate::Options::max_index_memory).
     max_index: Option<u64>,
@@ -40,8 +39,8 @@ impl Budget {
         self.is_index_full.load(Ordering::Relaxed)
     }
 
-    /// Takes a measurement of the index. Deleting keys shrinks it only late, but makes room in it at
-    /// once, so beyond its limit the number of keys decides.
+    /// Records a measurement of the index. Deleting keys frees slots at once but shrinks the index
+    /// only later, so beyond its limit the number of keys decides.
     pub(crate) fn note_index(&self, bytes: u64, keys: u64) {
         let by_budget = self.max().saturating_add(self.max() / 4).max(MIN_INDEX_LIMIT);
         let is_over = self.max_index.is_some_and(|limit| bytes >= limit.min(by_budget));
@@ -58,7 +57,7 @@ impl Budget {
         self.max.load(Ordering::Relaxed)
     }
 
-    /// What is too much by then is given back in the next seconds.
+    /// Sets the limit. Memory above it is released over the next seconds.
     pub(crate) fn set_max(&self, max: u64) {
         self.max.store(max, Ordering::Relaxed);
     }

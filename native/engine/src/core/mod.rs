@@ -1,4 +1,4 @@
-//! What the engine's threads and its callers share.
+//! State shared by the engine's threads and its callers.
 
 mod budget;
 mod expiry;
@@ -47,20 +47,20 @@ pub(crate) use time::LOG_TIME_UNIT_MS;
 pub use time::SETTLING_MS as CLOCK_SETTLING_MS;
 use time::Time;
 
-/// Bytes that a fetching thread has in flight at most.
+/// Maximum bytes that a fetching thread has in flight.
 const FETCH_BYTES: u64 = 8 << 20;
 /// Segments whose share is read under one hold of a shard's lock.
 const BATCH: usize = 512;
 
-/// One open store: its log and files, its keys, its memory, who is told of what happens, and its time.
+/// One open store: its log and files, keys, memory, observer and clock.
 pub(crate) struct Core {
     pub log: Arc<Log>,
     /// Identity of the store.
     pub log_id: u64,
-    /// Addresses of records that merging is about to remove: no other key may come to share them. Locked for a moment,
-    /// possibly while shards are locked.
+    /// Addresses of records that compaction is about to remove: no other key may start to share
+    /// them. Locked briefly, possibly while shards are locked.
     pub leaving: Mutex<Vec<Range<u64>>>,
-    /// Which records of the log others may name.
+    /// Which log records other records may refer to.
     pub lasting: Lasting,
     /// See [`Options::replayable`]. Always set in a cluster.
     pub is_replayable: bool,
@@ -68,13 +68,14 @@ pub(crate) struct Core {
     pub timeline: AtomicU64,
     pub pins: Pins,
     pub snapshots: Snapshots,
-    /// Held by whoever changes which files the store consists of, while it replaces the list of
-    /// segments and removes what that no longer has; and by a backup while it takes hold of them.
+    /// Guards the set of files that the store consists of. Held while replacing the segment list
+    /// and removing the files that it no longer names, and by a backup while it links or opens
+    /// them.
     pub layout: Mutex<()>,
 
     /// Padded, so that no two shards share a cache line.
     pub shards: Box<[CachePadded<RwLock<Shard>>]>,
-    /// What readers see of each shard without its lock.
+    /// The lock-free view of each shard.
     pub views: Box<[Arc<View>]>,
     /// The size of each shard's data.
     pub sizes: Box<[Arc<DataSize>]>,
@@ -93,7 +94,7 @@ pub(crate) struct Core {
     pub objects: Objects,
     pub pages: Pages,
     pub codec: Arc<dyn Codec>,
-    /// How values are compressed that are not kept in memory.
+    /// The compression of values that are not kept in memory.
     pub compression: Compression,
 
     pub observer: Arc<dyn Observer>,
@@ -170,19 +171,19 @@ impl Core {
         (self.route)(key, self.shards.len() as u16)
     }
 
-    /// Bytes that the data take: live records, in memory or not, and their index entries. What has been
-    /// flushed counts for a moment longer.
+    /// Size of the data in bytes: live records, in memory or not, and their index entries. Flushed
+    /// data counts for a moment longer.
     pub(crate) fn data_bytes(&self) -> u64 {
         self.record_bytes().saturating_sub(self.garbage_bytes())
     }
 
-    /// The same with the pages that wait for the collector.
+    /// `data_bytes` plus the pages that wait for the collector.
     pub(crate) fn record_bytes(&self) -> u64 {
         self.sizes.iter().map(|size| size.bytes()).sum()
     }
 
-    /// The record behind an address found in an index whose lock the caller holds; `None` when it
-    /// is on disk only, or compressed and has to be unpacked first.
+    /// The record at an address found in an index whose lock the caller holds; `None` when it is on
+    /// disk only, or has to be decompressed first.
     #[inline]
     pub(crate) fn record(&self, address: u64, guard: &Guard) -> Option<RecordRef> {
         let at = self.at(address, guard)?;
@@ -202,8 +203,8 @@ impl Core {
         at.map(<*mut u8>::cast_const)
     }
 
-    /// Where the record of an entry is on disk, or will be. Of an entry with a chain: its address,
-    /// which is that of no record.
+    /// Where an entry's record is on disk, or will be. For an entry with a chain, returns the
+    /// slot's address, which is not that of a record.
     pub(crate) fn origin(&self, slot: Slot, guard: &Guard) -> u64 {
         match region(slot.address()) {
             Region::Cache => self.chunks.origin(slot.address(), guard),
@@ -241,7 +242,8 @@ impl Core {
         shares
     }
 
-    /// Notes that the value of the entry with the address `at` is damaged: reading it is an error from now on.
+    /// Notes that the value of the entry with the address `at` is corrupt: reading it is an error
+    /// from now on.
     pub(crate) fn note_damage(&self, shard: &mut Shard, at: u64, damage: Damage) {
         self.suspect(damage.record);
         if damage.space == PAGES {
@@ -265,7 +267,7 @@ impl Core {
         Counters::add(&self.log.counters.expired, u64::from(!end.of_contents));
     }
 
-    /// The number of the reserved key space: the first behind those of the caller.
+    /// The number of the reserved key space: the first after those of the caller.
     pub(crate) fn reserved_space(&self) -> u16 {
         self.spaces.count - 2
     }
@@ -279,8 +281,8 @@ impl Core {
         }
     }
 
-    /// Updates the figures for an index entry that is removed or replaced, under its shard's lock. `chains` are those
-    /// of its key space. An object is freed in the background.
+    /// Updates the statistics for an index entry that is removed or replaced, under its shard's
+    /// lock. `chains` are those of its key space. An object is freed in the background.
     pub(crate) fn leave(&self, live: &mut Live, chains: &mut Chains, slot: Slot, guard: &Guard) {
         match ChainPlace::of(slot.address()) {
             None => {
@@ -292,7 +294,7 @@ impl Core {
                     discarded.leave_to(&self.log.trash);
                 }
             }
-            // Its records are not counted as live before it has been followed.
+            // The records of an unresolved chain are not yet counted as live.
             Some(ChainPlace::Newest(newest)) => chains.settled(newest, live),
         }
         if region(slot.address()) == Region::Cache {

@@ -1,4 +1,4 @@
-//! What the threads share for reading names without values; `tier/naming.rs` does the reading.
+//! Shared state for reading names without values; `tier/naming.rs` does the reading.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 
 use crate::record::hint::HintBlocks;
 
-/// The part of a shard's demand that is forgotten in a round, as one in so many.
+/// A shard's demand decays by this fraction (1/n) in each round.
 const DEMAND_DECAY: usize = 8;
 
-/// What is known of the hint of a sealed segment in which names were looked up.
+/// The state of the hint of a sealed segment in which names were looked up.
 #[derive(Clone)]
 pub(crate) enum HintState {
-    /// It is so long that the background thread loads it, once that pays: when this many more names
-    /// have been read from their records.
+    /// The hint is long, so the background thread loads it only once that pays off: after this many
+    /// more names have been read from their records.
     Deferred(u64),
     Loaded(Arc<HintBlocks>),
     /// The segment has no intact hint.

@@ -7,19 +7,19 @@ use parking_lot::Mutex;
 use crate::shard::Space;
 use crate::spaces::SpaceTable;
 
-/// What concerns all shards' parts of the key spaces.
+/// Key space state that spans all shards.
 pub(crate) struct KeySpaces {
-    /// How many there are, the hidden ones included.
+    /// Number of key spaces, including the hidden ones.
     pub count: u16,
-    /// The incarnation that the next one gets; changed only with all shards locked.
+    /// The generation that the next key space gets; changed only with all shards locked.
     pub next_id: AtomicU32,
     /// The table that was logged last; empty if none was. Changed only with all shards locked.
     pub logged: Mutex<SpaceTable>,
-    /// Those that have been emptied, each with its shard's number, whose records are still counted as live.
+    /// Emptied key spaces whose records are still counted as live, each with its shard's number.
     pub emptied: Mutex<Vec<(usize, Space)>>,
-    /// How many of them there are, with those whose records are being discounted.
+    /// The length of `emptied`, plus the key spaces whose records are being discounted.
     pub uncounted: AtomicUsize,
-    /// One has been flushed since the disk last had enough space.
+    /// A key space has been flushed since the disk last had enough space.
     pub was_flushed: AtomicBool,
 }
 

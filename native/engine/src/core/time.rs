@@ -1,4 +1,4 @@
-//! The store's time, and how far the wall clock can be believed.
+//! The store's time, and how far the wall clock can be trusted.
 //!
 //! Commands compare expiry times with the wall clock. Work that frees many keys at once uses the
 //! *trusted* time instead, which follows a forward step only after the clock has been steady for
@@ -66,7 +66,7 @@ impl Time {
         self.clock.steady_ms()
     }
 
-    /// Unix milliseconds; on a follower, the leader's. Nothing may be freed by this time.
+    /// Unix milliseconds; on a follower, the leader's. Must not be used to decide what to free.
     pub(crate) fn now_ms(&self) -> u64 {
         match self.of_log.load(Ordering::Relaxed) {
             0 => self.clock.now_ms(),
@@ -111,7 +111,7 @@ impl Time {
         self.trusted_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 
-    /// A frame was entered that the leader had written at this time.
+    /// Notes that a frame which the leader wrote at this time has been applied.
     pub(crate) fn follow(&self, written_ms: u64) {
         self.of_log.store(written_ms, Ordering::Relaxed);
         self.trust_only(written_ms);
@@ -122,7 +122,8 @@ impl Time {
         expiry_ms < self.reported_ms.load(Ordering::Relaxed)
     }
 
-    /// This store takes the writes from now on. Earlier leaders have expired keys up to `marked_ms`.
+    /// Notes that this store has become the leader. Earlier leaders have expired keys up to
+    /// `marked_ms`.
     pub(crate) fn lead(&self, marked_ms: u64) {
         self.of_log.store(0, Ordering::Relaxed);
         self.reported_ms.store(marked_ms, Ordering::Relaxed);

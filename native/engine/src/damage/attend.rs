@@ -1,4 +1,5 @@
-//! What the maintaining thread does about damage: it gives it a name, tells operators, looks for more, and looks again.
+//! The corruption monitor, run by the maintenance thread. It finds the keys of corrupt records,
+//! logs them, searches for more corruption, and retries failed reads.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,28 +17,30 @@ use crate::objects::settle_one;
 use crate::shard::{Damage, Name, Shard};
 use crate::spaces::{PAGES, is_hidden};
 
-/// Damage that is named and told in a round.
+/// Corrupt records that are named and reported in one round.
 const BATCH: usize = 4096;
-/// Each damage has a line of its own up to here; beyond, there is one whenever it has become twice as much.
+/// Up to this many corrupt records get a log line each. After that, a line is logged whenever their
+/// number has doubled.
 const LINES: u64 = 100;
-/// Records looked at again in a round, and about how long that may take.
+/// Maximum records rechecked in one round, and the approximate time limit for that.
 const LOOKS: usize = 64;
 const LOOKING: Duration = Duration::from_millis(100);
-/// What could not be read is tried again after this; each further time takes twice as long, up to the most.
+/// Delay before an unreadable record is retried. It doubles each time, up to the maximum.
 const FIRST_LOOK_MS: u64 = 1_000;
 const LAST_LOOK_MS: u64 = 300_000;
 /// Longest part of a key that is shown, in bytes.
 const SHOWN: usize = 100;
 
-/// The maintaining thread's own state.
+/// The corruption monitor's state, owned by the maintenance thread.
 pub(crate) struct Attendant {
     files: Arc<Files>,
-    /// Segments that have been looked through.
+    /// Segments that have been inspected.
     inspected: HashSet<u64>,
     inspection: Option<Inspection>,
-    /// The log has left a corrupt segment, which a start must not have to read.
+    /// The log has moved past a corrupt segment, which the next start must not have to read.
     wants_checkpoint: bool,
-    /// How many damages operators have been told of, and how many there are when they are told again.
+    /// How many corrupt records have been reported, and the count at which the next summary is
+    /// logged.
     told: u64,
     next_line: u64,
 }
@@ -57,17 +60,17 @@ impl Attendant {
         }
     }
 
-    /// Whether there is more to be done at once.
+    /// Whether more work is ready now.
     pub(crate) fn is_busy(&self) -> bool {
         self.inspection.is_some()
     }
 
-    /// Whether a checkpoint is due because of corruption. Says so once.
+    /// Whether a checkpoint is due because of corruption. Clears the request.
     pub(crate) fn take_checkpoint_request(&mut self) -> bool {
         std::mem::take(&mut self.wants_checkpoint)
     }
 
-    /// Does a part of what there is to do.
+    /// Does one bounded round of work.
     pub(crate) fn round(&mut self, core: &Core) {
         let is_intact = core.shards.iter().all(|shard| shard.read().damages.is_empty());
         if is_intact && self.inspection.is_none() && !core.notices.has_suspects() {
@@ -79,7 +82,7 @@ impl Attendant {
         self.inspect(core);
     }
 
-    /// Damage that is asked for by `wanted`, up to `most`.
+    /// Up to `most` damaged entries that `wanted` accepts.
     fn find(core: &Core, most: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
         let mut found = Vec::new();
         for (number, shard) in core.shards.iter().enumerate() {
@@ -91,7 +94,7 @@ impl Attendant {
         found
     }
 
-    /// Finds out the names of what operators have not been told of, and tells them.
+    /// Finds the keys of corrupt records that have not been reported yet, and logs them.
     fn tell(&mut self, core: &Core) {
         let new = Self::find(core, BATCH, |damage| !damage.told);
         let mut unnamed: BTreeMap<u64, HashSet<u64>> = BTreeMap::new();
@@ -137,11 +140,11 @@ impl Attendant {
         }
     }
 
-    /// Tries to read again what could not be read: a device may have been busy, or away.
+    /// Retries unreadable records: the device may have been busy or offline.
     fn look_again(&self, core: &Core) {
         let (now_ms, began) = (core.time.now_ms(), Instant::now());
         let due = |damage: &Damage| !damage.is_lasting && damage.next_look_ms <= now_ms;
-        // One request tells for all records of an object that is still lost.
+        // One failed request covers all records of an object that is still lost.
         let mut lost_objects = HashSet::new();
         for (at, damage) in Self::find(core, LOOKS, due) {
             if began.elapsed() > LOOKING || core.stopped.load(Ordering::Relaxed) {
@@ -163,7 +166,8 @@ impl Attendant {
         }
     }
 
-    /// The record can be read: the value is read when it is asked for, as any other.
+    /// Clears the corruption of a record that is readable again. Its value is then read on demand,
+    /// like any other.
     fn mend(&self, core: &Core, (number, at): At, damage: &Damage) {
         let mut shard = core.shards[number].write();
         if damage.find(&shard, at).is_none() {
@@ -176,7 +180,7 @@ impl Attendant {
         if let Some(address) = unsettled {
             settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
         }
-        // A chain may have more than one record that cannot be read, or none that makes sense.
+        // A chain may have further unreadable records, or be malformed although all are readable.
         let shard = &mut *core.shards[number].write();
         let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
@@ -199,7 +203,7 @@ impl Attendant {
         core.notices.push(true, format!("{text}. Check the disk, and run the scrub again"));
     }
 
-    /// Looks on for more damage where there is some.
+    /// Continues the search for more corruption in suspect segments.
     fn inspect(&mut self, core: &Core) {
         if self.inspection.is_none() {
             let is_new = |number| !self.inspected.contains(&number);
@@ -232,8 +236,9 @@ impl Attendant {
     }
 }
 
-/// Makes a damaged entry one whose value is read when it is asked for. What leads to a chain that could not be followed to
-/// its end has the address that is returned: it has to be followed again before anything is merged.
+/// Turns a damaged entry back into one whose value is read on demand. If its chain could not be
+/// followed to its base, returns the entry's address: the chain must be resolved again before any
+/// compaction.
 fn unsettle(shard: &mut Shard, at: u64, damage: &Damage) -> Option<u64> {
     let handle = match ChainPlace::of(at)? {
         ChainPlace::Newest(_) => return Some(at),
@@ -255,7 +260,7 @@ fn unsettle(shard: &mut Shard, at: u64, damage: &Damage) -> Option<u64> {
 }
 
 impl Core {
-    /// Gives a damaged entry the name that its record has. Reads from disk.
+    /// Gives a damaged entry the name stored in its record. Reads from disk.
     pub(crate) fn name_from_record(&self, (number, at): At) {
         let damage = self.shards[number].read().damages.get(at).cloned();
         let damage = damage.filter(|damage| damage.name.is_none());
@@ -268,7 +273,7 @@ impl Core {
     }
 
     fn note_name(&self, damage: &mut Damage, name: Option<Name>, is_meta_doubtful: bool) {
-        // The registry of pages has passed over one without a name, which could never be freed.
+        // The page registry skipped this page while it had no name, so it could never be freed.
         if damage.space == PAGES && damage.name.is_none() {
             self.pages.is_complete.store(false, Ordering::Release);
             self.pages.note_dropped();
@@ -277,7 +282,7 @@ impl Core {
     }
 }
 
-/// The name that a damaged record has of itself, if everything else that is known of it fits.
+/// The name stored in a corrupt record, if it is consistent with the index entry.
 fn own_name_of(core: &Core, (number, at): At, damage: &Damage) -> Option<Name> {
     let (header, name) = own_name(core, damage.record)?;
     let shard = core.shards[number].read();

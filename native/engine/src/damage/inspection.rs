@@ -1,5 +1,5 @@
-//! Inspects a segment in which something could not be read: which other records are needed and
-//! unreadable? A value that is still in memory is written again, and any other is noted as damaged.
+//! Inspects a segment with an unreadable record, to find other live records that are unreadable. A
+//! value that is still in memory is written again, and any other is noted as damaged.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -22,13 +22,13 @@ use crate::record::{HEADER, Header, View};
 use crate::shard::{Damage, Name, Shard};
 use crate::stats::Counters;
 
-/// A step takes about so long: a device may take its time for each place that it cannot read.
+/// Approximate duration of one step. A device may be slow to fail each unreadable block.
 const STEP: Duration = Duration::from_millis(100);
 
 /// A segment that is being inspected.
 pub(super) struct Inspection {
     pub number: u64,
-    /// Its records that the index leads to and that have yet to be read, the last one first.
+    /// Its live records that have yet to be read, in descending address order.
     left: Vec<Needed>,
     /// A remote segment, downloaded once instead of once for each record.
     downloaded: Option<Arc<dyn File>>,
@@ -43,9 +43,9 @@ struct Needed {
     hash: u32,
 }
 
-/// What needs a record.
+/// The owner of a live record.
 enum Holder {
-    /// The entry with its address.
+    /// An entry that points to it on disk.
     Entry,
     /// An entry whose record is in memory: its key space's number, and a copy.
     InMemory(u16, Name, Vec<u8>),
@@ -54,8 +54,8 @@ enum Holder {
 }
 
 impl Inspection {
-    /// Begins with the segment of this number. Goes by the index, because not every segment has a
-    /// hint. `None` if it is remote, and the bucket does not answer.
+    /// Starts inspecting the segment with this number. Uses the index, because not every segment
+    /// has a hint. `None` if the segment is remote and the bucket does not answer.
     pub(super) fn begin(core: &Core, number: u64) -> Option<Inspection> {
         let segments = &core.log.segments;
         let downloaded = match segments.file(number).filter(|it| RemoteFile::of(&**it).is_some()) {
@@ -73,7 +73,7 @@ impl Inspection {
                 }
             }
         }
-        // What is not on disk yet would pass for unreadable.
+        // Records that are not on disk yet would appear unreadable.
         let unwritten = core.log.durable()..crate::address::MERGED;
         left.retain(|needed| !unwritten.contains(&needed.record));
         left.sort_unstable_by_key(|needed| std::cmp::Reverse(needed.record));
@@ -99,7 +99,8 @@ fn download(remote: Arc<dyn File>) -> Option<Arc<dyn File>> {
     if is_readable(&whole) { Some(whole) } else { remains_of(&*whole).filter(is_readable) }
 }
 
-/// Adds the records in `range` that one table of an index leads to. False if there is no such table.
+/// Adds the records in `range` that one table of an index leads to. False if there is no such
+/// table.
 fn add_needed(
     core: &Core,
     (number, space, table): (u16, usize, usize),
@@ -130,7 +131,7 @@ fn load_hint(core: &Core, number: u64) -> Option<(Arc<dyn File>, Hint)> {
 pub(super) fn names(core: &Core, number: u64, records: &HashSet<u64>) -> Vec<(u64, Name)> {
     let Some((_, hint)) = load_hint(core, number) else { return Vec::new() };
     let (start, mut names) = (core.log.segments.start(number), Vec::new());
-    // What is wrong with the rest of a hint does not matter to those that were found.
+    // An error in the rest of the hint does not affect the names already found.
     let _ = hint.each(|entry| {
         if records.contains(&(start + entry.offset)) {
             names.push((start + entry.offset, name_of(&entry)));
@@ -143,7 +144,7 @@ fn name_of(entry: &HintEntry<'_>) -> Name {
     Name { key: entry.key.into(), meta: Meta::of(&entry.header) }
 }
 
-/// The name that a record has of itself, though its checksum may say that not all of it is right.
+/// The header and name stored in a record, read without verifying its checksum.
 pub(super) fn own_name(core: &Core, record: u64) -> Option<(Header, Name)> {
     let place = core.log.segments.on_disk(record)?;
     let mut head = [0; HEADER];
@@ -158,7 +159,7 @@ pub(super) fn own_name(core: &Core, record: u64) -> Option<(Header, Name)> {
     Some((header, Name { key: key.into(), meta: Meta::of(&header) }))
 }
 
-/// What is wrong with the record at an address, if anything is.
+/// Reads and verifies the record at an address.
 pub(super) fn check(core: &Core, record: u64) -> Result<(), String> {
     check_in(core, record, None)
 }
@@ -183,7 +184,7 @@ fn check_bytes(
     len: u64,
     record: u64,
 ) -> Result<(), String> {
-    // Behind the last record of a file its padding may be missing.
+    // The padding after a file's last record may be missing.
     let end = end.min(file.len().map_err(|error| error.to_string())?);
     let len = len.min(end.saturating_sub(offset));
     let mut bytes = vec![0; len as usize];
@@ -191,7 +192,7 @@ fn check_bytes(
     View::read(&bytes, record).map(drop).map_err(str::to_owned)
 }
 
-/// Reads a record from disk. If that fails, rewrites its value or notes the damage.
+/// Reads a record from disk. If that fails, rewrites its value or notes the corruption.
 fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
     let Needed { record, shard: part, space, hash } = needed;
     let Err(what) = check_in(core, record, downloaded) else { return };
@@ -215,7 +216,7 @@ fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
             let Some(chain) = space.chains.get_mut(handle) else { return };
             let (space, stamp) = (space.id, chain.stamp());
             if has_object {
-                // The value is in memory: it is written anew, and then nothing is damaged.
+                // The value is in memory, so a base rewrite repairs it.
                 let value = ColdValue { shard: part, space, hash, address, stamp };
                 core.objects.fold(value, Box::new(|_| {}));
             } else if !chain.damaged {
@@ -240,7 +241,7 @@ fn rewrite(core: &Core, needed: Needed, space: u16, (name, value): (&Name, &[u8]
     }
 }
 
-/// What needs the record at an address.
+/// Finds the owner of the record at an address.
 fn holder(core: &Core, shard: &Shard, record: u64, (id, hash): (u32, u32)) -> Option<Holder> {
     let (number, space) = (0..).zip(&shard.spaces).find(|(_, space)| space.id == id)?;
     let guard = epoch::pin();
@@ -254,7 +255,7 @@ fn holder(core: &Core, shard: &Shard, record: u64, (id, hash): (u32, u32)) -> Op
     let header = copy.header();
     // SAFETY: the shard is locked, and the guard keeps the record's memory.
     let (key, value) = unsafe { copy.content(&header) };
-    // A mapping shows the file itself.
+    // A memory mapping is no independent copy of the file.
     let segment = core.log.segments.number_of(address).and_then(|it| core.log.segments.state(it));
     if address == record && segment.is_some_and(|state| state.mapped) {
         return Some(Holder::Entry);

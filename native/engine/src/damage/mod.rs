@@ -1,9 +1,9 @@
-//! What is known to be damaged on disk, and what becomes of it.
+//! Tracking and handling of corruption on disk.
 //!
-//! Whoever finds out that a value cannot be read notes its entry here, with its shard. From then on reading the value is
-//! an error at once. Everything else goes on: the key is listed if its name is known, and can be replaced, deleted,
-//! evicted, and expire. The maintaining thread finds out names, looks for more damage nearby, tells operators, and
-//! looks again now and then whether the disk can read what it could not.
+//! A thread that finds a value unreadable notes its entry in its shard. From then on, reading the
+//! value fails at once. Other operations still work: the key is listed if its name is known, and
+//! can be replaced, deleted, evicted and expired. The maintenance thread finds the names, searches
+//! for more corruption nearby, logs it, and periodically retries the unreadable records.
 
 mod attend;
 mod inspection;
@@ -22,7 +22,8 @@ use crate::log::Files;
 use crate::shard::Damage;
 use crate::spaces::is_hidden;
 
-/// For so long after it was found, a damaged value may turn out to be readable, if the disk was only busy or away.
+/// For this long after it was found, a damaged value may turn out to be readable, if the disk was
+/// only busy or offline.
 const HOPE_MS: u64 = 3_600_000;
 
 /// A key whose value cannot be read.
@@ -30,13 +31,13 @@ const HOPE_MS: u64 = 3_600_000;
 pub struct DamagedKey {
     /// Key space; `None` for the reserved one, and for pages.
     pub space: Option<u16>,
-    /// The key, if its name could be read or is told elsewhere.
+    /// The key, if it could be read from the record or is known from elsewhere.
     pub key: Option<Vec<u8>>,
     /// The file with the record that cannot be read.
     pub file: PathBuf,
     /// Where in the file the record begins, in bytes.
     pub offset: u64,
-    /// What is wrong with it.
+    /// A description of the error.
     pub what: String,
     /// When it was found, Unix milliseconds.
     pub since_ms: u64,
@@ -66,7 +67,7 @@ impl Core {
     }
 
     fn describe(&self, files: &Files, damage: &Damage, space: Option<u16>) -> DamagedKey {
-        // Files are named by numbers of segments; what has no segment any more is in none.
+        // Files are named by segment number. A record whose segment is gone has no file.
         let number = self.log.segments.number_of(damage.record).unwrap_or_default();
         DamagedKey {
             space,
@@ -84,7 +85,7 @@ impl Core {
         for shard in &self.shards {
             let shard = shard.read();
             for (at, damage) in &shard.damages.by_entry {
-                // What is left of a chain stays where it is, too.
+                // The remaining records of a chain must stay in place too.
                 let found = damage.find(&shard, *at);
                 let chain = found.and_then(|(_, space, slot)| space.chains.of_slot(slot));
                 let members = chain.iter().flat_map(|(_, chain)| chain.records.members());
@@ -95,8 +96,8 @@ impl Core {
         numbers
     }
 
-    /// Whether a record that leads to others of its chain may become readable again. Until then these others are
-    /// unknown, and merging would take them for garbage.
+    /// Whether a record that refers to others of its chain may become readable again. Until then
+    /// these others are unknown, and compaction would take them for garbage.
     pub(crate) fn awaits_records(&self) -> bool {
         let since_ms = self.time.now_ms().saturating_sub(HOPE_MS);
         self.shards.iter().any(|shard| {

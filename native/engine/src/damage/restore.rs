@@ -63,7 +63,7 @@ fn restore_chunk(file: &dyn File, offset: u64, expected: &[u8]) -> Result<u64> {
 /// The addresses of the durable frames that are in memory and pass their checksums there.
 fn intact_in_memory(core: &Core, number: u64) -> Vec<Range<u64>> {
     let (segments, mut intact) = (&core.log.segments, Vec::<Range<u64>>::new());
-    // A mapping shows the file itself.
+    // A memory mapping is no independent copy of the file.
     let Some(state) = segments.state(number).filter(|it| it.in_memory && !it.mapped) else {
         return intact;
     };
@@ -85,12 +85,12 @@ fn intact_in_memory(core: &Core, number: u64) -> Vec<Range<u64>> {
     intact
 }
 
-/// Shows durable bytes of one segment, if they are in memory.
+/// Calls `show` with durable bytes of one segment, if they are in memory.
 fn with_memory<R>(core: &Core, range: Range<u64>, show: impl FnOnce(&[u8]) -> R) -> Option<R> {
     let guard = epoch::pin();
     let first = core.log.segments.at(range.start, &guard)?;
-    // SAFETY: a segment's memory is contiguous up to the end of its frames, and is released from its
-    // beginning on, so all of the range is there if its first byte is. `guard` keeps it, and nothing
-    // writes to durable frames.
+    // SAFETY: a segment's memory is contiguous up to the end of its frames, and is released from
+    // its beginning on, so all of the range is there if its first byte is. `guard` keeps it, and
+    // nothing writes to durable frames.
     Some(show(unsafe { std::slice::from_raw_parts(first, (range.end - range.start) as usize) }))
 }

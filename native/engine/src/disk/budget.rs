@@ -19,31 +19,32 @@
 use crate::log::{TIERS, Tier};
 use crate::record::frame::BLOCK;
 
-/// A unit is at most one part in this many of the space that the store can have.
+/// A unit is at most this fraction (1/n) of the space that the store can have.
 const UNIT_PART: u64 = 16;
 /// Units of the reserve that only compaction may use.
 const COMPACTION_UNITS: u64 = 3;
-/// Space is tight when the slack is less than one part in this many, or than this many units.
+/// Space is tight when the slack is less than this fraction (1/n) of the capacity, or than this
+/// many units.
 const COMFORTABLE_PART: u64 = 32;
 const COMFORTABLE_UNITS: u64 = 6;
 /// Garbage that makes a segment worth compacting, in thousandths: with ample space, and with none.
 pub(crate) const USUAL_GARBAGE: u64 = 250;
 const LEAST_GARBAGE: u64 = 10;
-/// Flushes keep one part in this many of the last segment, up to room for 16 frames.
+/// This fraction (1/n) of the last segment is kept for flushes, up to the space for 16 frames.
 const FLUSH_PART: u64 = 32;
 const MAX_FLUSH_BYTES: u64 = 16 * BLOCK;
 /// Bytes that a segment takes in the list of segments.
 const LISTED: u64 = 64;
-/// More space than this changes nothing, and sums of it do not overflow.
+/// More space than this makes no difference, and sums of it do not overflow.
 pub(super) const AMPLE: u64 = 1 << 56;
 
-/// What is known of the disk and the store at one moment. Sizes are bytes.
+/// The state of the disk and the store at one moment. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Measurement {
     pub segment_size: u64,
     /// Free space, and the files that are held without contents.
     pub pool: u64,
-    /// The end of the log, and the address up to which it has its space already.
+    /// The end of the log, and the address up to which its space is allocated.
     pub position: u64,
     pub allocated_end: u64,
     /// Whether the log takes its space a segment at a time.
@@ -58,16 +59,16 @@ pub(super) struct Measurement {
     /// Log that has no hint yet, and the size of a hint for one whole segment.
     pub unhinted: u64,
     pub hint: u64,
-    /// What a new base of the largest value takes; `None` if no value can need one.
+    /// Space for a new base of the largest value; `None` if no value can need one.
     pub image: Option<u64>,
-    /// What new bases of all values with deltas take, and how much of that is needed at a time.
+    /// Space for new bases of all values with deltas, and how much of that is needed at a time.
     pub changed: u64,
     pub peak: u64,
-    /// All writes but deletions wait while those are written.
+    /// All writes but deletions wait while those bases are written.
     pub holds_writes: bool,
     /// The disk is measured again as soon as a writer reaches its limit.
     pub is_watched: bool,
-    /// What the round of compaction that is under way will write, and has written.
+    /// Bytes that the running compaction round plans to write, and has written.
     pub round: (u64, u64),
     /// The pool is only known as far as it was probed.
     pub probed: bool,
@@ -76,19 +77,19 @@ pub(super) struct Measurement {
     pub blocked: Option<Tier>,
 }
 
-/// Who may use how much. Sizes are bytes of the disk.
+/// The division of disk space among the tiers of writes. Sizes are in bytes of disk space.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Budget {
     pub(super) measured: Measurement,
     pub unit: u64,
-    /// All that is left, in or outside of the log's files.
+    /// All remaining space, inside or outside the log's files.
     left: i64,
     /// The parts of the reserve.
     compaction: u64,
     images: u64,
     /// The part of `images` that is needed because values share segments.
     scattered: u64,
-    /// Slack from which on nothing has to be done for the sake of space.
+    /// The slack above which space needs no attention.
     comfortable: u64,
 }
 
@@ -160,17 +161,17 @@ impl Budget {
         scale(space.max(0) as u64, segment_size, segment_size + hint)
     }
 
-    /// What ordinary writes must leave.
+    /// The space that ordinary writes must leave free.
     pub(crate) fn reserve(&self) -> u64 {
         self.compaction + self.images + self.unit
     }
 
-    /// What ordinary writes may still use; negative if the reserve is not whole.
+    /// The space that ordinary writes may still use; negative if the reserve is incomplete.
     pub(crate) fn slack(&self) -> i64 {
         self.left - self.reserve() as i64
     }
 
-    /// What is left beside compaction's own part.
+    /// The remaining space, excluding compaction's part.
     fn beside_compaction(&self) -> i64 {
         self.left - self.compaction as i64
     }
@@ -201,7 +202,7 @@ impl Budget {
         self.spare_slack() >= self.comfortable + bytes
     }
 
-    /// What the cloud tier should free so that space does not get tight.
+    /// Bytes that the cloud tier should free so that space does not get tight.
     pub(crate) fn shortfall(&self) -> u64 {
         (self.comfortable / 2 * 3).saturating_sub(self.spare_slack())
     }
@@ -216,7 +217,7 @@ impl Budget {
         self.measured.pool + self.measured.stored
     }
 
-    /// What the largest waiting write needs.
+    /// Bytes that the largest waiting write needs.
     pub(crate) fn largest_write(&self) -> u64 {
         self.measured.wanted
     }
@@ -232,7 +233,8 @@ impl Budget {
         pool + allocated_end >= position + bytes + COMPACTION_UNITS * self.unit
     }
 
-    /// What a round that copies `bytes` may write. Size classes can be a third too low.
+    /// The maximum that a round which copies `bytes` may write. Size classes can be a third too
+    /// low.
     pub(super) fn round_bound(&self, bytes: u64) -> u64 {
         bytes + bytes / 3 + self.margin()
     }
@@ -249,13 +251,13 @@ impl Budget {
         }
     }
 
-    /// Bytes of records that a round should copy at most, and that a single segment may have.
+    /// Maximum bytes of records that a round should copy, and that a single segment may have.
     pub(crate) fn copy_limits(&self) -> (u64, u64) {
         let own = self.with_hints(self.measured.segment_size) as i64;
         let at_hand = self.measured.pool as i64 - (self.margin() - self.small_checkpoint()) as i64;
         let space = |more: i64| at_hand.min(own + more.max(0));
-        // The last hint may be one of tombstones, which says nothing about the segments of the values
-        // that they ended. It must not rule out all of those.
+        // The last hint may describe tombstones, and so be no guide to the segments of the deleted
+        // values. It must not rule out all of those segments.
         let usual = scale(space(self.beside_compaction()).max(0) as u64, 4, 5);
         let single = self.records_in(space(self.beside_compaction()));
         (self.records_in(space(self.slack() / 2)), single.max(usual))
@@ -304,7 +306,7 @@ impl Budget {
         (self.measured.position + self.records_in(space)).min(self.ordinary_end())
     }
 
-    /// The address that each tier may reach, and at least `floors` as far as the disk goes.
+    /// The address that each tier may reach: at least `floors`, as far as the disk allows.
     pub(super) fn ends(&self, floors: [u64; TIERS]) -> [u64; TIERS] {
         let (slack, unit) = (self.slack(), self.unit as i64);
         let write = match self.measured {
@@ -333,9 +335,10 @@ impl Budget {
         })
     }
 
-    /// How far deletions may go when compaction has nothing left to do. The reserve is not whole
-    /// then, because something else has filled the disk, and keeping it would help nobody. A
-    /// follower cannot tell deletions from other writes, so it leaves most of it alone.
+    /// How far deletions may go when compaction has nothing left to do. The reserve is then
+    /// incomplete, because something else has filled the disk, and keeping it has no benefit. A
+    /// follower cannot distinguish deletions from other writes, so it leaves most of the reserve
+    /// alone.
     pub(super) fn last_resort(&self, follows: bool) -> [u64; TIERS] {
         let (beside, unit) = (self.beside_compaction(), self.unit as i64);
         let delete = if follows { beside + unit / 4 } else { beside.max(self.left / 2) };
@@ -392,7 +395,8 @@ mod tests {
             let position = Budget::of(before).ends([0; TIERS])[Tier::Delete as usize];
             let written = position - before.position;
             let allocated_end = position.next_multiple_of(SEGMENT);
-            // Only the last segment's worth can be sealed before its hint has corrected the estimate.
+            // Only the last segment's worth can be sealed before its hint has corrected the
+            // estimate.
             let hints = written / 4 + written.min(SEGMENT) * 13 / 20;
             let pool = pool - (allocated_end - before.position) - hints;
             let hint = SEGMENT * 9 / 10;

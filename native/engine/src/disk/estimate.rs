@@ -1,4 +1,4 @@
-//! What a disk means for a store that is not open.
+//! Disk space estimates for a store that is not open.
 
 use std::io::{ErrorKind, Result};
 use std::path::Path;
@@ -9,8 +9,8 @@ use crate::log::files::{MERGED_PREFIX, PREFIX};
 use crate::log::reserve::RESERVE_PREFIX;
 use crate::options::DEFAULT_SEGMENT_SIZE;
 
-/// The part of a disk that a segment of a new store takes at most, as one in this many, since the
-/// reserve is a few segments. No disk makes them smaller than the second.
+/// A new store's segment takes at most this fraction (1/n) of the disk, since the reserve is a few
+/// segments. A small disk never reduces the size below `SMALLEST`.
 const DISK_PART: u64 = 200;
 const SMALLEST: u64 = 1 << 20;
 
@@ -19,7 +19,7 @@ pub(crate) fn largest_segment(volume: &Volume) -> u64 {
     1 << (volume.total / DISK_PART).max(SMALLEST).ilog2()
 }
 
-/// The usual length of the log's runway: what a default segment on this file system would be, so
+/// The default length of the log's runway: the size of a default segment on this file system, so
 /// that smaller segments do not make writers wait sooner.
 pub(super) fn usual_runway(volume: &Volume, segment_size: u64) -> u64 {
     let default = 1 << (volume.total / DISK_PART).clamp(1, DEFAULT_SEGMENT_SIZE).ilog2();

@@ -1,7 +1,7 @@
-//! The disk budget: the one place that decides who may use the space that is left.
+//! The disk budget: the one place that decides which writes may use the remaining space.
 //!
-//! A log needs space to free space. This module measures the disk ten times a second and after
-//! each step of compaction, divides what is left ([`budget`]), and gives the log its limits
+//! A log needs space to free space. This module measures the disk ten times a second and after each
+//! step of compaction, divides what is left ([`budget`]), and gives the log its limits
 //! (`log/admission.rs`). It also holds the reserve as files (`log/reserve.rs`) and hands them out.
 //! Further files cover the writes that are admitted between two measurements (`log/runway.rs`).
 //! `maintain/reclaim.rs` acts on the result.
@@ -34,14 +34,15 @@ const PROBED_SEGMENTS: u64 = 16;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A quota that no probe has reached for this long is taken to be lifted.
 const QUOTA_MEMORY: Duration = Duration::from_secs(60);
-/// Files that are held for the usual runway at most. A cluster's segments need this many.
+/// Maximum files held for the default runway. A cluster's segments need this many.
 const RUNWAY_FILES: u64 = 4;
-/// How long the runway stays extended after the last write that was longer than the usual one.
+/// How long the runway stays extended after the last write that exceeded the default runway.
 const LONG_RUNWAY: Duration = Duration::from_secs(1);
 /// How long a measurement waits for a segment's allocation. After that it may find too little.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// The space found by allocating files, where the file system has refused what it called free.
+/// The space found by allocating files, after the file system has refused space that it reported as
+/// free.
 #[derive(Clone, Copy)]
 struct Probe {
     pool: u64,
@@ -52,7 +53,7 @@ struct Probe {
     limited_at: Instant,
 }
 
-/// What the segments take.
+/// The disk space that the segments take.
 struct Layout {
     /// The address up to which the log has files.
     allocated_end: u64,
@@ -70,7 +71,7 @@ struct State {
     probe: Option<Probe>,
     /// Size of a hint for one segment.
     hint: u64,
-    /// What the round under way will write, and [`Files::merged_bytes`] when it began.
+    /// Bytes that the running round plans to write, and [`Files::merged_bytes`] when it began.
     round: Option<(u64, u64)>,
     paced: bool,
     /// The runway that a recent long write has needed, and when it last did.
@@ -83,7 +84,7 @@ struct State {
 }
 
 impl State {
-    /// What the round under way has yet to write.
+    /// Bytes that the running round has yet to write.
     fn unwritten(&self, files: &Files) -> u64 {
         let end = self.round.map_or(0, |(planned, from)| from + planned);
         end.saturating_sub(files.merged_bytes.load(Ordering::Relaxed))
@@ -95,7 +96,7 @@ pub(crate) struct Disk {
     core: Arc<Core>,
     files: Arc<Files>,
     holds_reserve: bool,
-    /// Held while measuring, and while reserve files come and go.
+    /// Held while measuring, and while reserve files are created or removed.
     state: Mutex<State>,
     /// The last result, for callers that must not wait for the file system.
     last: Mutex<(Budget, Volume)>,
@@ -233,7 +234,7 @@ impl Disk {
             None => AMPLE,
         };
         let changed = self.core.image_space(self.core.objects.heap.changed());
-        // All that was logged since the survey may be deltas.
+        // Everything logged since the segment statistics were taken may be deltas.
         let peak =
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {
@@ -276,7 +277,7 @@ impl Disk {
         !volume.copy_on_write && !budget.measured.probed && budget.affords(2 * size)
     }
 
-    /// Says whether compaction is working for space, so that writers are slowed to its pace.
+    /// Sets whether compaction is working for space, so that writers are slowed to its pace.
     pub(crate) fn set_paced(&self, paced: bool) {
         self.state.lock().paced = paced;
     }
@@ -287,7 +288,7 @@ impl Disk {
         self.state.lock().peak = peak;
     }
 
-    /// Says whether only deletions get space, from the next measurement on.
+    /// Sets whether only deletions get space, from the next measurement on.
     pub(crate) fn hold_writes(&self, holds: bool) {
         self.state.lock().holds_writes = holds;
     }
@@ -350,8 +351,8 @@ impl Disk {
         is_affordable
     }
 
-    /// Makes the reserve files as many as they should be, as far as there is space. If another
-    /// round `follows` at once, the space for it stays free.
+    /// Brings the number of reserve files to its target, as far as there is space. If another round
+    /// `follows` at once, the space for it stays free.
     pub(crate) fn hold_reserve(&self, follows: bool) {
         let mut state = self.state.lock();
         let budget = self.measure(&mut state);
@@ -379,8 +380,9 @@ impl Disk {
         drop(files.try_for_each(|_| self.files.grow_reserve()));
     }
 
-    /// Probes if a file was refused although there seemed to be space, and from then on while that
-    /// may still be so: `at_once` if the answer has changed or must be current.
+    /// Probes for a quota if a file was refused although there seemed to be space, and periodically
+    /// while the quota may still apply. `at_once` says that the answer has changed or must be
+    /// current.
     pub(crate) fn watch_quota(&self, at_once: bool) {
         let mut state = self.state.lock();
         let is_due = state.probe.is_some_and(|probe| {
@@ -392,7 +394,7 @@ impl Disk {
         }
     }
 
-    /// Background work has run out of space that the budget had granted.
+    /// Notes that background work has run out of space that the budget had granted.
     pub(crate) fn note_out_of_space(&self) {
         self.probe(&mut self.state.lock());
     }
@@ -406,7 +408,7 @@ impl Disk {
         let mut made = 0;
         let outcome = (0..wanted).try_for_each(|_| files.grow_reserve().map(|()| made += 1));
         let (pool, at) = (self.held(), Instant::now());
-        // Those that stay are counted as held, and removed by the next `hold_reserve`.
+        // Files that cannot be removed count as held, and the next `hold_reserve` removes them.
         drop(files.shrink_reserve(made));
         files.was_refused.store(false, Ordering::Release);
         let limited_at = match outcome {
@@ -418,15 +420,16 @@ impl Disk {
         state.probe = limited_at.map(|limited_at| Probe { pool, consumed, at, limited_at });
     }
 
-    /// A number that grows by the space which comes back, whatever the log allocates meanwhile.
+    /// A number that grows by the space that is freed, regardless of what the log allocates
+    /// meanwhile.
     pub(crate) fn level(&self) -> u64 {
         let measured = self.measure(&mut self.state.lock()).measured;
         measured.pool + measured.allocated_end
     }
 
-    /// Compaction can do nothing for the writes of the tiers up to `last`: they are refused.
-    /// See `Admission::refuse` for `writes`. If it `is_finished`, and not
-    /// merely held up, deletions may go into the reserve first.
+    /// Refuses the writes of the tiers up to `last`, because compaction can do nothing for them.
+    /// See `Admission::refuse` for `writes`. If compaction `is_finished`, and not merely held up,
+    /// deletions may use the reserve first.
     pub(crate) fn give_up(&self, last: Tier, writes: Option<u64>, is_finished: bool) {
         let log = &self.core.log;
         if is_finished && last > Tier::Write {
@@ -437,7 +440,7 @@ impl Disk {
         self.refresh();
     }
 
-    /// Adds its metrics. `garbage` is what compaction could free.
+    /// Adds the disk metrics. `garbage` is the bytes that compaction could free.
     pub(crate) fn add_to(&self, stats: &mut Stats, garbage: u64) {
         let (budget, volume) = *self.last.lock();
         let admission = &self.core.log.admission;

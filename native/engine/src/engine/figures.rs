@@ -1,4 +1,4 @@
-//! An open store's figures.
+//! The statistics of an open store.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use crate::spaces::{PAGES, is_hidden};
 use crate::stats::Stats;
 
 impl Engine {
-    /// Figures for operators. Locks each shard for a moment.
+    /// Collects the store's statistics. Locks each shard briefly.
     pub fn stats(&self) -> Stats {
         let core = &*self.core;
         let counters = &core.log.counters;
@@ -78,7 +78,8 @@ impl Engine {
         stats
     }
 
-    /// What [`Engine::stats`] returned last: for who holds shards, which measuring would wait for.
+    /// The last result of [`Engine::stats`]. For callers that hold shard locks, which collecting
+    /// would wait for.
     pub fn last_stats(&self) -> Stats {
         self.measured.lock().clone()
     }

@@ -36,8 +36,8 @@ use threads::Threads;
 
 /// Reads that a fetching thread has in flight.
 const FETCH_DEPTH: usize = 128;
-/// How often the memory budget is enforced while as many bytes are written as it allows, however
-/// fast that happens and however large the segments are.
+/// How often the memory budget is enforced while one budget's worth of bytes is written, regardless
+/// of write rate and segment size.
 const BUDGET_CHECKS: u64 = 16;
 
 /// A store that is open. Dropping it without [`Engine::close`] still makes everything durable, in
@@ -47,19 +47,19 @@ pub struct Engine {
     sweeper: Arc<Sweeper>,
     maintainer: Arc<Maintainer>,
     pages: Arc<pages::Worker>,
-    /// Writes the log; set as long as there is an engine.
+    /// Writes the log; set for the engine's whole lifetime.
     committer: OnceLock<Arc<Mutex<Committer>>>,
     report: Report,
     files: Arc<Files>,
     /// A backup is under way.
     backing_up: Arc<AtomicBool>,
     threads: Threads,
-    /// The figures that [`Engine::stats`] returned last.
+    /// The last result of [`Engine::stats`].
     measured: Mutex<Stats>,
     /// Name of the I/O back end.
     io: &'static str,
     pub(crate) identity: Identity,
-    /// As it was when the store was opened.
+    /// The end of the log when the store was opened.
     pub(crate) log_end: LogEnd,
     pub(crate) history: History,
 }
@@ -69,7 +69,7 @@ impl Engine {
     /// everything that was durable.
     ///
     /// # Errors
-    /// See [`OpenError`]. Damaged data are reported and left as they are.
+    /// See [`OpenError`]. Corrupt data is reported and left unchanged.
     pub fn open(options: Options) -> Result<Arc<Engine>, OpenError> {
         let recovered = recovery::open(&options)?;
         let Recovered { core, files, committer, start, report, trash, lock, .. } = recovered;
@@ -103,7 +103,7 @@ impl Engine {
         }
         // Nothing may expire before it is known whether the store follows a source.
         engine.set_has_source(true);
-        // If not all can be started, dropping the engine stops the others.
+        // If a thread cannot be started, dropping the engine stops the others.
         engine.start_threads(committer, start, &options)?;
         engine.find_source();
         if options.cloud.is_some() && options.maintenance && !options.is_read_only {
@@ -130,7 +130,7 @@ impl Engine {
     ) -> Result<(), OpenError> {
         let no_thread = || OpenError::io("start thread", &options.dir);
         let (sweeper, maintainer) = (Arc::clone(&self.sweeper), Arc::clone(&self.maintainer));
-        // They have the log, too.
+        // Weak, because both hold the log, which holds these callbacks.
         let (sweeper, maintainer) = (Arc::downgrade(&sweeper), Arc::downgrade(&maintainer));
         let woken = sweeper.clone();
         let wake = move || woken.upgrade().iter().for_each(|sweeper| sweeper.wake());
@@ -147,7 +147,7 @@ impl Engine {
         }));
         let ended = LogEnded(Arc::clone(&self.maintainer));
         let committer = Arc::new(Mutex::new(committer));
-        // The first call: nobody has the engine yet.
+        // Cannot fail: this is the first call, and the engine is not shared yet.
         let _ = self.committer.set(Arc::clone(&committer));
         let commit = move || {
             let _ended = ended;
@@ -200,7 +200,7 @@ impl Engine {
         self.core.cloud.as_ref().map(|cloud| Arc::clone(&cloud.tier))
     }
 
-    /// Takes no more writes, makes everything durable, takes a checkpoint if there is anything new,
+    /// Stops taking writes, makes everything durable, takes a checkpoint if there is anything new,
     /// stops the threads and releases the directory. Closing again does nothing.
     ///
     /// # Errors
@@ -215,7 +215,7 @@ impl Engine {
         }
     }
 
-    /// What the threads share.
+    /// The state that the threads share.
     pub(crate) fn core(&self) -> &Arc<Core> {
         &self.core
     }
@@ -236,7 +236,7 @@ impl Engine {
         self.sweeper.stop();
     }
 
-    /// Lets a loan outlast the batch that made it; `None` if it is from another store.
+    /// Lets a pinned value outlive the batch that pinned it; `None` if it is from another store.
     pub fn extend(&self, loan: Loan<'_>) -> Option<Loan<'_>> {
         loan.of(&self.core)
     }
@@ -246,8 +246,9 @@ impl Engine {
         Access::new(&self.core, now_ms)
     }
 
-    /// Calls `chore` about ten times a second from now on, on a background thread. It may block there, but not for
-    /// longer than the time between two calls. Only the first one that is set counts.
+    /// Calls `chore` about ten times a second from now on, on a background thread. It may block,
+    /// but not for longer than the time between two calls. Only the first task that is set takes
+    /// effect.
     pub fn set_chore(&self, chore: Box<dyn Fn(&mut Access<'_>) + Send + Sync>) {
         self.sweeper.set_chore(chore);
     }
@@ -257,8 +258,8 @@ impl Engine {
         self.core.shards.len()
     }
 
-    /// The number of the reserved key space, which every store has behind those of [`Options::spaces`], for what
-    /// belongs to none of them. It must not be flushed or swapped.
+    /// The number of the reserved key space, which follows those of [`Options::spaces`] and holds
+    /// data that belongs to none of them. It must not be flushed or swapped.
     ///
     /// [`Options::spaces`]: crate::Options::spaces
     pub fn reserved_space(&self) -> u16 {
@@ -286,42 +287,41 @@ impl Engine {
         self.core.log.written()
     }
 
-    /// Has what was written so far synced by the calling thread, which waits for the disk, unless another one is at it.
-    /// For batches that leave that to their caller, see [`Access::set_commits`]: who does not see its writes durable after
-    /// this waits for them with [`Engine::wait_durable`].
+    /// Syncs the writes so far on the calling thread, which waits for the disk, unless another
+    /// thread is already syncing. For batches that leave syncing to their caller; see
+    /// [`Access::set_commits`]. If its writes are not durable afterwards, the caller waits for them
+    /// with [`Engine::wait_durable`].
     pub fn commit(&self) {
         if let Some(committer) = self.committer.get() {
             commit_here(committer);
         }
     }
 
-    /// What `act` returns for whoever writes the log; `None` if nobody does.
+    /// Runs `act` on the log's committer; `None` if there is none.
     pub(crate) fn with_committer<R>(&self, act: impl FnOnce(&mut Committer) -> R) -> Option<R> {
         self.committer.get().map(|committer| act(&mut committer.lock()))
     }
 
-    /// Has `waiter` called from the thread that syncs the log once `lsn` is durable, or when the log
-    /// fails. Gives it back, uncalled, when there is nothing to wait for (or waiting is in vain:
-    /// see [`Engine::wait_failure`]).
+    /// Registers `waiter` to be called from the syncing thread once `lsn` is durable, or when the
+    /// log fails. Returns it uncalled if there is nothing to wait for, or waiting cannot succeed:
+    /// see [`Engine::wait_failure`].
     pub fn wait_durable(&self, lsn: Lsn, waiter: Waiter) -> Option<Waiter> {
         self.core.log.wait_reached(lsn, waiter)
     }
 
-    /// Has `waiter` called once a write that was refused as [`crate::WriteError::Busy`] may be
-    /// tried again. Gives it back, uncalled, when it may be at once.
+    /// Registers `waiter` to be called once a write that was refused as [`crate::WriteError::Busy`]
+    /// may be retried. Returns it uncalled if the write may be retried at once.
     pub fn wait_room(&self, waiter: Waiter) -> Option<Waiter> {
         self.core.log.wait_room(waiter)
     }
 
-    /// Stops the removal of garbage from the files, or lets it go on. A round under way is given up
-    /// within a fraction of a second.
+    /// Pauses or resumes compaction. A running round is abandoned within a fraction of a second.
     pub fn merge_pause(&self, on: bool) {
         self.maintainer.merging.pause(on);
     }
 
-    /// Removes the garbage from the segments that are sealed now, a few at a time. `done` is
-    /// called once, from a thread of the engine or at once, with why it failed, if it did; the store
-    /// is as good as before then.
+    /// Compacts the segments that are sealed now, a few at a time. `done` is called once with the
+    /// result, from a thread of the engine or at once. A failure leaves the store intact.
     pub fn merge_now(&self, done: Box<dyn FnOnce(Result<(), String>) + Send>) {
         self.maintainer.request_merge(done);
     }
@@ -341,19 +341,20 @@ impl Engine {
         self.core.log.kick_now();
     }
 
-    /// Takes a checkpoint now: opening the store takes no longer then than reading the index, and
-    /// what is written after. `done` is called once, from a thread of the engine or at once, with
-    /// why it failed, if it did; the store is as good as before then.
+    /// Takes a checkpoint now, so that opening the store only has to read the index and later
+    /// writes. `done` is called once with the result, from a thread of the engine or at once. A
+    /// failure leaves the store intact.
     pub fn checkpoint(&self, done: Box<dyn FnOnce(Result<(), String>) + Send>) {
         self.maintainer.request(done);
     }
 
-    /// Writes a backup of the store to the directory `path`, which is absolute, and absent (but not
-    /// its parent) or empty, on a thread of its own: the state at one moment, not before this call.
-    /// It is a store to be opened like any other. Sealed segments are hard links to the store's own
-    /// files where the file system allows that, else copies; `companions` are copied as they are.
-    /// `done` is called once, from that thread
-    /// or at once, with what was done or why nothing was; an error leaves nothing behind.
+    /// Writes a backup to the directory `path`, on a thread of its own. The backup is the store's
+    /// state at one moment, not before this call, and opens like any other store. `path` must be
+    /// absolute, and either empty or absent with an existing parent.
+    ///
+    /// Sealed segments are hard links to the store's own files where the file system allows that,
+    /// else copies; `companions` are copied as they are. `done` is called once with the summary or
+    /// the error, from that thread or at once. An error leaves nothing behind.
     pub fn backup(&self, path: &Path, companions: Vec<Companion>, done: BackupDone) {
         self.backup_with(path, companions, Vec::new(), done);
     }
@@ -421,7 +422,7 @@ impl Engine {
         }
     }
 
-    /// Up to `most` keys whose values cannot be read, as far as that has been found out. Locks each shard for a moment.
+    /// Up to `most` keys whose values are known to be unreadable. Locks each shard briefly.
     pub fn damaged(&self, most: usize) -> Vec<DamagedKey> {
         self.core.list_damaged(&self.files, most)
     }
@@ -443,8 +444,8 @@ impl Engine {
         self.core.log.failure().map(|failure| failure.0.clone())
     }
 
-    /// Why waiting for durability is in vain: the log has failed, or has long been unable to store a
-    /// frame for lack of space. The outcome of writes that are not durable yet is unknown.
+    /// Why waiting for durability cannot succeed: the log has failed, or has long been unable to
+    /// store a frame for lack of space. The outcome of writes that are not durable yet is unknown.
     pub fn wait_failure(&self) -> Option<String> {
         self.failure().or_else(|| self.core.log.overdue().map(String::from))
     }
@@ -462,7 +463,7 @@ impl Engine {
         let limit = self.core.cloud.as_ref().and_then(|cloud| cloud.active_limit(&self.core));
         match self.maintainer.lacks_garbage.load(Ordering::Relaxed) {
             false => limit.map_or(u64::MAX, |limit| limit / 2),
-            // It must be able to compact whatever its leader has.
+            // A follower must be able to compact everything that its leader has compacted.
             true if self.core.log.follows() => 0,
             true => 2 * self.core.log.segments.size(),
         }
@@ -494,13 +495,13 @@ impl Engine {
     }
 
     /// Blocks until a whole round of background work has run: expiry, the memory budget and the
-    /// chore. A round's work is bounded, so it may leave some for the next one.
+    /// periodic task. A round's work is bounded, so it may leave some for the next one.
     pub fn sweep_now(&self) {
         self.sweeper.run_round();
     }
 
     /// Removes and reports the keys that have expired, as far as one round does by `deadline`, and
-    /// then suspends expiry. The log's marks then tell the next leader what is left to report.
+    /// then suspends expiry. The log's marks then show the next leader what is left to report.
     pub fn finish_expiry(&self, deadline: std::time::Instant) -> crate::ExpiryHold {
         self.sweeper.after_round(deadline, || self.hold_expiry())
     }
@@ -511,7 +512,8 @@ impl Engine {
         self.pages.round(true);
     }
 
-    /// Keeps the work of [`Engine::sweep_now`] from running until the result is dropped. For tests that would race with it.
+    /// Keeps the work of [`Engine::sweep_now`] from running until the result is dropped. For tests
+    /// that would race with it.
     #[must_use]
     pub fn hold_sweeper(&self) -> impl Sized + '_ {
         self.sweeper.hold()
@@ -522,7 +524,7 @@ impl Engine {
         self.core.memory.max()
     }
 
-    /// Changes that. The log's buffers stay as they were made for the first one.
+    /// Changes the memory budget. The log's buffers keep the size chosen for the initial budget.
     pub fn set_max_memory(&self, bytes: u64) {
         self.core.memory.set_max(bytes);
     }

@@ -30,7 +30,7 @@ impl Threads {
     /// Starts a thread that keeps the directory locked until it has ended.
     ///
     /// # Errors
-    /// The system has none to give.
+    /// The system cannot create a thread.
     pub(super) fn start(&self, name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let lock = self.lock();
         self.start_unlocked(name, move || {
@@ -39,10 +39,10 @@ impl Threads {
         })
     }
 
-    /// Starts a thread that sees to the directory's lock itself.
+    /// Starts a thread that manages the directory's lock itself.
     ///
     /// # Errors
-    /// The system has none to give.
+    /// The system cannot create a thread.
     pub(super) fn start_unlocked(
         &self,
         name: &str,
@@ -55,7 +55,7 @@ impl Threads {
         Ok(())
     }
 
-    /// Waits until all have ended.
+    /// Waits until all threads have ended.
     pub(super) fn join(&self) {
         for thread in self.running.lock().drain(..) {
             // A thread that panicked has poisoned nothing that is still used.
