@@ -25,10 +25,10 @@ use source::Source;
 pub const MAX_VALUE: usize = 1 << 20;
 /// The longest record that is read where blocking is not allowed.
 const MAX_QUICK_RECORD: u64 = 64 << 10;
-/// What reading a record costs beside its bytes, in bytes.
+/// The fixed cost of reading a record, in bytes, on top of its length.
 const RECORD_WORK: u64 = 128;
 
-/// What a record did.
+/// The change that a record made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Event<'a> {
@@ -42,7 +42,7 @@ pub enum Event<'a> {
     Flush { space: u16 },
     /// Two key spaces have exchanged their contents.
     Swap { spaces: (u16, u16) },
-    /// Nothing that a reader may see: a hidden key, a new base of a value, or an empty frame.
+    /// No visible change: a hidden key, a new base of a value, or an empty frame.
     Nothing,
 }
 
@@ -61,12 +61,12 @@ pub enum FeedError {
     /// [`Position::next_frame`] is corrupt.
     #[error("the log is damaged at address {0}")]
     Damaged(Lsn),
-    /// The disk has failed to answer, or the log to commit.
+    /// A disk read failed, or the log failed to commit.
     #[error("{0}")]
     Io(std::io::Error),
 }
 
-/// Reads the frames that were committed when it was made.
+/// Reads the frames that were committed when the reader was created.
 pub struct Reader<'a> {
     source: Source<'a>,
     position: Position,
@@ -78,7 +78,8 @@ pub struct Reader<'a> {
 }
 
 impl Engine {
-    /// A reader that continues at `position`. It uses `archived` for the frames that are in there.
+    /// Creates a reader that continues at `position`. Frames that `archived` contains are read from
+    /// there.
     ///
     /// # Errors
     /// See [`FeedError`].
@@ -142,8 +143,9 @@ impl Engine {
         Archived::new(frames, self.core().log_id)
     }
 
-    /// Has `waiter` called when the committed log extends past `end`, or the log fails. Unlike
-    /// [`Engine::wait_durable`], this causes no sync. Gives the waiter back if it does already.
+    /// Calls `waiter` when the committed log extends past `end`, or the log fails. Unlike
+    /// [`Engine::wait_durable`], this causes no sync. Returns the waiter if there is nothing to
+    /// wait for.
     pub fn wait_commit_after(&self, end: Lsn, waiter: Waiter) -> Option<Waiter> {
         self.core().log.wait_commit_after(end, waiter)
     }
@@ -168,7 +170,7 @@ impl Access<'_> {
 }
 
 impl Reader<'_> {
-    /// The place after the last event.
+    /// The position after the last event.
     pub fn position(&self) -> &Position {
         &self.position
     }
@@ -178,7 +180,7 @@ impl Reader<'_> {
         self.source.end.position
     }
 
-    /// The effort so far, in bytes.
+    /// The work done so far, in bytes.
     pub fn work(&self) -> u64 {
         self.work
     }
@@ -222,7 +224,7 @@ impl Reader<'_> {
         }))
     }
 
-    /// Makes sure that the position's frame is the one that this log has with that number.
+    /// Checks that the position's frame matches this log's frame with the same number.
     fn verify_position(&mut self) -> Result<(), FeedError> {
         let (position, end) = (&mut self.position, self.source.end);
         if position.number >= end.number || position.unread() > end.position {

@@ -1,15 +1,15 @@
-//! A place in the committed log, with all that is needed to continue reading there.
+//! A position in the committed log, with the state needed to resume reading there.
 
 use crate::Lsn;
 use crate::record::align_up;
 use crate::record::frame::{BLOCK, Frame, HEADER, Incarnation};
 use crate::spaces::SpaceTable;
 
-/// A place between two events. It is the same on every store that shares the log.
+/// A position between two events. It is the same on every store that shares the log.
 ///
-/// It names the last frame that the reader has entered, so that a log which has diverged is
-/// recognized. Records name generations, not key spaces, so it also holds the table that was in
-/// effect there: the record that logged it may be long gone.
+/// It names the last frame that the reader has entered, so that a diverged log is detected. Records
+/// name generations, not key spaces, so it also holds the table that was in effect there: the
+/// record that logged the table may have been compacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The frame's number; 0 before the first.
@@ -28,7 +28,7 @@ pub struct Position {
 
 /// Identifies a frame's contents and time on every replica.
 pub(super) fn digest(frame: &Frame) -> u32 {
-    // Without the header's own checksum, which would make this one constant.
+    // Skips the header's own checksum, which would make this CRC constant.
     crc32c::crc32c(&Frame { durable_before: 0, ..*frame }.encode()[8..])
 }
 
@@ -86,7 +86,7 @@ impl Position {
         }
     }
 
-    /// Reads what [`Position::encode`] wrote; `None` if it cannot be that.
+    /// Decodes the output of [`Position::encode`]; `None` if it is malformed.
     pub fn decode(mut bytes: &[u8]) -> Option<Position> {
         let bytes = &mut bytes;
         let (number, address, len) = (take(bytes)?, take(bytes)? << BLOCK.ilog2(), take(bytes)?);
@@ -104,7 +104,7 @@ impl Position {
     }
 }
 
-/// Takes a number of at most 49 bits, so that sums of fields cannot overflow.
+/// Reads a varint of at most 49 bits, so that sums of fields cannot overflow.
 fn take(bytes: &mut &[u8]) -> Option<u64> {
     let last = bytes.iter().take(7).position(|byte| *byte < 0x80)?;
     let (digits, rest) = bytes.split_at(last + 1);

@@ -13,7 +13,7 @@ use crate::scrub::is_loss;
 /// Bytes that are read ahead, from memory and from disk.
 const MEMORY_WINDOW: u64 = 8 << 10;
 const DISK_WINDOW: u64 = 256 << 10;
-/// Blocks that are searched for the last frame's header where that must be quick.
+/// Maximum number of blocks that a non-blocking reader searches for the last frame's header.
 const MAX_QUICK_BLOCKS: usize = 64;
 
 /// Consecutive frames that have come from an archive.
@@ -42,7 +42,7 @@ impl Archived {
         self.frame(number).is_some()
     }
 
-    /// The memory that they take.
+    /// Memory used, in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len() + size_of_val(&self.frames[..])
     }
@@ -89,12 +89,13 @@ impl<'a> Source<'a> {
             let is_placed = frame.address == address || frame.address > address && begins_segment;
             return if is_next(&frame) && is_placed { Ok(frame) } else { Err(FeedError::Diverged) };
         }
-        // First, because a truncated log may have left a frame with this number at `address`.
+        // Checked first, because a truncated log may have left a frame with this number at
+        // `address`.
         if let Some(frame) = self.first_frame_from(address)?.filter(is_next) {
             return Ok(frame);
         }
         let segment = self.segment_of(address)?;
-        // The segment's frames end here, and compaction has taken the next segment.
+        // The segment's frames end here, and compaction has removed the next segment.
         if segment.summary.is_some_and(|it| address >= it.end)
             || address == self.core.log.segments.start(segment.number)
         {
@@ -103,7 +104,7 @@ impl<'a> Source<'a> {
         self.frame_at(address)?.filter(is_next).ok_or(FeedError::Damaged(address))
     }
 
-    /// The last committed frame, unless there is none or compaction has taken it.
+    /// The last committed frame, unless there is none or compaction has removed it.
     pub(super) fn last_frame(&mut self) -> Result<Option<Frame>, FeedError> {
         let (Mark { position, number, previous_end, .. }, core) = (self.end, self.core);
         let start_of = |segment: SegmentState| core.log.segments.start(segment.number);
@@ -161,7 +162,7 @@ impl<'a> Source<'a> {
         Ok(Frame::decode(self.local(address, HEADER)?, log_id, address))
     }
 
-    /// The same without reading ahead.
+    /// Like `frame_at`, without read-ahead.
     fn lone_frame_at(&self, address: Lsn) -> Result<Option<Frame>, FeedError> {
         let mut bytes = Vec::new();
         self.read(address, HEADER, false, &mut bytes)?;
@@ -207,9 +208,9 @@ impl<'a> Source<'a> {
             && offset < buffer.len() as u64
         {
             let len = wanted(MEMORY_WINDOW, buffer.len() as u64);
-            // SAFETY: the range lies within the buffer. Memory is released from a segment's
-            // beginning on, so all of it is there, and `guard` keeps it. It is below the durable
-            // position, where nobody writes any more.
+            // SAFETY: the range lies within the buffer. A segment's memory is released from its
+            // start, so the whole range is present, and `guard` keeps it alive. It is below the
+            // durable position, so it is no longer written.
             out.extend_from_slice(unsafe { std::slice::from_raw_parts(at, len) });
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! What generations and their tables mean to a reader, who knows only numbered key spaces.
+//! Translates generations and their tables to the numbered key spaces that a reader sees.
 
 use std::collections::{HashMap, HashSet};
 

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use super::{ColdRef, Destination, Extent, Landing};
 use crate::io::File;
 
-/// Records with a gap of at most so many bytes between them are read together: reading the gap
-/// costs a device less than another read.
+/// Records at most this many bytes apart are read together: reading the gap costs the device less
+/// than a second read.
 const MAX_GAP: u64 = 16 << 10;
 
-/// The same for names, between which lie the values that are not to be read.
+/// The gap limit when only names are read, so that the values between them are skipped.
 const MAX_NAME_GAP: u64 = 256;
 
-/// No record is added to a read that would then be longer than this.
+/// Maximum length of a coalesced read, in bytes.
 const MAX_MERGED: u64 = 512 << 10;
 
-/// One read and the records it brings.
+/// One disk read and the records that it covers.
 pub(crate) struct Job {
     pub(crate) file: Arc<dyn File>,
     /// Range in the file, bytes.
@@ -68,8 +68,8 @@ impl Job {
         })
     }
 
-    /// Takes over the parts of `next`, or gives it back if it is better read by itself. `next` must
-    /// not begin before this read.
+    /// Takes over the parts of `next`, or returns `next` if it should be read separately. `next`
+    /// must not begin before this read.
     fn absorb(&mut self, next: Job) -> Option<Job> {
         let same = Arc::as_ptr(&self.file).addr() == Arc::as_ptr(&next.file).addr();
         let gap = if next.parts[0].cold.to == Destination::Name { MAX_NAME_GAP } else { MAX_GAP };
@@ -84,7 +84,7 @@ impl Job {
     }
 }
 
-/// Joins reads that are neighbours. They come back in the order of their addresses.
+/// Coalesces adjacent reads. The result is in address order.
 pub(super) fn merge(mut jobs: Vec<Job>) -> Vec<Job> {
     jobs.sort_unstable_by_key(|job| job.parts[0].cold.address);
     let mut merged: Vec<Job> = Vec::with_capacity(jobs.len());

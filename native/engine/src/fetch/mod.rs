@@ -1,8 +1,8 @@
-//! Bringing records into memory that are only on disk.
+//! Loads records from disk into memory.
 //!
-//! Callers leave addresses and somebody to tell; threads that do nothing else read them, many at a
-//! time, and hand the bytes to a [`Landing`]. What several callers ask for at a time is read once,
-//! and what lies close together is one read.
+//! Callers submit addresses and a callback. Dedicated threads read many records at a time and pass
+//! the bytes to a [`Landing`]. Concurrent requests for one record share a read, and nearby records
+//! are coalesced into one read.
 
 use std::collections::VecDeque;
 use std::io::Error;
@@ -26,42 +26,42 @@ pub(crate) use batch::Job;
 pub(crate) use requests::{Flights, Waiter, after_all};
 use worker::Worker;
 
-/// A record to be brought into memory.
+/// A record to load into memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ColdRef {
-    /// Where it is, region included.
+    /// The record's address, including its region.
     pub address: u64,
     /// Upper bound of its length in bytes.
     pub len: u32,
-    /// The shard, space incarnation and key hash by which the landing finds its slot.
+    /// The shard, keyspace generation and key hash by which the [`Landing`] finds the index slot.
     pub shard: u16,
     pub space: u32,
     pub hash: u32,
     pub to: Destination,
 }
 
-/// Where a record that is fetched goes.
+/// The destination of a fetched record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Destination {
     /// Into the read cache.
     Cache,
-    /// Only its name is wanted, for the shard's table of names.
+    /// Only the key name is needed, for the shard's table of names.
     Name,
-    /// To the load with this number, which makes an object of it.
+    /// The load with this number, which builds an object from the record.
     Object(u64),
 }
 
-/// What is read once for all who ask at a time.
+/// The key by which concurrent requests are deduplicated.
 type Flight = (u64, Destination);
 
 impl ColdRef {
-    /// A record for the read cache; `of` are shard, space incarnation and key hash.
+    /// A record for the read cache. `of` holds the shard, keyspace generation and key hash.
     pub(crate) fn to_cache(address: u64, len: u32, of: (u16, u32, u32)) -> ColdRef {
         let (shard, space, hash) = of;
         ColdRef { address, len, shard, space, hash, to: Destination::Cache }
     }
 
-    /// About how many bytes will be read for it.
+    /// The estimated number of bytes to read.
     fn expected_len(&self) -> u32 {
         if self.to == Destination::Name { self.len.min(4 << 10) } else { self.len }
     }
@@ -71,7 +71,7 @@ impl ColdRef {
     }
 }
 
-/// What is read for a [`ColdRef`].
+/// The file range to read for a [`ColdRef`].
 pub(crate) struct Extent {
     pub place: Place,
     /// Upper bound of its length in bytes.
@@ -87,40 +87,41 @@ impl Extent {
     }
 }
 
-/// What becomes of fetched bytes. Called by the fetching threads.
+/// Handles completed reads. Called by the fetch threads.
 pub(crate) trait Landing: Send + Sync {
-    /// The place of an address; `None` if it is in no file (any more).
+    /// The file location of an address; `None` if no file holds it.
     fn locate(&self, address: u64) -> Option<Place>;
 
-    /// What to read: the record, unless less will do.
+    /// The range to read: the whole record, unless less is enough.
     fn extent(&self, cold: &ColdRef) -> Option<Extent> {
         Some(Extent::of_record(self.locate(cold.address)?, cold.len))
     }
 
-    /// Takes over a read that may be slow, and ends it with [`Fetcher::finish`]; or gives it back.
+    /// Takes over a read that may be slow, and later ends it with [`Fetcher::finish`]. Otherwise
+    /// returns the job.
     fn divert(&self, job: Job) -> Option<Job> {
         Some(job)
     }
 
-    /// Takes the bytes of the extent, or fewer where the file's data end before. Nobody has looked
-    /// at them yet.
+    /// Receives the bytes of the extent, or fewer if the file's data ends earlier. They have not
+    /// been verified.
     fn land(&self, cold: &ColdRef, bytes: &[u8]);
 
-    /// Says that there will be no bytes: `NotFound` if the address has no place, `UnexpectedEof` if
-    /// that is behind the data of its file, else what the disk said.
+    /// Reports a failed read: `NotFound` if no file holds the address, `UnexpectedEof` if it is
+    /// past the end of its file's data, otherwise the I/O error.
     fn failed(&self, cold: &ColdRef, error: &Error);
 }
 
-/// What the fetcher has done, since it was made.
+/// Cumulative statistics of the fetcher.
 #[derive(Default)]
 pub(crate) struct Counters {
     /// Reads issued.
     pub reads: AtomicU64,
-    /// Bytes of these reads.
+    /// Bytes read.
     pub bytes: AtomicU64,
     /// Records that shared a read with one before them.
     pub merged: AtomicU64,
-    /// Requests for a record that was already on its way.
+    /// Requests for a record that was already in flight.
     pub joined: AtomicU64,
     /// Records that could not be read.
     pub failures: AtomicU64,
@@ -137,15 +138,15 @@ fn count(counter: &AtomicU64, n: u64) {
     counter.fetch_add(n, Ordering::Relaxed);
 }
 
-/// The queue between those who need records and the threads that read them.
+/// The queue between callers that need records and the threads that read them.
 ///
-/// It has no bound of its own: each caller waits for one request at a time, so that the queue is
-/// never longer than callers times the records of a request.
+/// It needs no bound: each caller waits for one request at a time, so its length is at most the
+/// number of callers times the records per request.
 pub(crate) struct Fetcher {
     state: Mutex<State>,
-    /// Bytes that one thread has in flight at most, unless a single record is longer.
+    /// Maximum bytes in flight per thread, unless a single record is longer.
     max_bytes: u64,
-    /// Called each time a thread has called waiters.
+    /// Called after each batch of waiters.
     waiters_called: Arc<dyn Fn() + Send + Sync>,
     pub(crate) counters: Counters,
 }
@@ -154,20 +155,20 @@ pub(crate) struct Fetcher {
 struct State {
     /// Records that no thread has taken.
     queue: VecDeque<ColdRef>,
-    /// Who waits for what is queued or being read.
+    /// The waiters of queued and in-flight reads.
     flights: Flights<Flight>,
-    /// Threads that would take more work, by number, and how to tell them.
+    /// The numbers and wakers of threads that can take more work.
     idle: Vec<(usize, Waker)>,
-    /// Threads started so far, and those that run.
+    /// Threads started so far, and threads still running.
     started: usize,
     running: usize,
     stopped: bool,
 }
 
 impl Fetcher {
-    /// A fetcher whose every thread has at most `max_bytes` in flight, and which calls
-    /// `waiters_called` each time waiters were called, so that waiters which only note whom to tell
-    /// can tell them all at once.
+    /// Creates a fetcher with at most `max_bytes` in flight per thread. It calls `waiters_called`
+    /// after each batch of waiters, so that waiters can queue their notifications and send them
+    /// together.
     pub(crate) fn new(max_bytes: u64, waiters_called: Arc<dyn Fn() + Send + Sync>) -> Fetcher {
         Fetcher {
             state: Mutex::default(),
@@ -177,8 +178,8 @@ impl Fetcher {
         }
     }
 
-    /// Has `waiter` called from a fetching thread when all of `refs` have landed or failed. After
-    /// [`Fetcher::stop`] nothing is read any more and it is called at once, by this thread.
+    /// Calls `waiter` from a fetch thread when all of `refs` have completed or failed. After
+    /// [`Fetcher::stop`] nothing is read, and this thread calls `waiter` at once.
     pub(crate) fn fetch(&self, refs: Vec<ColdRef>, waiter: Waiter) {
         let mut state = self.state.lock();
         if state.stopped {
@@ -196,15 +197,15 @@ impl Fetcher {
         }
     }
 
-    /// Works off the queue with `reader` until [`Fetcher::stop`]: the body of a thread, one reader
-    /// each. When the last one ends, for whatever reason, the fetcher stops.
+    /// The body of a fetch thread: serves the queue with its own `reader` until [`Fetcher::stop`].
+    /// When the last thread ends, for any reason, the fetcher stops.
     pub(crate) fn run(&self, mut reader: Box<dyn BatchReader>, landing: &dyn Landing) {
         if let Some(mut worker) = Worker::start(self, landing, reader.waker()) {
             worker.work(&mut *reader);
         }
     }
 
-    /// Ends a read that the landing has [diverted](Landing::divert), and calls its waiters.
+    /// Ends a [diverted](Landing::divert) read, and calls its waiters.
     pub(crate) fn finish(
         &self,
         job: &Job,
@@ -223,8 +224,8 @@ impl Fetcher {
         landed.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
-    /// Ends the threads once the reads in flight have landed, and has the waiters of everything
-    /// else called: by the last thread, or by this one if none runs.
+    /// Ends the threads once the reads in flight have completed. All other waiters are called by
+    /// the last thread, or by this thread if none is running.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -245,7 +246,7 @@ impl Fetcher {
 }
 
 impl State {
-    /// Queues what is not on its way yet; returns how many were.
+    /// Queues the records that are not in flight yet. Returns how many already were.
     fn add(&mut self, refs: Vec<ColdRef>, waiter: Waiter) -> u64 {
         let wanted = refs.len();
         let new = self.flights.add(refs, ColdRef::flight, waiter);
@@ -254,7 +255,7 @@ impl State {
         joined as u64
     }
 
-    /// Ends everything.
+    /// Drops all requests and returns their waiters.
     fn abandon(&mut self) -> Vec<Waiter> {
         self.queue.clear();
         self.flights.abandon()

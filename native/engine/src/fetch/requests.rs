@@ -1,4 +1,4 @@
-//! Who waits for what.
+//! Tracks which requests wait for which reads.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::hash::Hash;
@@ -9,25 +9,25 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use smallvec::{SmallVec, smallvec};
 
-/// Called once, when all that it waits for has arrived or failed.
+/// Called once, when all reads of a request have completed or failed.
 pub(crate) type Waiter = Box<dyn FnOnce() + Send>;
 
-/// What one caller waits for.
+/// One caller's request.
 struct Request {
-    /// How much of it has neither arrived nor failed.
+    /// The number of items that have neither completed nor failed.
     missing: AtomicUsize,
     waiter: Mutex<Option<Waiter>>,
 }
 
 impl Request {
-    /// One thing less is missing: the waiter, if it was the last one.
+    /// Marks one item as done. Returns the waiter if it was the last.
     fn arrived(&self) -> Option<Waiter> {
         let last = self.missing.fetch_sub(1, Ordering::AcqRel) == 1;
         if last { self.waiter.lock().take() } else { None }
     }
 }
 
-/// A waiter to be called when it has been told `times` times; one of the results for each time.
+/// Returns `times` waiters. `waiter` is called once all of them have been called.
 pub(crate) fn after_all(times: usize, waiter: Waiter) -> Vec<Waiter> {
     let request =
         Arc::new(Request { missing: AtomicUsize::new(times), waiter: Mutex::new(Some(waiter)) });
@@ -37,10 +37,10 @@ pub(crate) fn after_all(times: usize, waiter: Waiter) -> Vec<Waiter> {
     (0..times).map(|_| tell(Arc::clone(&request))).collect()
 }
 
-/// What is on its way, and who waits for it: what several ask for is brought once.
+/// In-flight items and their waiters. An item that several callers request is loaded once.
 pub(crate) struct Flights<K> {
     waiting: HashMap<K, SmallVec<[Arc<Request>; 1]>>,
-    /// Waiters of requests for nothing.
+    /// Waiters of empty requests.
     due: Vec<Waiter>,
 }
 
@@ -51,8 +51,8 @@ impl<K> Default for Flights<K> {
 }
 
 impl<K: Copy + Eq + Hash> Flights<K> {
-    /// Has `waiter` called when all of `things` have ended their flights; returns those that were not
-    /// on their way yet.
+    /// Registers `waiter` for the completion of all `things`. Returns those that were not in flight
+    /// yet.
     pub(crate) fn add<T>(
         &mut self,
         things: Vec<T>,
@@ -78,18 +78,17 @@ impl<K: Copy + Eq + Hash> Flights<K> {
         things.into_iter().filter(is_new).collect()
     }
 
-    /// Whether nothing is on its way.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Whether somebody is to be told without anything ending.
+    /// Whether waiters of empty requests are ready to be called.
     pub(crate) fn has_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// Ends flights; returns who is to be told.
+    /// Marks `keys` as done, and returns the waiters to call.
     pub(crate) fn finish(&mut self, keys: impl IntoIterator<Item = K>) -> Vec<Waiter> {
         let mut waiters = mem::take(&mut self.due);
         for key in keys {
@@ -99,7 +98,7 @@ impl<K: Copy + Eq + Hash> Flights<K> {
         waiters
     }
 
-    /// Ends all.
+    /// Marks every item as done, and returns the waiters to call.
     pub(crate) fn abandon(&mut self) -> Vec<Waiter> {
         let keys: Vec<K> = self.waiting.keys().copied().collect();
         self.finish(keys)

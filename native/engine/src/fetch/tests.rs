@@ -1,4 +1,4 @@
-//! What the fetcher promises, on a simulated disk and on real files.
+//! Tests of the fetcher, on a simulated disk and on real files.
 
 use std::io::{Error, ErrorKind};
 use std::path::Path;
@@ -15,12 +15,12 @@ use super::{ColdRef, Fetcher, Landing, Place};
 use crate::io::sim::{Fault, SimIo};
 use crate::io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 
-/// Bytes of a record here; its address is its offset, its first bytes are its address.
+/// Record length in bytes. A record's address is its file offset, and is stored in its first bytes.
 const RECORD: u64 = 256;
 const RECORDS: u64 = 4096;
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Keeps landings until told otherwise.
+/// Blocks read completions while it is write-locked.
 type Gate = RwLock<()>;
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ struct Landed {
     landed: Mutex<Vec<u64>>,
     failed: Mutex<Vec<(u64, ErrorKind)>>,
     gate: Gate,
-    /// The address whose landing panics.
+    /// The address whose completion panics.
     poison: AtomicU64,
 }
 
@@ -99,7 +99,7 @@ impl Setup {
         self.threads.push(thread::spawn(move || fetcher.run(reader, &*landed)));
     }
 
-    /// Asks for records; the receiver gets one message, when they are there.
+    /// Requests records. The receiver gets one message when they have been read.
     fn ask(&self, refs: Vec<ColdRef>) -> Receiver<()> {
         let (sender, receiver): (Sender<()>, _) = channel();
         self.fetcher.fetch(refs, Box::new(move || sender.send(()).unwrap()));
@@ -165,7 +165,7 @@ fn a_request_is_answered_when_all_of_it_has_landed() {
         setup.fetch(vec![cold(RECORDS - 1), cold(0)]);
         assert_eq!(setup.landed().len(), 503);
         setup.fetch(Vec::new());
-        // The hook follows the waiters, so only the end of the threads says that it was called.
+        // The hook runs after the waiters, so the threads must end before it is counted.
         let hooks = Arc::clone(&setup.hooks);
         assert!(setup.finish().failed.lock().is_empty());
         assert_eq!(hooks.load(Ordering::Relaxed), 4, "once for each request, which was alone");
@@ -217,7 +217,7 @@ fn who_asks_for_what_is_on_its_way_joins() {
 #[test]
 fn neighbours_are_one_read() {
     let setup = on_sim(1);
-    // In no order: 5 close together, one within the gap behind them, one beyond it.
+    // Unsorted: five close together, one within the gap limit after them, one beyond it.
     let gap = (16 << 10) / RECORD;
     let numbers = [104, 100, 102, 101, 103, 105 + gap, 107 + 2 * gap];
     setup.fetch(numbers.map(cold).to_vec());
@@ -226,7 +226,7 @@ fn neighbours_are_one_read() {
     let bytes = end - 100 * RECORD + u64::from(cold(0).len);
     assert_eq!(setup.counter(|c| &c.bytes), bytes);
     assert_eq!(setup.landed().len(), 7);
-    // Merging ends where a read gets long.
+    // Coalescing stops at the length limit.
     setup.fetch((0..16).map(|n| cold(n * 255)).collect());
     assert!(setup.counter(|c| &c.reads) > 2 + 1);
 }
@@ -287,7 +287,7 @@ fn a_fetcher_that_never_ran_stops_as_well() {
     assert!(asked.recv_timeout(Duration::from_millis(20)).is_err());
     setup.fetcher.stop();
     told_once(&asked);
-    // A thread that comes late ends at once.
+    // A thread that starts after the stop ends at once.
     setup.start(&io);
     assert!(setup.finish().landed.lock().is_empty());
 }

@@ -1,4 +1,4 @@
-//! A fetching thread.
+//! A fetch thread.
 
 use std::collections::HashMap;
 use std::io::{Error, Result};
@@ -9,27 +9,27 @@ use super::batch::{Job, merge};
 use super::{ColdRef, Fetcher, Flight, Landing, State, count};
 use crate::io::{BatchReader, Read, Waker, lacks_descriptors};
 
-/// One thread's part of the work. Dropping it, also while a panic unwinds, ends the flights of all
-/// it had taken, so that nobody waits for ever.
+/// The state of one fetch thread. Dropping it, even during a panic, ends every request that it had
+/// taken, so that no caller waits forever.
 pub(super) struct Worker<'a> {
     fetcher: &'a Fetcher,
     landing: &'a dyn Landing,
     number: usize,
     waker: Waker,
-    /// Reads in flight by their tokens, and the bytes of all of them.
+    /// Reads in flight by token, and their total bytes.
     jobs: HashMap<u64, Job>,
     bytes: u64,
     next_token: u64,
-    /// Reads that wait for room in the reader.
+    /// Reads that wait for capacity in the reader.
     backlog: Vec<Job>,
-    /// Flights that have ended and whose waiters have not been called.
+    /// Completed reads whose waiters have not been called.
     finished: Vec<Flight>,
     /// Records taken from the queue that are not part of a job yet.
     taken: Vec<ColdRef>,
 }
 
 impl<'a> Worker<'a> {
-    /// Joins the others; `None` if the fetcher has stopped.
+    /// Registers a new thread; `None` if the fetcher has stopped.
     pub(super) fn start(
         fetcher: &'a Fetcher,
         landing: &'a dyn Landing,
@@ -60,19 +60,20 @@ impl<'a> Worker<'a> {
         while self.take(reader.depth() - reader.in_flight()) {
             let has_diverted = self.plan();
             self.submit(reader);
-            // Diverted reads leave room for more, and their end wakes nobody here.
+            // Diverted reads leave capacity for more, and their completion does not wake this
+            // thread.
             if self.finished.is_empty() && !has_diverted {
                 reader.wait(&mut |token, bytes| self.complete(token, bytes));
             }
         }
-        // Their memory is in the kernel's hands until they have ended, so they may as well land.
+        // The kernel owns the buffers until these reads end, so they may as well be completed.
         while reader.in_flight() > 0 {
             reader.wait(&mut |token, bytes| self.complete(token, bytes));
         }
     }
 
-    /// Has the waiters called of what is finished, and takes as much from the queue as there is
-    /// room for. False when the fetcher has stopped.
+    /// Calls the waiters of completed reads, and takes as many queued records as fit. Returns false
+    /// when the fetcher has stopped.
     fn take(&mut self, room: usize) -> bool {
         let finished = mem::take(&mut self.finished);
         let mut state = self.fetcher.state.lock();
@@ -96,8 +97,7 @@ impl<'a> Worker<'a> {
         !stopped
     }
 
-    /// Takes records from the queue; true if there was no room for all that there are, or would be
-    /// none for another one.
+    /// Takes records from the queue. Returns true if some did not fit, or no further one would.
     fn take_refs(&mut self, state: &mut State, room: usize) -> bool {
         let room = room.saturating_sub(self.backlog.len());
         let mut bytes = self.bytes + self.backlog.iter().map(Job::len).sum::<u64>();
@@ -105,7 +105,7 @@ impl<'a> Worker<'a> {
             let full = self.taken.len() >= room || (bytes > 0 && bytes >= self.fetcher.max_bytes);
             let Some(cold) = state.queue.front().filter(|_| !full) else { return full };
             let with = bytes + u64::from(cold.expected_len());
-            // One that is longer than the bound goes alone.
+            // A record that exceeds the limit is read alone.
             if bytes > 0 && with > self.fetcher.max_bytes {
                 return true;
             }
@@ -114,7 +114,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Makes reads of the records taken. True if the landing has taken over some of them.
+    /// Turns the taken records into reads. Returns true if some were diverted.
     fn plan(&mut self) -> bool {
         if self.taken.is_empty() {
             return false;
@@ -129,7 +129,7 @@ impl<'a> Worker<'a> {
                 }
             }
         }
-        // Only now, in case the landing panics.
+        // Cleared only now, in case the completion handler panics.
         self.taken.clear();
         self.finished.extend(failed);
         let records = jobs.len();
@@ -144,12 +144,12 @@ impl<'a> Worker<'a> {
         has_diverted
     }
 
-    /// Gives the reader as much as it takes.
+    /// Submits as many reads as the reader accepts.
     fn submit(&mut self, reader: &mut dyn BatchReader) {
         while let Some(job) = self.backlog.pop() {
             let (len, token) = (job.len(), self.next_token);
             let file = Arc::clone(&job.file);
-            // The length of a record is 32 bits, and merging keeps far below.
+            // A record's length fits in 32 bits, and coalesced reads stay far below that.
             let read =
                 Read { file, offset: job.start, len: len as usize, cached: job.cached, token };
             if reader.submit(read).is_err() {
@@ -163,7 +163,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Takes in the outcome of a read.
+    /// Handles the outcome of a read.
     fn complete(&mut self, token: u64, outcome: Result<&[u8]>) {
         let Some(job) = self.jobs.remove(&token) else { return };
         self.bytes -= job.len();
@@ -174,13 +174,14 @@ impl<'a> Worker<'a> {
                     self.landing.land(&part.cold, job.slice(part, bytes));
                 }
             }
-            // Nothing is wrong with the records. Whoever opens files has waited for a descriptor already.
+            // The records are intact, so retry. The code that opens files has already waited for a
+            // descriptor.
             Err(error) if lacks_descriptors(&error) => self.backlog.push(job),
             Err(error) if job.parts.len() == 1 => {
                 self.finished.push(job.parts[0].cold.flight());
                 self.fail(&job.parts[0].cold, &error);
             }
-            // A bad block is no reason to refuse its neighbours: each is read by itself.
+            // A bad block must not fail the neighbouring records, so each is read separately.
             Err(_) => self.backlog.extend(job.split().rev()),
         }
     }

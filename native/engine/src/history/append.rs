@@ -15,7 +15,7 @@ use crate::record::frame::{self, BLOCK};
 use crate::record::manifest::Manifest;
 use crate::record::segment_header::SegmentHeader;
 
-/// Frames are written when so many bytes of them have gathered.
+/// Frames are buffered up to this many bytes before they are written.
 const BATCH: usize = 4 << 20;
 
 /// Continues the log in a directory that no store has open.
@@ -71,7 +71,7 @@ impl Appender {
     /// Verifies the next frame, and appends it.
     ///
     /// # Errors
-    /// `InvalidData` if it is corrupt or does not continue this log; else what the disk says.
+    /// `InvalidData` if it is corrupt or does not continue this log; otherwise the I/O error.
     pub fn append(&mut self, frame: &LogFrame<'_>) -> Result<()> {
         let (number, address, shift) = (frame.number(), frame.address(), self.files.shift);
         frame::read(frame.bytes(), self.files.log_id, address)
@@ -99,7 +99,7 @@ impl Appender {
     /// Makes all frames durable.
     ///
     /// # Errors
-    /// What the disk says.
+    /// The write or the sync fails.
     pub fn sync(&mut self) -> Result<()> {
         self.write_batch()?;
         self.current.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())

@@ -1,4 +1,4 @@
-//! What a frame says about itself, outside of a store.
+//! Inspects frames outside of a store.
 
 use crate::Lsn;
 use crate::record::frame::{self, Frame, HEADER};
@@ -36,7 +36,7 @@ pub fn frames(mut bytes: &[u8]) -> impl Iterator<Item = LogFrame<'_>> + Clone {
 }
 
 impl<'a> LogFrame<'a> {
-    /// Consecutive, from 1.
+    /// The frame number. Numbers are consecutive and start at 1.
     pub fn number(&self) -> u64 {
         self.header.number
     }

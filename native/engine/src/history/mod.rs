@@ -1,8 +1,8 @@
 //! The log as a history that others read: archives and change feeds.
 //!
 //! - A [`Timeline`] identifies one linear history.
-//! - [`Engine::read_log`](crate::Engine::read_log) returns committed frames, and [`fn@frames`] walks
-//!   them.
+//! - [`Engine::read_log`](crate::Engine::read_log) returns committed frames, and [`fn@frames`]
+//!   walks them.
 //! - [Pins](PinOptions) keep compaction from removing frames that have not been read yet.
 //! - A [`Snapshot`] is the store's files at a frame boundary. An [`Appender`] adds later frames to
 //!   a copy of them, which gives the store as it was at any of those frames. [`fn@offload`] makes
@@ -35,7 +35,8 @@ pub(crate) use timeline::History;
 /// Marks a directory whose restore has not finished.
 pub const RESTORE_MARKER: &str = "RESTORING";
 
-/// Such a directory can look like a store, but has an earlier state than was asked for.
+/// Refuses a partly restored directory: it can look like a store, but has an earlier state than was
+/// requested.
 ///
 /// # Errors
 /// `dir` has the marker.

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the bucket may be unusable.
 const OUTAGE_TIMEOUT_MS: u64 = 60_000;
 
-/// Archived frames are committed, so there is nobody to tell.
+/// Archived frames are already committed, so the callbacks do nothing.
 struct Archived;
 
 impl Agreement for Archived {
@@ -75,8 +75,8 @@ fn settle(
         placement.has_uploads() || cloud.is_compacting.load(Ordering::Relaxed)
     };
     loop {
-        // It seals the appended segments and releases compacted ones. If it fails for lack of
-        // space, the uploads are what helps.
+        // The checkpoint seals the appended segments and releases compacted ones. If it fails for
+        // lack of space, the uploads will free some.
         let (sender, done) = mpsc::channel();
         engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
         drop(done.recv());

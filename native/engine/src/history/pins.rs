@@ -1,9 +1,8 @@
-//! Named positions from which compaction leaves the log alone.
+//! Named positions after which compaction retains the log.
 //!
-//! A pin is a request, never a promise. It holds a bounded part of the log, and the disk budget
-//! releases it before a write is refused for its sake. Its owner finds out from
-//! [`LogError::Compacted`](super::LogError::Compacted). The exception is a store that refuses
-//! writes instead: see [`Engine::set_write_ceiling`].
+//! A pin is best effort. It holds a bounded part of the log, and the disk budget releases it rather
+//! than refuse a write. Its owner then gets [`LogError::Compacted`](super::LogError::Compacted).
+//! The exception is a store that refuses writes instead: see [`Engine::set_write_ceiling`].
 
 use std::sync::atomic::Ordering;
 
@@ -18,9 +17,9 @@ use crate::log::Log;
 pub struct PinOptions {
     /// At most 16 bytes.
     pub name: &'static str,
-    /// It holds no more than this much of the log's end.
+    /// The pin holds at most this many bytes at the end of the log.
     pub max_bytes: u64,
-    /// Where it is unless [`Engine::save_pin`] has stored a position.
+    /// The initial position, unless [`Engine::save_pin`] has stored one.
     pub initial: Option<Lsn>,
 }
 
@@ -33,7 +32,8 @@ impl Pins {
         self.0.lock().push((options, saved.or(options.initial)));
     }
 
-    /// Whether they hold whatever that takes. A follower cannot refuse what fills its disk.
+    /// Whether pins hold even if writes must be refused. A follower cannot refuse the frames that
+    /// fill its disk.
     pub(crate) fn are_firm(log: &Log) -> bool {
         log.admission.ceiling.load(Ordering::Relaxed) != u64::MAX && !log.follows()
     }
@@ -68,25 +68,25 @@ impl Engine {
         pins.iter_mut().filter(|(options, _)| options.name == name).for_each(|pin| pin.1 = from);
     }
 
-    /// Where a pin is.
+    /// The position of a pin.
     pub fn pinned(&self, name: &str) -> Option<Lsn> {
         self.core().pins.0.lock().iter().find(|(options, _)| options.name == name)?.1
     }
 
-    /// Has writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full) once
-    /// the log has reached `address`. That bounds the log, so from now on the pins hold all of it,
-    /// even on a full disk, unless the store follows.
+    /// Makes writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full)
+    /// once the log has reached `address`. That bounds the log, so from now on the pins hold all of
+    /// it, even on a full disk, unless the store is a follower.
     pub fn set_write_ceiling(&self, address: Lsn) {
         self.core().log.admission.ceiling.store(address.min(u64::MAX - 1), Ordering::Relaxed);
     }
 
-    /// Whether the log has reached that address.
+    /// Whether the log has reached the write ceiling.
     pub fn is_at_write_ceiling(&self) -> bool {
         let log = &self.core().log;
         Pins::are_firm(log) && log.position() >= log.admission.ceiling.load(Ordering::Relaxed)
     }
 
-    /// Whether that, and not the disk, is why a write was last refused.
+    /// Whether the last refused write hit the write ceiling rather than a full disk.
     pub fn was_refused_at_ceiling(&self) -> bool {
         self.core().log.admission.was_at_ceiling.load(Ordering::Relaxed)
     }

@@ -29,7 +29,7 @@ pub enum LogError {
     /// The position is not one of this log, or the frame there is corrupt.
     #[error("{0}")]
     Invalid(String),
-    /// The disk has failed for a reason that may pass.
+    /// An I/O error that may be transient.
     #[error("reading the log: {0}")]
     Io(std::io::Error),
 }
@@ -52,7 +52,7 @@ impl Engine {
         LogPosition { frame: mark.number, address: mark.position }
     }
 
-    /// Whether the store has been closed, so that its files may be another opening's.
+    /// Whether the store has been closed. A later instance may then own its files.
     pub fn is_closed(&self) -> bool {
         self.core().stopped.load(std::sync::atomic::Ordering::Relaxed)
     }
@@ -87,7 +87,8 @@ impl Engine {
         Ok(at)
     }
 
-    /// The header of the frame at `at`. `segment_end` remembers where the frames of its segment end.
+    /// The header of the frame at `at`. `segment_end` remembers where the frames of its segment
+    /// end.
     fn header_at(
         &self,
         at: LogPosition,
@@ -105,8 +106,9 @@ impl Engine {
         }
     }
 
-    /// Where the first committed frame from `address` on begins, and where those of its segment
-    /// end. Headers cannot tell: a follower's segment may have discarded frames after its last one.
+    /// Where the first committed frame from `address` on begins, and where the frames of its
+    /// segment end. Headers do not show the end: a follower's segment may have discarded frames
+    /// after its last one.
     fn next_frames(
         &self,
         mut address: Lsn,

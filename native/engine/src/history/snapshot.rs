@@ -1,9 +1,9 @@
-//! The files of an open store at a frame boundary, to be read at leisure.
+//! The files of an open store at a frame boundary, kept readable while the store continues.
 //!
 //! Unlike a backup, a snapshot writes nothing. It keeps its files open, so the space of those that
-//! compaction removes does not come back until they are released. The disk budget takes them away
-//! when writes wait for that space. A remote segment reads as the local file that it was: its
-//! frames are downloaded, once, and its fingerprint needs no download.
+//! compaction removes is not reclaimed until they are released. The disk budget revokes them when
+//! writes wait for that space. A remote segment reads as the local file that it was: its frames are
+//! downloaded once, and its fingerprint needs no download.
 
 use std::collections::HashSet;
 use std::io::{Error, ErrorKind, Result};
@@ -28,7 +28,7 @@ use crate::record::hint::{HintHeader, LEN as HINT_HEADER};
 use crate::record::segments_file::SegmentsFile;
 use crate::scrub::{VerifyError, is_loss, verify_checkpoint, verify_segment};
 
-/// An open file, until the disk budget takes it away.
+/// An open file, until the disk budget revokes it.
 type Slot = Mutex<Option<Arc<dyn File>>>;
 
 /// The files that snapshots of a store keep open.
@@ -46,7 +46,7 @@ impl Snapshots {
         self.0.lock().retain(|(_, slot)| slot.strong_count() > 0);
     }
 
-    /// Has snapshots read a segment from the cloud tier, so that its local file is freed.
+    /// Redirects snapshots to a segment's copy in the cloud tier, so that its local file is freed.
     pub(crate) fn follow_to_tier(&self, path: &Path, remote: &Arc<dyn File>) {
         let held = self.0.lock();
         let slots = held.iter().filter(|(it, _)| it == path).filter_map(|(_, slot)| slot.upgrade());
@@ -147,7 +147,7 @@ impl Engine {
             let file = core.snapshots.hold(path.clone(), file);
             let covered = u64::from(state.span) * segments.size();
             if is_in_log(start) && mark.position <= start + covered {
-                // The copy may go on in this segment even if the store has not.
+                // The copy may continue in this segment even if the store has not.
                 let listed = list.iter_mut().flat_map(|list| &mut list.segments);
                 listed.filter(|it| it.number == state.number).for_each(|it| it.summary = None);
                 sources.push((path, Source::Open { file, start, end: mark.position }));
@@ -193,11 +193,11 @@ impl SnapshotFile {
         Some(xxhash_rust::xxh3::xxh3_128(&header))
     }
 
-    /// Verifies its checksums, and returns how many of its first bytes make a copy. Corruption is
+    /// Verifies the file's checksums, and returns the length of the prefix to copy. Corruption is
     /// also reported to the store.
     ///
     /// # Errors
-    /// It is corrupt (`InvalidData`), it has been taken away, or the store is closed.
+    /// The file is corrupt (`InvalidData`) or has been revoked, or the store is closed.
     pub fn verify(&self) -> Result<u64> {
         let slot = match &self.source {
             Source::List(bytes) => return Ok(bytes.len() as u64),
@@ -239,7 +239,7 @@ impl SnapshotFile {
     /// [`SnapshotFile::read`] with zeros for the blocks that the device has lost.
     ///
     /// # Errors
-    /// It has been taken away, the store is closed, or a read has failed for a passing reason.
+    /// The file has been revoked, the store is closed, or a read failed with a transient error.
     pub fn read_damaged(&self, buffer: &mut [u8], offset: u64) -> Result<()> {
         match self.read(buffer, offset) {
             Err(error) if is_loss(&error) && buffer.len() > BLOCK as usize => {
@@ -286,7 +286,7 @@ impl SnapshotFile {
             Error::other(format!("{} was compacted, and its disk space was needed", self.name()))
         })?;
         let outcome = read(file, open_log()?);
-        // Files are opened by name, and the store's next opening may give a name to another file.
+        // Files are opened by name, and a reopened store may reuse the name for another file.
         open_log().and(outcome)
     }
 }

@@ -28,11 +28,12 @@ const LEN: usize = 512;
 const HEADER: usize = 32;
 const ENTRY: usize = 32;
 const NAME: usize = 16;
-/// Where the pins end and the uploads begin, and the length of one of those.
+/// The offset where the pins end and the uploads begin, and the length of an upload entry.
 const UPLOADS: usize = 256;
 const UPLOAD: usize = 16;
 
-/// One linear history of a log. Copies of a store that go on independently have different ones.
+/// One linear history of a log. Copies of a store that continue independently have different
+/// timelines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timeline(pub u64);
 
@@ -52,8 +53,8 @@ impl FromStr for Timeline {
     }
 }
 
-/// What tells a data directory from its copies, which have the same timeline. The archive's writer
-/// maintains it, and an opening without an archive keeps it.
+/// Distinguishes a data directory from its copies, which have the same timeline. The archive's
+/// writer maintains it. Opening the store without an archive preserves it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     /// From the oldest to the newest. At most [`Lineage::MAX_UPLOADS`] are saved.
@@ -63,14 +64,14 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// So many uploads fit into the file.
+    /// The number of uploads that fit in the file.
     pub const MAX_UPLOADS: usize = (LEN - UPLOADS) / UPLOAD;
 }
 
-/// Says that what a writer has sent to an archive, up to a frame, came from this directory.
+/// Records that the frames a writer has archived, up to `end`, came from this directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upload {
-    /// Its ID, which is not 0.
+    /// The writer's ID, never 0.
     pub writer: u64,
     /// The frame after the last one.
     pub end: u64,
@@ -152,7 +153,8 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Reads the file, sets the timeline and the pins, and forgets the saved pins that `options` does not list.
+    /// Reads the file, sets the timeline and the pins, and forgets the saved pins that `options`
+    /// does not list.
     pub(crate) fn open(files: &Files, options: &Options, core: &Core) -> Result<History> {
         let found = Stored::read(files)?;
         let of_cluster = options.agreement.as_ref().map(|agreement| agreement.timeline());
@@ -168,7 +170,7 @@ impl History {
         stored.pins.retain(|(name, _)| options.pins.iter().any(|pin| padded(pin.name) == *name));
         if found.as_ref().map_or(!is_shared, |found| *found != stored) {
             match stored.write(files) {
-                // A store must open on a full disk. The next opening starts another timeline.
+                // A store must open on a full disk. The next open starts another timeline.
                 Err(error) if is_full(&error) => {
                     files.remove_if_there(&files.dir.join(TIMELINE_FILE))?;
                     files.sync_dir(&files.dir)?;
@@ -202,7 +204,7 @@ impl Engine {
         Timeline(self.core().timeline.load(Ordering::Relaxed))
     }
 
-    /// The position that was last saved for a pin, if every opening since has listed that pin.
+    /// The position that was last saved for a pin, if every open since has listed that pin.
     pub fn saved_pin(&self, name: &str) -> Option<LogPosition> {
         self.history.stored.lock().pin(name)
     }
@@ -221,7 +223,7 @@ impl Engine {
         Ok(())
     }
 
-    /// What [`Engine::save_lineage`] was last given.
+    /// The lineage last passed to [`Engine::save_lineage`].
     pub fn lineage(&self) -> Lineage {
         self.history.stored.lock().lineage.clone()
     }
@@ -229,8 +231,8 @@ impl Engine {
     /// Stores the lineage. Waits for the disk.
     ///
     /// # Errors
-    /// The store is closed, or the file cannot be written. In that case this opening still has the
-    /// new lineage, and it is stored when the file is next written.
+    /// The store is closed, or the file cannot be written. After a failed write the open store
+    /// keeps the new lineage, and saves it when the file is next written.
     pub fn save_lineage(&self, lineage: Lineage) -> Result<()> {
         let mut stored = self.lock_timeline_file()?;
         stored.lineage = lineage;

@@ -1,25 +1,26 @@
-//! The memory of one slot, which readers look at while a writer changes it.
+//! The memory of one slot, which is read while a writer changes it.
 //!
-//! One writer at a time, the holder of the shard's lock; any number of readers without it. All
-//! stores are releases and all loads acquires, so that whoever has seen a store sees everything
-//! that writers did before it, the record's bytes and earlier stores to other slots included.
+//! There is one writer at a time, the holder of the shard's lock, and any number of lock-free
+//! readers. All stores are releases and all loads acquires, so a reader that sees a store sees
+//! everything that writers did before it, including the record's bytes and earlier stores to other
+//! slots.
 //!
-//! **The order of the words.** An entry is written `about` first, `place` second, and read `place`
-//! first, `about` second; removing one only writes `place`. `place` decides: it says whether there
-//! is an entry, and whose record to compare the key with; `about` is never older than that. What a
-//! reader that meets a change between its two loads can see:
+//! **Word order.** An entry is written `about` first, `place` second, and read `place` first,
+//! `about` second; removal writes only `place`. `place` is authoritative: it says whether there is
+//! an entry, and which record to compare the key with. `about` is never older than `place`. A
+//! change between a reader's two loads has these effects:
 //!
-//! - *Replaced, same key.* The old `place` with the new `about`. Both have the key's hash, so the
-//!   entry is not missed; the record at the old address is the key's and was current when `place`
-//!   was read. Expiry and size class may be the newer write's: readers without the lock take them
-//!   for hints, the record's header has the truth.
+//! - *Replaced, same key.* The reader sees the old `place` with the new `about`. Both have the
+//!   key's hash, so the entry is not missed; the record at the old address is the key's and was
+//!   current when `place` was read. Expiry and size class may be the newer write's: lock-free
+//!   readers treat them as hints, and the record's header is authoritative.
 //! - *Removed.* `about` is not touched, so the reader finds the entry that was there when it read
 //!   `place`.
-//! - *Removed and taken by another key.* The old `place` with another key's `about`. If the hashes
-//!   agree, the record decides: it is the old key's, current when `place` was read. If they do not,
-//!   the old key is not found here. It had been removed before the other key's `about` was stored,
-//!   which the reader has seen, so there was a moment during the search without that key. Together
-//!   the two may look like a third key's; the record says that it is not.
+//! - *Removed and reused by another key.* The reader sees the old `place` with another key's
+//!   `about`. If the hashes match, the record decides: it is the old key's, current when `place`
+//!   was read. If they do not, the old key is not found here. It was removed before the other key's
+//!   `about` was stored, which the reader has seen, so the key was absent at some moment during the
+//!   search. The two words together may match a third key; comparing the record rejects that.
 
 use super::slot::{EMPTY, GONE, Slot};
 use crate::sync::{AtomicU64, Ordering};
@@ -36,15 +37,16 @@ impl Cell {
         Cell { place: AtomicU64::new(EMPTY.place), about: AtomicU64::new(EMPTY.about) }
     }
 
-    /// What is in the slot. For a reader without the lock: a pair as the module describes.
+    /// Loads the slot. A lock-free reader may get a mixed pair, as the module documentation
+    /// describes.
     #[inline]
     pub(crate) fn load(&self) -> Slot {
         let place = self.place.load(Ordering::Acquire);
         Slot { place, about: self.about.load(Ordering::Acquire) }
     }
 
-    /// What is in the slot if it may be the entry of a key with this hash. Reads the second word
-    /// only when the first one agrees.
+    /// Loads the slot if it may be the entry of a key with this hash. Reads the second word only if
+    /// the first one matches.
     #[inline]
     pub(crate) fn probe(&self, hash: u32) -> Probe {
         let place = self.place.load(Ordering::Acquire);
@@ -56,30 +58,31 @@ impl Cell {
         if slot.has_low_bits_of(hash) { Probe::Match(slot) } else { Probe::Other }
     }
 
-    /// Enters `slot`, in an unused slot or for the same key. Only the writer may.
+    /// Stores `slot` in an unused cell, or over the same key's entry. Writer only.
     #[inline]
     pub(crate) fn store(&self, slot: Slot) {
         self.about.store(slot.about, Ordering::Release);
         self.place.store(slot.place, Ordering::Release);
     }
 
-    /// Removes the entry. Only the writer may; `is_last` says that no probe goes on behind it.
+    /// Removes the entry. Writer only. `is_last` means that no probe sequence continues past this
+    /// cell.
     pub(crate) fn clear(&self, is_last: bool) {
         let nothing = if is_last { EMPTY } else { GONE };
         self.place.store(nothing.place, Ordering::Release);
     }
 
-    /// Notes an access to the entry that was read as `slot`; nothing happens if its second word has
-    /// changed since. Anybody may: it exchanges the word it was read as for one that differs in the
-    /// access time only, so no change of the writer's is undone. The word may belong to another key
-    /// by now that looks exactly the same: then that one is taken for accessed.
+    /// Records an access to the entry that was read as `slot`, unless its second word has changed
+    /// since. Any thread may call this: the compare-and-swap changes only the access time, so it
+    /// never undoes a writer's change. If another key with an identical word has taken the cell,
+    /// that key is marked as accessed.
     pub(crate) fn touch(&self, slot: Slot, stamp: u32) {
         let mut touched = slot;
         touched.touch(stamp);
         self.retouch(slot, touched);
     }
 
-    /// [`Cell::touch`] with an access time that has been entered in `touched`.
+    /// [`Cell::touch`] with the access time already set in `touched`.
     pub(crate) fn retouch(&self, slot: Slot, touched: Slot) {
         debug_assert_eq!(
             (slot.address(), slot.expiry_s()),
@@ -87,15 +90,15 @@ impl Cell {
         );
         if slot.about != touched.about {
             let (done, failed) = (Ordering::AcqRel, Ordering::Relaxed);
-            // If it fails somebody else has noted an access, or the entry is a newer one.
+            // Failure means that another thread has recorded an access, or the entry is newer.
             let _ = self.about.compare_exchange(slot.about, touched.about, done, failed);
         }
     }
 }
 
-/// What a search finds in a slot.
+/// The result of probing one slot.
 pub(crate) enum Probe {
-    /// Nothing, and nothing behind it.
+    /// An empty slot, which ends the probe sequence.
     End,
     /// Another key's entry, or one that was removed.
     Other,

@@ -1,4 +1,4 @@
-//! From the leading bits of a hash to a table, for the writer and for readers without the lock.
+//! Maps the leading bits of a hash to a table, for the writer and for lock-free readers.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use super::table::Table;
 use crate::prefetch::prefetch;
 use crate::sync::{AtomicPtr, Guard, Ordering};
 
-/// `2^depth` tables by the leading `depth` bits of the hash; one that shares fewer bits is there
-/// several times.
+/// `2^depth` table pointers, indexed by the leading `depth` bits of the hash. A table of smaller
+/// depth appears several times.
 ///
-/// The pointers are borrowed from the index, which owns the tables. A clone is the same directory.
+/// The pointers are borrowed from the index, which owns the tables. Clones share the pointers.
 #[derive(Clone)]
 pub(crate) struct Directory {
     depth: u32,
@@ -29,7 +29,7 @@ impl Directory {
         Directory { depth, tables }
     }
 
-    /// The same tables by one bit more.
+    /// The same tables, indexed by one more bit.
     pub(crate) fn doubled(&self) -> Directory {
         let tables = (0..self.tables.len() * 2)
             .map(|at| AtomicPtr::new(self.tables[at / 2].load(Ordering::Relaxed)))
@@ -69,7 +69,7 @@ impl Directory {
         unsafe { &*self.tables[prefix].load(Ordering::Acquire) }
     }
 
-    /// Serves the hashes that begin as `hash` does, as far as the table's depth goes, from `table`.
+    /// Points every entry that shares the leading `table.depth()` bits of `hash` at `table`.
     pub(crate) fn point(&self, hash: u32, table: &Arc<Table>) {
         let width = 1usize << (self.depth - table.depth());
         let first = self.prefix(hash) & !(width - 1);
@@ -83,23 +83,23 @@ fn pointer(table: &Arc<Table>) -> *mut Table {
     Arc::as_ptr(table).cast_mut()
 }
 
-/// The index as readers see it that do not hold the shard's lock.
+/// The lock-free view of the index.
 ///
 /// Tables and directories are replaced as a whole: the new one is filled, then published by storing
-/// the pointer to it, and the old one is never written again (but for access times) and freed when
-/// no guard is left that could have loaded a pointer to it. A search therefore runs in a table that
-/// was current at some moment after it began:
+/// the pointer to it. The old one is never written again (except for access times), and is freed
+/// when no guard is left that could have loaded a pointer to it. A search therefore runs in a table
+/// that was current at some moment after it began:
 ///
 /// - *A rebuilt or split table*: the old one is frozen in the state in which it was replaced, and
-///   who found it through the pointer had begun before.
-/// - *A doubled directory*: the old one keeps leading to the tables of the moment when it was
-///   replaced. Each of them is current, or frozen at a later moment than that.
+///   any search that found it began before then.
+/// - *A doubled directory*: the old one still points to the tables of the moment when it was
+///   replaced. Each of them is current, or was frozen later.
 ///
-/// No writer's change comes between filling the new table and the last of the stores that publish it,
-/// so it does not matter which of them a reader has seen.
+/// The writer changes no entry between filling the new table and the last store that publishes it,
+/// so it does not matter which of those stores a reader has seen.
 #[derive(Default)]
 pub(crate) struct IndexReader {
-    /// Null while the index has no table, and when it is gone.
+    /// Null while the index has no table, and after it is dropped.
     directory: AtomicPtr<Directory>,
 }
 
@@ -117,12 +117,12 @@ impl IndexReader {
         unsafe { self.directory.load(Ordering::Acquire).as_ref() }
     }
 
-    /// How many tables it has, or a few more.
+    /// An upper bound on the number of tables.
     pub(crate) fn len(&self, guard: &Guard) -> usize {
         self.directory(guard).map_or(0, Directory::len)
     }
 
-    /// Asks for the slots where a search for `hash` begins.
+    /// Prefetches the slots where a search for `hash` begins.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u32, guard: &Guard) {
         if let Some(table) = self.table(hash, guard) {
@@ -139,11 +139,11 @@ impl IndexReader {
 
     /// Finds the entry with this hash for which `is_key` holds, which compares the record's key.
     ///
-    /// The record's address is that of the key's newest value at some moment during the call. The
-    /// expiry and size class may be those of a newer one (see `cell.rs`); the record's header and
-    /// the holder of the lock know better. `None` means that there was a moment during the call
-    /// when the key had no entry. When a batch of writes changes the key twice, the state between is
-    /// seen, too.
+    /// The address is that of the key's newest value at some moment during the call. The expiry and
+    /// size class may be those of a newer value (see `cell.rs`); the record's header, or a lookup
+    /// under the lock, is authoritative. `None` means that the key had no entry at some moment
+    /// during the call. If a batch of writes changes the key twice, the intermediate state is
+    /// visible too.
     #[inline]
     pub(crate) fn find(
         &self,
@@ -154,7 +154,7 @@ impl IndexReader {
         self.table(hash, guard)?.find(hash, is_key).map(|(_, slot)| slot)
     }
 
-    /// Notes an access to an entry that [`IndexReader::find`] returned as `slot`, unless it has been
+    /// Records an access to an entry that [`IndexReader::find`] returned as `slot`, unless it has
     /// changed since.
     pub(crate) fn touch(&self, hash: u32, slot: Slot, stamp: u32, guard: &Guard) {
         let Some(table) = self.table(hash, guard) else { return };

@@ -1,4 +1,4 @@
-//! A table as its writer has it: with the counts that say when it has to grow or shrink.
+//! The writer's view of a table, with the counts that decide when it grows or shrinks.
 
 use std::sync::Arc;
 
@@ -6,24 +6,24 @@ use super::size::{MAX_BITS, MIN_BITS};
 use super::slot::{HASH_BITS, Slot};
 use super::table::Table;
 
-/// A table and what only the holder of the shard's lock needs to know about it.
+/// A table and its bookkeeping, which only the holder of the shard's lock uses.
 pub(crate) struct Leaf {
     table: Arc<Table>,
     live: u32,
-    /// Live slots and those that hold a key no more.
+    /// Live slots plus tombstones.
     used: u32,
     /// Whether the index has it on its list of tables to shrink.
     pub is_listed: bool,
 }
 
-/// What a table needs before it can take another key.
+/// The action needed before a table can take another key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Room {
     /// Nothing.
     Free,
-    /// A new table with so many bits.
+    /// Rebuild with `2^bits` slots.
     Rebuild(u32),
-    /// It is so large that it should be split.
+    /// The table is at its maximum size and should be split.
     Full,
 }
 
@@ -38,9 +38,9 @@ impl Leaf {
         }
     }
 
-    /// A leaf with these entries, of different keys whose hashes begin alike, of a size that fits.
+    /// A leaf sized to hold `slots`, which are entries of distinct keys with a common hash prefix.
     pub(crate) fn with(number: u32, depth: u32, min_bits: u32, slots: &[Slot]) -> Leaf {
-        // One more than there are must fit: see `room`.
+        // One more entry must fit: see `room`.
         let fitting = ((slots.len() + 1) * 8).div_ceil(7).next_power_of_two().trailing_zeros();
         let mut leaf = Leaf::new(number, depth, fitting.max(min_bits).max(MIN_BITS));
         slots.iter().for_each(|&slot| leaf.insert(slot));
@@ -69,14 +69,13 @@ impl Leaf {
 
     /// Removes the entry at `at`.
     pub(crate) fn remove(&mut self, at: usize) {
-        // No search needs the slot to get further if there is nothing behind it.
+        // No tombstone is needed if the next slot is empty.
         let is_last = self.table.ends_behind(at);
         self.live -= 1;
         self.used -= u32::from(is_last);
         self.table.cells()[at].clear(is_last);
     }
 
-    /// What the table needs before it can take one more key.
     pub(crate) fn room(&self) -> Room {
         let capacity = self.table.cells().len() as u64;
         let (live, used) = (u64::from(self.live), u64::from(self.used));
@@ -106,8 +105,8 @@ impl Leaf {
         leaf
     }
 
-    /// Two tables one bit deeper that hold this table's keys, the second one with number `other`;
-    /// `None` when that would not help: all of them would be in one.
+    /// Splits the keys into two tables one bit deeper, the second with number `other`. `None` if
+    /// all keys would end up in one of them.
     pub(crate) fn split(&self, other: u32) -> Option<(Leaf, Leaf)> {
         let (number, depth) = (self.table.number(), self.table.depth());
         if depth == HASH_BITS {

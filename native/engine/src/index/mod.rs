@@ -1,4 +1,4 @@
-//! Where the newest record of each key is: an extendible hash table of 16-byte slots.
+//! Maps each key to its newest record: an extendible hash table of 16-byte slots.
 //!
 //! R. Fagin, J. Nievergelt, N. Pippenger, H. R. Strong, "Extendible Hashing", ACM TODS 4(3), 1979:
 //! a directory, indexed by the leading bits of the hash, of tables that are split one at a time. So
@@ -6,10 +6,10 @@
 //! in the index; each slot keeps 31 bits of the key's hash, all that a split needs. A table that
 //! has lost most of its keys is replaced by a smaller one in the background.
 //!
-//! One writer at a time, the holder of the shard's lock, changes an [`Index`]. Readers without the
-//! lock search it through its [`IndexReader`], under an epoch (crossbeam-epoch); `cell.rs`,
-//! `table.rs` and `directory.rs` say what they see of a change that is under way, each for its level.
-//! The crate `ferric-models` compiles these files against model-checked atomics.
+//! One writer at a time, the holder of the shard's lock, changes an [`Index`]. Lock-free readers
+//! search it through its [`IndexReader`], under an epoch (crossbeam-epoch). `cell.rs`, `table.rs`
+//! and `directory.rs` each describe what readers see of a concurrent change. The crate
+//! `ferric-models` compiles these files against model-checked atomics.
 
 mod cell;
 mod directory;

@@ -1,4 +1,4 @@
-//! Visiting all entries of an index in pieces, while it changes between the pieces.
+//! Incremental iteration over an index that may change between calls.
 //!
 //! A cursor names a range of hashes, by their leading bits, and a step within it. Entries before
 //! the range have been visited, and so have those in it whose low hash bits, read backwards, are
@@ -6,8 +6,8 @@
 //! or merge: an entry that is there during the whole iteration is visited at least once.
 //!
 //! The low bits are read backwards so that the entries with one home slot are consecutive steps in
-//! a table of any size. When the range has been split, the cursor narrows to its first part and
-//! the other parts start from step 0: only then are entries visited twice.
+//! a table of any size. When the range has been split, the cursor narrows to its first part and the
+//! other parts start from step 0: only then are entries visited twice.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ const MAX_DEPTH: u32 = 17;
 pub(crate) const CURSOR_BITS: u32 = MAX_DEPTH + 1 + MAX_BITS;
 /// All hashes are below this.
 const END: u64 = 1 << HASH_BITS;
-/// Steps that a scan takes before they count, a few microseconds' worth.
+/// Steps that do not count against a scan's budget. They take a few microseconds.
 const FREE_STEPS: usize = 1024;
 /// Entries that one step of a [`Window`] holds at most, on average.
 const WINDOW_STEP: u64 = 16;
@@ -111,7 +111,7 @@ fn visit_steps(
     }
 }
 
-/// The low bits of a hash in reverse order: its step. Also the other way round.
+/// Reverses the low bits of a hash, which gives its step. The function is its own inverse.
 fn reversed(bits: usize) -> usize {
     bits.reverse_bits() >> (usize::BITS - MAX_BITS)
 }
@@ -119,9 +119,9 @@ fn reversed(bits: usize) -> usize {
 impl Index {
     /// Visits about `budget` entries from `cursor` on. Returns the next cursor, 0 at the end, and
     /// how much of the budget was used: an entry counts as one, and so do sixteen steps after the
-    /// first [`FREE_STEPS`]. So a client that asks for some entries gets as many while there are
-    /// any, and is told of the end together with the last ones. The entries of one step are
-    /// visited together, whatever the budget.
+    /// first [`FREE_STEPS`]. So a client gets as many entries as it asks for while there are any,
+    /// and gets the final cursor with the last ones. The entries of one step are visited together,
+    /// whatever the budget.
     pub(crate) fn scan(
         &self,
         cursor: u64,

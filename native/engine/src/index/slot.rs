@@ -6,7 +6,7 @@ use crate::meta::End;
 /// Bits of a key's hash that the index keeps: enough to place the key in a table of any size
 /// without reading its record again.
 pub(crate) const HASH_BITS: u32 = 31;
-/// Low hash bits, kept in the second word; they choose the place within a table.
+/// Low hash bits, kept in the second word; they select the home slot within a table.
 const LOW_BITS: u32 = 14;
 const TAG_BITS: u32 = HASH_BITS - LOW_BITS;
 const TAG_MASK: u64 = (1 << TAG_BITS) - 1;
@@ -16,7 +16,7 @@ const ADDRESS_SHIFT: u32 = TAG_BITS;
 const EXPIRY_SHIFT: u32 = 33;
 /// Expiries are kept in units of this many seconds.
 pub(crate) const EXPIRY_UNIT_S: u32 = 2;
-/// Stands for later times, too.
+/// The largest expiry. It also represents all later times.
 const LATEST: u32 = (1 << (64 - EXPIRY_SHIFT)) - 1;
 const OF_CONTENTS: u64 = 1 << 32;
 const SIZE_SHIFT: u32 = 27;
@@ -24,16 +24,17 @@ const SIZE_MASK: u64 = 31;
 const ACCESS_SHIFT: u32 = 14;
 /// Access times are kept modulo this many seconds.
 pub(crate) const ACCESS_SPAN: u32 = 1 << 13;
-/// An access that seems to be nearly that long ago is one of a clock that was a little ahead.
+/// An access that appears to be up to this many seconds in the future came from a clock that was
+/// slightly ahead.
 const AHEAD_S: u32 = ACCESS_SPAN / 16;
 const ACCESS_MASK: u64 = ACCESS_SPAN as u64 - 1;
 
-/// Word 0: `region (2) | position/8 (45) | tag (17)`.
-/// Word 1: `expiry, units of two seconds, rounded up (31) | whose (1) | size class (5) | use (13) | low hash (14)`.
+/// Word 0: `region (2) | position/8 (45) | tag (17)`. Word 1: `expiry, units of two seconds,
+/// rounded up (31) | of contents (1) | size class (5) | use (13) | low hash (14)`.
 ///
-/// The expiry is the key's own, or that of its value's contents: then the bit behind it is set.
-/// The use is a stamp: the second of the last access, or how often there are any (see `usage.rs`).
-/// The size class is the bit length of the record's length.
+/// The expiry is the key's own or, if the next bit is set, that of its value's contents. The use
+/// field is a stamp: the second of the last access, or the access frequency (see `usage.rs`). The
+/// size class is the bit length of the record's length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(super) place: u64,
@@ -42,7 +43,7 @@ pub(crate) struct Slot {
 
 /// Never used: a probe ends here.
 pub(crate) const EMPTY: Slot = Slot { place: 0, about: 0 };
-/// Held a key once: a probe goes on.
+/// A tombstone: a probe continues past it.
 pub(crate) const GONE: Slot = Slot { place: 1, about: 0 };
 
 impl Slot {
@@ -66,7 +67,7 @@ impl Slot {
         [self.place, self.about]
     }
 
-    /// The entry that [`Slot::words`] gave; any words make one, perhaps one that is not live.
+    /// The inverse of [`Slot::words`]. Accepts any words, so the result may not be live.
     pub(crate) fn from_words([place, about]: [u64; 2]) -> Slot {
         Slot { place, about }
     }
@@ -81,7 +82,7 @@ impl Slot {
         self.place == 0
     }
 
-    /// Where the record is.
+    /// The record's address.
     #[inline]
     pub(crate) fn address(self) -> u64 {
         (self.place >> ADDRESS_SHIFT) * ALIGN
@@ -106,8 +107,8 @@ impl Slot {
         1 << (self.about >> SIZE_SHIFT & SIZE_MASK)
     }
 
-    /// What the record counts for in figures about space: three quarters of the bound on its size,
-    /// which is right on average.
+    /// The record's estimated size for space statistics: three quarters of its size bound, which is
+    /// right on average.
     pub(crate) fn weight(self) -> u64 {
         self.size_bound() / 4 * 3
     }
@@ -118,19 +119,20 @@ impl Slot {
         ((self.place & TAG_MASK) as u32) << LOW_BITS | (self.about as u32 & ((1 << LOW_BITS) - 1))
     }
 
-    /// Whether a key with this hash may be the one, as far as the first word tells.
+    /// Whether the hash bits in the first word match `hash`.
     #[inline]
     pub(super) fn has_tag_of(self, hash: u32) -> bool {
         self.is_live() && self.place & TAG_MASK == u64::from(hash >> LOW_BITS)
     }
 
-    /// Whether a key with this hash may be the one, as far as the second word tells.
+    /// Whether the hash bits in the second word match `hash`.
     #[inline]
     pub(super) fn has_low_bits_of(self, hash: u32) -> bool {
         (self.about ^ u64::from(hash)) & ((1 << LOW_BITS) - 1) == 0
     }
 
-    /// When the key goes by itself, in Unix seconds, rounded up; 0 = never. `u32::MAX` stands for later times.
+    /// When the key expires, in Unix seconds, rounded up; 0 = never. `u32::MAX` stands for later
+    /// times.
     #[inline]
     pub(crate) fn expiry_s(self) -> u32 {
         match (self.about >> EXPIRY_SHIFT) as u32 {
@@ -139,7 +141,7 @@ impl Slot {
         }
     }
 
-    /// The same, and why.
+    /// The expiry time, and whether it is the key's own or that of its contents.
     #[inline]
     pub(crate) fn end(self) -> End {
         let at_ms = u64::from(self.expiry_s()) * 1000;
@@ -151,17 +153,18 @@ impl Slot {
         self.expiry_s() != 0 && self.about & OF_CONTENTS == 0
     }
 
-    /// Whether an entry of the first version of checkpoints expires: its seconds take 32 bits.
+    /// Whether an entry of a version 1 checkpoint has an expiry. That format has 32 bits of
+    /// seconds.
     pub(crate) fn expired_in_first_version(self) -> bool {
         self.about >> 32 != 0
     }
 
-    /// What is remembered of the key's use.
+    /// The key's access time or frequency.
     pub(crate) fn stamp(self) -> u32 {
         (self.about >> ACCESS_SHIFT & ACCESS_MASK) as u32
     }
 
-    /// Seconds since the last access, modulo `ACCESS_SPAN`, where these are kept.
+    /// Seconds since the last access, modulo `ACCESS_SPAN`, if stamps are access times.
     pub(crate) fn idle_s(self, now_s: u32) -> u32 {
         match now_s.wrapping_sub(self.stamp()) & (ACCESS_SPAN - 1) {
             ahead if ahead >= ACCESS_SPAN - AHEAD_S => 0,
@@ -169,7 +172,7 @@ impl Slot {
         }
     }
 
-    /// Notes an access.
+    /// Records an access.
     pub(crate) fn touch(&mut self, stamp: u32) {
         self.about = self.about & !(ACCESS_MASK << ACCESS_SHIFT)
             | (u64::from(stamp) & ACCESS_MASK) << ACCESS_SHIFT;

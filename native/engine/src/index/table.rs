@@ -7,21 +7,20 @@ use super::slot::Slot;
 /// Slots for the keys whose hash begins with one prefix of `depth` bits. Placed by the low hash
 /// bits, probed linearly; at most 7/8 of the slots are ever used, so a probe ends.
 ///
-/// **Readers without the lock.** An entry does not move within a table, and between two stores of
-/// the writer no slot from its home to its own is empty. So a search that passes every slot from
-/// the home on, each at its own moment, passes the entry of a key that is there all the time; if it
-/// comes to an end without, then at the moment it looked at the slot where the key is now, or was,
-/// the key was not there. A table that is no longer reachable is not changed any more, but for
-/// access times: who still searches it began before it was replaced, and finds its state as of
-/// then.
+/// **Lock-free readers.** An entry does not move within a table, and between two stores of the
+/// writer no slot from its home to its own is empty. So a search that reads each slot from the home
+/// on, at different moments, finds a key that is present throughout. If it finds nothing, the key
+/// was absent when the search read the slot that the key has, or had. An unreachable table no
+/// longer changes, except for access times: a search still in it began before it was replaced, and
+/// sees its state at that time.
 pub(crate) struct Table {
     cells: Box<[Cell]>,
     depth: u32,
     number: u32,
 }
 
-/// Scan cursors divide a table by this many low bits of the hash at most: places of a larger table
-/// that agree in them are visited together.
+/// Scan cursors divide a table into at most this many units, by the low hash bits. Slots of a
+/// larger table that share those bits are visited together.
 pub(crate) const UNITS: usize = 1 << MAX_BITS;
 
 impl Table {
@@ -69,7 +68,8 @@ impl Table {
     ) -> Option<(usize, Slot)> {
         let mask = self.mask();
         let mut at = hash as usize & mask;
-        // Bounded for readers without the lock: the empty slot may always be elsewhere.
+        // Bounded because a concurrent writer may keep a lock-free reader from meeting an empty
+        // slot.
         for _ in 0..self.cells.len() {
             match self.cells[at].probe(hash) {
                 Probe::Match(slot) if is_key(slot) => return Some((at, slot)),
@@ -80,7 +80,7 @@ impl Table {
         None
     }
 
-    /// The slot for a new entry with this hash: the first one on its way that holds none.
+    /// The slot for a new entry with this hash: the first free one in its probe sequence.
     pub(crate) fn vacancy(&self, hash: u32) -> usize {
         let mask = self.mask();
         let mut at = hash as usize & mask;
@@ -90,7 +90,7 @@ impl Table {
         at
     }
 
-    /// Whether the slot behind `at` was never used.
+    /// Whether the slot after `at` was never used.
     pub(crate) fn ends_behind(&self, at: usize) -> bool {
         self.cells[(at + 1) & self.mask()].load().is_empty()
     }

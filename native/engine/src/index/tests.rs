@@ -27,7 +27,7 @@ fn find(index: &Index, n: u64) -> Option<Place> {
     index.find(hash(n), |slot| slot.address() == (n + 1) * 8)
 }
 
-/// One number from the last: Knuth's MMIX generator.
+/// Advances Knuth's MMIX generator.
 fn next(dice: &mut u64) -> u64 {
     *dice = dice.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
     *dice
@@ -182,7 +182,7 @@ fn keys_of_one_hash_are_no_more_than_slow() {
     let alike = |n: u64| Slot::new(0x2aaa_aaaa, (n + 1) * 8, 40, 0, 0);
     let mut index = Index::new(nowhere());
     (0..SAME).for_each(|n| index.insert(alike(n)));
-    // Next to keys as they usually are, which split other tables and, at last, this one.
+    // Ordinary keys as well, which split other tables and eventually this one.
     (SAME..SAME + 50_000).for_each(|n| index.insert(slot(n)));
     assert_eq!(index.len(), SAME + 50_000);
     let found = (0..SAME)
@@ -207,7 +207,7 @@ fn hashes_that_only_differ_at_the_end_do_not_blow_the_directory_up() {
 
 #[test]
 fn a_scan_misses_nothing_while_a_large_table_is_split() {
-    // One table beyond the usual size, which is split once its hashes differ in the next bit.
+    // One oversized table, which is split once its hashes differ in the next bit.
     let low = |n: u64| Slot::new((n as u32 & 0x3fff) | 1 << 20, (n + 1) * 8, 40, 0, 0);
     let mut index = Index::new(nowhere());
     (0..9_000).for_each(|n| index.insert(low(n)));
@@ -243,7 +243,7 @@ fn what_is_due_is_known_without_a_look_at_the_slots() {
     if table > 0 {
         assert_eq!(index.next_due(0, table, 501), Due::GoOn(table));
     }
-    // A lower bound after the entry is gone; exact once the table has been looked through.
+    // A lower bound after the entry is gone; exact once the table has been scanned.
     index.set(place, slot(7));
     assert_eq!(index.next_due(0, 100, 501), Due::Table(table, 500));
     assert!(index.retain_in_table(table, |_| true) >= 2048);
@@ -362,7 +362,7 @@ fn crowded(n: u64) -> u32 {
     if n.is_multiple_of(3) { hash(n % 60) } else { hash(n) }
 }
 
-/// An address says whose it is, and which of the key's writes made it.
+/// A slot whose address encodes the key and its version.
 fn versioned(n: u64, version: u64) -> Slot {
     Slot::new(crowded(n), (n + 1) << 30 | version << 3, 40 + version % 100, version * 1000, 0)
 }
@@ -402,7 +402,7 @@ fn read_all_the_time(reader: &IndexReader, written: &[AtomicU64], done: &AtomicB
     }
 }
 
-/// Replaces, removes, inserts; and says so in `written`, afterwards.
+/// Replaces, removes and inserts keys, and then records each write in `written`.
 fn write_for_a_while(index: &mut Index, written: &[AtomicU64], rounds: u64, bin: &TrashBin) {
     let mut dice = 42;
     for round in 2..rounds {

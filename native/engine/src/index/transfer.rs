@@ -1,4 +1,4 @@
-//! Taking an index to a checkpoint and back, table by table.
+//! Copies an index to a checkpoint and loads it back, table by table.
 
 use thiserror::Error;
 
@@ -9,12 +9,12 @@ use super::slot::{HASH_BITS, Slot};
 use super::writer::Index;
 use crate::trash::Trash;
 
-/// Hash prefixes, with all their bits, end here.
+/// The exclusive upper bound of hashes.
 const END: u64 = 1 << HASH_BITS;
-/// A directory of so many entries is never out of proportion.
+/// A directory of up to this many entries is always accepted.
 const MODEST_DIRECTORY: u64 = 1 << 16;
-/// A larger one must have a table for so many entries. An index that grew while it was copied may
-/// have few large tables in front and many small ones behind.
+/// A larger directory may have at most this many entries per table. An index that grew while it was
+/// copied may have a few shallow tables first and many deep ones after them.
 const ENTRIES_A_TABLE: u64 = 256;
 
 /// One table, copied.
@@ -43,12 +43,12 @@ impl TableCopy {
 }
 
 impl Index {
-    /// Copies the table to which the hash `from` belongs; `None` behind the last one, or when the
+    /// Copies the table to which the hash `from` belongs; `None` after the last one, or when the
     /// index has no table.
     ///
-    /// Beginning with 0 and going on with `next` this hands out every table, and each key that is
-    /// there all the time exactly once: tables are split between calls, but never at other places
-    /// than within their range, so `next` remains a place where a table begins.
+    /// Starting at 0 and continuing with `next` yields every table, and exactly once each key that
+    /// is present throughout. Tables may be split between calls, but only within their range, so a
+    /// table still begins at `next`.
     pub(crate) fn copy_table(&self, from: u64) -> Option<TableCopy> {
         let directory = self.directory()?;
         if from >= END {
@@ -62,10 +62,10 @@ impl Index {
     }
 }
 
-/// Why tables do not make an index.
+/// Why the loaded tables do not form an index.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum LoadError {
-    /// The tables are not one beside the other.
+    /// The tables are not contiguous.
     #[error("index table starts at hash {found:#x}, expected {expected:#x}")]
     Gap {
         /// Where the tables so far end.
@@ -73,32 +73,32 @@ pub(crate) enum LoadError {
         /// Where the next one begins.
         found: u64,
     },
-    /// There is no such table.
+    /// The prefix and depth do not describe a valid table.
     #[error("no table of depth {depth} begins at {prefix:#x}")]
     Misplaced {
-        /// Where it is said to begin.
+        /// The stored prefix.
         prefix: u32,
-        /// How many bits its hashes are said to share.
+        /// The stored depth.
         depth: u32,
     },
-    /// An entry is none, or does not belong to its table.
+    /// An entry is not live, or does not belong to its table.
     #[error("a slot that does not belong in its table")]
     Foreign,
     /// The last tables are missing.
     #[error("tables end at {0:#x}")]
     Incomplete(u64),
-    /// Tables of a depth that no index would have.
+    /// The directory would be far too large for the number of tables.
     #[error("a directory of {entries} entries for {tables} tables")]
     Disproportion {
         /// Entries of the directory.
         entries: u64,
-        /// Tables it would lead to.
+        /// Tables that it would point to.
         tables: u64,
     },
 }
 
-/// Makes an index of tables as [`Index::copy_table`] hands them out, in that order. Trusts that no key
-/// has two entries.
+/// Builds an index from tables in the order of [`Index::copy_table`]. Assumes that no key has two
+/// entries.
 pub(crate) struct IndexLoader {
     trash: Trash,
     leaves: Vec<Leaf>,

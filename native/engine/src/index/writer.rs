@@ -1,4 +1,4 @@
-//! The index as its writer has it, the holder of the shard's lock.
+//! The writer's side of the index, used under the shard's lock.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use crate::prefetch::prefetch;
 use crate::sync::pin;
 use crate::trash::Trash;
 
-/// A directory never has more entries for each table than this: beyond, tables grow instead of
-/// being split. Hashes that are spread evenly do not come near it.
+/// Maximum directory entries per table. Beyond it, tables grow instead of being split. Evenly
+/// spread hashes stay far below it.
 const DIRECTORY_SHARE: usize = 16;
-/// Tables in which a sample is looked for: what is known of their expiry may be out of date.
+/// Maximum tables searched for a sample. Several are needed because `due` may be stale.
 const SAMPLED_TABLES: usize = 16;
-/// What `due` says of a table in which nothing will expire.
+/// The `due` value of a table in which nothing expires.
 pub(crate) const NEVER: u32 = u32::MAX;
 
 /// An index of one key space of one shard.
 pub(crate) struct Index {
-    /// What readers without the lock have.
+    /// Shared with lock-free readers.
     reader: Arc<IndexReader>,
     published: Option<Arc<Directory>>,
-    /// The same directory, one pointer nearer.
+    /// The same directory, with one less indirection.
     directory: Option<Directory>,
     leaves: Vec<Leaf>,
     /// For each leaf a time, Unix seconds, before which none of its entries expires.
@@ -34,12 +34,12 @@ pub(crate) struct Index {
     /// A hash in each table that has become sparse.
     sparse: Vec<u32>,
     len: u64,
-    /// Of the tables.
+    /// Memory of the tables.
     bytes: u64,
     trash: Trash,
 }
 
-/// A place in the index. Void after any change of the index but of the slot itself.
+/// The position of a slot. Any change to the index invalidates it, except a change to that slot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     table: u32,
@@ -62,7 +62,7 @@ impl Index {
         }
     }
 
-    /// An index of these leaves, `directory` leading to them.
+    /// An index of these leaves, to which `directory` points.
     pub(super) fn of(directory: Directory, leaves: Vec<Leaf>, trash: Trash) -> Index {
         let due = leaves.iter().map(|leaf| earliest(leaf.table().entries())).collect();
         let len = leaves.iter().map(|leaf| u64::from(leaf.live())).sum();
@@ -73,7 +73,7 @@ impl Index {
         Index { reader, published, directory, leaves, due, sparse: Vec::new(), len, bytes, trash }
     }
 
-    /// The index for who does not hold the shard's lock. It goes empty when the index is dropped.
+    /// The lock-free view. It becomes empty when the index is dropped.
     pub(crate) fn reader(&self) -> Arc<IndexReader> {
         Arc::clone(&self.reader)
     }
@@ -110,7 +110,7 @@ impl Index {
         Some(self.table_at(directory, directory.prefix(hash)))
     }
 
-    /// Asks for the slots where a search for `hash` begins.
+    /// Prefetches the slots where a search for `hash` begins.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u32) {
         if let Some(table) = self.table_of(hash) {
@@ -144,7 +144,7 @@ impl Index {
         self.table(place.table).cells()[place.at as usize].load()
     }
 
-    /// The entry at a place that may be out of date, or belong to another index.
+    /// The entry at a position that may be stale, or belong to another index.
     #[inline]
     pub(crate) fn live_slot(&self, place: Place) -> Option<Slot> {
         let table = self.leaves.get(place.table as usize)?.table();
@@ -158,7 +158,7 @@ impl Index {
         self.table(place.table).cells()[place.at as usize].store(slot);
     }
 
-    /// Notes an access to the entry at `place`.
+    /// Records an access to the entry at `place`.
     pub(crate) fn touch(&self, place: Place, stamp: u32) {
         self.table(place.table).cells()[place.at as usize].touch(self.slot(place), stamp);
     }
@@ -186,10 +186,10 @@ impl Index {
         self.list_if_sparse(place.table as usize, hash);
     }
 
-    /// Leaves a table, to which `hash` belongs, to [`Index::shrink_one`] if it has become sparse.
+    /// Queues the table of `hash` for [`Index::shrink_one`] if it has become sparse.
     fn list_if_sparse(&mut self, number: usize, hash: u32) {
         let leaf = &mut self.leaves[number];
-        // The list stays bounded also if nobody takes from it while tables are replaced.
+        // Bounds the list even if it is not drained while tables are replaced.
         if !leaf.is_listed && leaf.shrunk_bits().is_some() && self.sparse.len() < 2 * self.due.len()
         {
             leaf.is_listed = true;
@@ -204,8 +204,8 @@ impl Index {
 
     /// Replaces one sparse table by a smaller one, unless it has filled up again.
     ///
-    /// Tables are never joined, since checkpoints rely on their boundaries. An empty one keeps about
-    /// 0.5 % of the memory of a full one.
+    /// Tables are never joined, since checkpoints rely on their boundaries. An empty one keeps
+    /// about 0.5 % of the memory of a full one.
     pub(crate) fn shrink_one(&mut self) {
         let Some(hash) = self.sparse.pop() else { return };
         let Some(number) = self.table_of(hash).map(Table::number) else { return };
@@ -229,7 +229,7 @@ impl Index {
                 Room::Free => return number,
                 Room::Rebuild(bits) => self.replace(leaf.rebuilt(bits), hash),
                 Room::Full if self.split(hash, number) => {}
-                // More keys whose hashes are the same, or nearly, than a table usually holds.
+                // The table is full of keys with equal or nearly equal hashes.
                 Room::Full => {
                     let leaf = &self.leaves[number as usize];
                     self.replace(leaf.rebuilt(leaf.table().bits() + 1), hash);
@@ -247,7 +247,7 @@ impl Index {
         self.due.push(NEVER);
     }
 
-    /// Puts `leaf` in the place of the one with the same number, to which `hash` belongs.
+    /// Replaces the leaf that has the same number as `leaf`. `hash` belongs to that leaf.
     fn replace(&mut self, leaf: Leaf, hash: u32) {
         if let Some(directory) = &self.directory {
             directory.point(hash, leaf.table());
@@ -284,7 +284,7 @@ impl Index {
         true
     }
 
-    /// Makes `directory` the one that everybody uses from now on.
+    /// Makes `directory` current for the writer and all readers.
     fn publish(&mut self, directory: Directory) {
         let published = Arc::new(directory.clone());
         self.reader.publish(Some(&published));
@@ -294,8 +294,8 @@ impl Index {
         }
     }
 
-    /// Frees what is no longer reachable: at once when nobody can read without the lock, else when
-    /// no reader can be using it any more, where the bin is emptied.
+    /// Frees unreachable memory: at once if there is no lock-free reader, otherwise through the
+    /// deferred free queue once no reader can be using it.
     fn retire(&mut self, old: Retired) {
         if Arc::get_mut(&mut self.reader).is_some() {
             return;
@@ -311,8 +311,9 @@ impl Index {
         self.leaves.get(number).into_iter().flat_map(|leaf| leaf.table().entries())
     }
 
-    /// The next table from `from` on that may have an entry that expires before `before_s`, Unix
-    /// seconds. Looks at one number a table, and at `most` tables; else says where to go on.
+    /// The next table from `from` on that may have an entry that expires before `before_s`, in Unix
+    /// seconds. Checks one number per table, for at most `most` tables, and otherwise returns where
+    /// to resume.
     pub(crate) fn next_due(&self, from: usize, most: usize, before_s: u32) -> Due {
         let end = self.due.len().min(from.saturating_add(most));
         match self.due.get(from..end).and_then(|due| due.iter().position(|&due| due < before_s)) {
@@ -322,8 +323,8 @@ impl Index {
         }
     }
 
-    /// Visits the entries of one table, which may be given other access times, and removes those for
-    /// which `keep` says false. Returns the number of slots that were looked at.
+    /// Visits the entries of one table and removes those for which `keep` returns false. `keep` may
+    /// change access times. Returns the number of slots examined.
     pub(crate) fn retain_in_table(
         &mut self,
         number: usize,
@@ -354,8 +355,9 @@ impl Index {
         table.cells().len()
     }
 
-    /// Visits up to `most` neighbouring entries from a place chosen by `dice` on, all of one table; with
-    /// `expiring`, only those of keys that were given an expiry. These may be missed when they are few.
+    /// Visits up to `most` adjacent entries of one table, from a position chosen by `dice`. With
+    /// `expiring`, it visits only keys that have their own expiry, and may miss them if they are
+    /// rare.
     pub(crate) fn sample(&self, dice: u64, most: usize, expiring: bool, visit: impl FnMut(Slot)) {
         let Some(directory) = self.directory() else { return };
         let from = directory.prefix((dice >> 33) as u32);
@@ -380,7 +382,7 @@ impl Index {
         sample.into_iter().flatten().for_each(visit);
     }
 
-    /// A live entry near a place chosen by `dice`, if the index is not empty.
+    /// A live entry near a position chosen by `dice`, if the index is not empty.
     pub(crate) fn random(&self, dice: u64) -> Option<Slot> {
         if self.len == 0 {
             return None;
@@ -404,19 +406,18 @@ impl Index {
 /// A table, a directory, or all of an index.
 type Retired = Arc<dyn Any + Send + Sync>;
 
-/// What [`Index::next_due`] found.
+/// The result of [`Index::next_due`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     /// The table with this number, and the earliest expiry in it.
     Table(usize, u32),
-    /// Nothing so far; more tables begin here.
+    /// None so far; resume at this table.
     GoOn(usize),
-    /// Nothing.
+    /// No remaining table is due.
     Nothing,
 }
 
-/// The earliest expiry of some entries as far as the index knows it: an entry whose expiry is not to
-/// be told from later times does not expire here.
+/// The earliest expiry among `slots`. An expiry too late for a slot to represent counts as never.
 fn earliest(slots: impl Iterator<Item = Slot>) -> u32 {
     slots.map(Slot::expiry_s).filter(|&expiry_s| expiry_s != 0).min().unwrap_or(NEVER)
 }

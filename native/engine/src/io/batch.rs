@@ -1,4 +1,4 @@
-//! Many reads at once, for a thread that does nothing else.
+//! Batched reads for a dedicated thread.
 
 use std::fmt;
 use std::io::Result;
@@ -12,20 +12,20 @@ mod pool;
 pub(super) use immediate::ImmediateReader;
 pub(super) use pool::PoolReader;
 
-/// Most reads that a reader has unfinished, whatever was asked for.
+/// Upper limit on a reader's reads in flight, whatever depth was requested.
 pub(super) const MAX_DEPTH: usize = 1024;
 
-/// A read to be done.
+/// A read request.
 pub struct Read {
-    /// What to read; kept open until the read has finished.
+    /// The file, kept open until the read has finished.
     pub file: Arc<dyn File>,
-    /// Where it begins in the file, bytes.
+    /// The file offset in bytes.
     pub offset: u64,
-    /// How many bytes; 0 is allowed.
+    /// The length in bytes; 0 is allowed.
     pub len: usize,
     /// Whether to go through the page cache: for small parts of a file that are read often.
     pub cached: bool,
-    /// The caller's name for it, given back with the outcome.
+    /// The caller's identifier, returned with the outcome.
     pub token: u64,
 }
 
@@ -36,30 +36,30 @@ impl fmt::Debug for Read {
     }
 }
 
-/// Called by any thread, makes the reader's current or next [`BatchReader::wait`] return.
+/// Makes the reader's current or next [`BatchReader::wait`] return. Any thread may call it.
 pub type Waker = Arc<dyn Fn() + Send + Sync>;
 
-/// Reads of one thread, many of them in flight. Dropping it waits for those that are.
+/// Keeps many reads of one thread in flight. Dropping it waits for them.
 pub trait BatchReader: Send {
-    /// Takes a read, or gives it back when [`BatchReader::depth`] of them are unfinished. It
-    /// may not begin before the next [`BatchReader::wait`], so that a batch is one system call.
+    /// Accepts a read, or returns it if [`BatchReader::depth`] reads are unfinished. The read may
+    /// be deferred until the next [`BatchReader::wait`], so that a batch takes one system call.
     fn submit(&mut self, read: Read) -> std::result::Result<(), Read>;
 
-    /// Most reads that may be unfinished.
+    /// The maximum number of unfinished reads.
     fn depth(&self) -> usize;
 
-    /// Reads taken whose outcome has not been given yet.
+    /// Accepted reads whose outcome has not been delivered yet.
     fn in_flight(&self) -> usize;
 
     /// Sleeps until a read has finished or the waker has been called, then calls `done` for every
-    /// read that has finished, with its token and its bytes, which the reader uses again
-    /// afterwards. Returns how many these were; 0 only after a call of the waker.
+    /// finished read, with its token and its bytes. The reader reuses the buffer afterwards.
+    /// Returns the number of reads, which is 0 only after a call of the waker.
     ///
-    /// An outcome is `UnexpectedEof` when the file ends inside the range, `InvalidInput` for a
-    /// range that no file can have, else what the device said. Short transfers, `EINTR` and
-    /// `EAGAIN` are dealt with here.
+    /// A read fails with `UnexpectedEof` when the file ends inside the range, `InvalidInput` for a
+    /// range that no file can have, or the device's error. Short transfers, `EINTR` and `EAGAIN`
+    /// are handled here.
     fn wait(&mut self, done: &mut dyn FnMut(u64, Result<&[u8]>)) -> usize;
 
-    /// What ends a wait from elsewhere; it may outlive the reader.
+    /// A handle that interrupts a wait from another thread. It may outlive the reader.
     fn waker(&self) -> Waker;
 }

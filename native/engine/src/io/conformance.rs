@@ -1,4 +1,4 @@
-//! What every back end must do alike, run against each of them.
+//! Conformance tests that run against every back end.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -284,7 +284,7 @@ fn a_file_is_read_whole_or_not_at_all() {
     });
 }
 
-/// Bytes none of whose stretches repeats nearby.
+/// Bytes in which no run repeats nearby.
 fn pattern(len: usize) -> Vec<u8> {
     (0..len as u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect()
 }
@@ -353,7 +353,7 @@ fn a_batch_reports_each_failure_by_itself() {
         assert_eq!(outcomes[&0], Ok(vec![5; 5000]));
         assert_eq!(outcomes[&1], Err(ErrorKind::UnexpectedEof));
         assert_eq!(outcomes[&2], Err(ErrorKind::UnexpectedEof));
-        // A simulated or a plain file may as well say that it ends before.
+        // A simulated or plain file may report end of file instead.
         for token in [3, 4] {
             let error = outcomes[&token].as_ref().unwrap_err();
             assert!(matches!(error, ErrorKind::InvalidInput | ErrorKind::UnexpectedEof));

@@ -1,13 +1,13 @@
-//! What the system's answers mean for a store, whatever the file system words them like.
+//! Classifies I/O errors, which file systems report in different ways.
 
 use std::fmt;
 use std::io::{Error, ErrorKind};
 
 use crate::platform::{Os, Platform};
 
-/// Whether there is no room for what was to be written: on the device, in the quota of the user, group or project, or
-/// within the largest length that a file may have here (RLIMIT_FSIZE, or the file system's own). All of these can change
-/// while the store is open.
+/// Whether a write failed for lack of space: on the device, in the quota of the user, group or
+/// project, or under the maximum file size (RLIMIT_FSIZE, or the file system's own). All of these
+/// can change while the store is open.
 #[must_use]
 pub fn is_full(error: &Error) -> bool {
     matches!(
@@ -16,15 +16,15 @@ pub fn is_full(error: &Error) -> bool {
     )
 }
 
-/// Whether the process, or the machine, has as many files open as it may. Nothing has happened, and it passes when some
-/// are closed.
+/// Whether the process or the machine has reached its limit of open files. The call had no effect,
+/// and can succeed once files are closed.
 #[must_use]
 pub fn lacks_descriptors(error: &Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Whether bytes of a file are lost, as far as the device or the file system can tell: a bad block, or one whose checksum
-/// below the store is wrong.
+/// Whether the device or the file system reports lost data: a bad block, or a checksum mismatch
+/// below the store.
 #[must_use]
 pub fn is_unreadable(error: &Error) -> bool {
     error.raw_os_error().is_some_and(|errno| Os::LOST_DATA.contains(&errno))
@@ -34,14 +34,14 @@ pub fn is_unreadable(error: &Error) -> bool {
 /// The first block of a file that cannot be read, as an [`Error`] carries it.
 #[derive(Debug)]
 pub struct Unreadable {
-    /// Where in the file, in bytes.
+    /// The file offset in bytes.
     pub offset: u64,
-    /// The system's answer.
+    /// The underlying error.
     pub source: Error,
 }
 
 impl Unreadable {
-    /// What the error says, if it is one of this kind.
+    /// Extracts the `Unreadable` from an error, if it has one.
     #[must_use]
     pub fn of(error: &Error) -> Option<&Unreadable> {
         error.get_ref()?.downcast_ref()

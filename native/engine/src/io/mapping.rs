@@ -1,4 +1,4 @@
-//! Read-only bytes of a file, wherever they live.
+//! Read-only bytes of a file, memory-mapped or copied to the heap.
 
 use std::fmt;
 use std::fs::File as StdFile;
@@ -12,15 +12,16 @@ use super::File;
 use super::errors::{Unreadable, is_unreadable};
 use crate::platform::{Os, Platform, is_unsupported};
 
-/// Bytes read at once before a file is mapped.
+/// Buffer size for the reads that check a file before it is mapped.
 const PIECE: usize = 1 << 20;
-/// What devices lose is looked for in steps of this.
+/// The granularity, in bytes, of the search for an unreadable block.
 const BLOCK: usize = 4096;
 
-/// The first bytes of a file as one slice, kept until dropped, whatever happens to the file's name.
+/// The first bytes of a file as one slice, valid until dropped, even if the file is renamed or
+/// removed.
 ///
-/// A kernel mapping shares the page cache, a heap mapping is a copy made when it was created:
-/// whoever reads bytes that are written after it was made may see either state.
+/// A kernel mapping shares the page cache, while a heap mapping is a copy. So bytes written after
+/// the mapping was made may appear in either state.
 pub struct Mapping(Source);
 
 enum Source {
@@ -29,12 +30,14 @@ enum Source {
 }
 
 impl Mapping {
-    /// The first `len` bytes of `file`, every one of which could be read: a page that is touched has no way to say that
-    /// its block is bad. The kernel ends the process then, or tries for ever. So they are read before they are mapped; and
-    /// copied where the file system has no mappings, as some in user space and on the network have none.
+    /// Maps the first `len` bytes of `file` after checking that all of them can be read. A page
+    /// fault cannot report a bad block: the kernel kills the process or retries forever. The bytes
+    /// are copied instead where the file system has no mappings, like some user-space and network
+    /// file systems.
     ///
     /// # Errors
-    /// [`Unreadable`] for the first block that cannot be read. `UnexpectedEof` when the file is shorter.
+    /// [`Unreadable`] for the first block that cannot be read. `UnexpectedEof` when the file is
+    /// shorter.
     pub fn read(file: &dyn File, len: u64) -> Result<Mapping> {
         let mut piece = vec![0; PIECE.min(usize::try_from(len).unwrap_or(PIECE))];
         for offset in (0..len).step_by(PIECE) {
@@ -73,9 +76,9 @@ impl Mapping {
         }
         let mut options = MmapOptions::new();
         options.len(len).populate();
-        // SAFETY: a map of a file is sound while nobody changes the bytes read through it and
-        // nobody shortens the file. Both are the promise of `File::map`'s caller, other processes
-        // are kept out by the lock on the data directory, and `len` was checked above.
+        // SAFETY: a map of a file is sound while the bytes read through it do not change and the
+        // file is not shortened. The caller of `File::map` guarantees both, the lock on the data
+        // directory keeps other processes out, and `len` was checked above.
         let map = unsafe { options.map(file)? };
         Os::populate(&map);
         Ok(Self(Source::Kernel(map)))
@@ -120,8 +123,8 @@ impl fmt::Debug for Mapping {
     }
 }
 
-/// Finds the block for which reading `piece`, which begins at `offset`, has failed. An error that does not come again was
-/// none.
+/// Finds the block that made the read of `piece` at `offset` fail. An error that does not recur is
+/// ignored.
 fn locate(file: &dyn File, piece: &mut [u8], offset: u64, error: Error) -> Result<()> {
     if !is_unreadable(&error) {
         return Err(error);
@@ -133,7 +136,7 @@ fn locate(file: &dyn File, piece: &mut [u8], offset: u64, error: Error) -> Resul
     Ok(())
 }
 
-/// Whether files cannot be mapped here, rather than this one not now.
+/// Whether the error means that this file system cannot map files at all.
 fn has_no_mappings(error: &Error) -> bool {
     let refusals = [libc::ENODEV, libc::EACCES, libc::EPERM, libc::EINVAL];
     is_unsupported(error) || error.raw_os_error().is_some_and(|errno| refusals.contains(&errno))
@@ -174,7 +177,7 @@ mod tests {
         assert!(Mapping::read(&*file, bad).unwrap().iter().all(|byte| *byte == 7));
     }
 
-    /// If it did, it would end the process on a full one.
+    /// Allocating the hole would kill the process on a full tmpfs.
     #[test]
     #[cfg(all(target_os = "linux", not(feature = "portable")))]
     fn mapping_a_hole_takes_no_space_on_a_tmpfs() {

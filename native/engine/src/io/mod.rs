@@ -1,8 +1,8 @@
-//! The only place that touches files.
+//! The only module that touches files.
 //!
-//! Everything above works against [`Io`] and [`File`], so that the same log writer, recovery and
-//! merge run on the kernel (`posix`, `uring`) and on a simulated disk (`sim`) which drops, tears
-//! and reorders what was not synced and can fail the n-th call.
+//! All other code uses [`Io`] and [`File`], so that the same log writer, recovery and compaction
+//! run on the kernel (`posix`, `uring`) and on a simulated disk (`sim`), which drops, tears and
+//! reorders unsynced writes and can fail the n-th call.
 
 use std::any::Any;
 use std::io::Result;
@@ -33,7 +33,8 @@ pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
 pub use volume::Volume;
 
-/// Bytes that work in the background writes between two syncs. A sync of the log may have to wait for as many.
+/// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
+/// many.
 pub(crate) const SYNC_PIECE: u64 = 1 << 20;
 
 /// How [`Io::open`] opens a file.
@@ -47,7 +48,8 @@ pub enum OpenMode {
     Create,
 }
 
-/// [`File::write_durable`] in the background: piece by piece, so that syncs of the log get in between.
+/// [`File::write_durable`] for background work: in chunks, so that syncs of the log can run in
+/// between.
 pub(crate) fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
     let offsets = (offset..).step_by(SYNC_PIECE as usize);
     let mut pieces = bytes.chunks(SYNC_PIECE as usize).zip(offsets);
@@ -75,7 +77,7 @@ pub trait Io: Send + Sync + 'static {
     /// both are names of one file.
     fn rename(&self, from: &Path, to: &Path) -> Result<()>;
 
-    /// Gives the file `from` the further name `to`, atomically.
+    /// Atomically creates `to` as a hard link to `from`.
     ///
     /// # Errors
     /// `AlreadyExists` when the name `to` is taken, `NotFound` without `from`.
@@ -102,7 +104,7 @@ pub trait Io: Send + Sync + 'static {
     /// Bytes that an unprivileged writer could still allocate below `dir`.
     fn free_space(&self, dir: &Path) -> Result<u64>;
 
-    /// The size and the habits of the file system below `dir`.
+    /// The size and properties of the file system that holds `dir`.
     fn volume(&self, dir: &Path) -> Result<Volume> {
         self.free_space(dir).map(Volume::with_free)
     }
@@ -112,7 +114,7 @@ pub trait Io: Send + Sync + 'static {
         Ok(FileIdentity::default())
     }
 
-    /// Has a file system that frees the space of removed files late do so now.
+    /// Makes a file system that frees the space of removed files lazily do so now.
     fn settle_removals(&self, _dir: &Path) -> Result<()> {
         Ok(())
     }
@@ -138,8 +140,8 @@ pub struct FileIdentity {
 /// Holds a lock taken by [`Io::lock`]; dropping it releases the lock.
 pub trait LockGuard: Send + Sync {}
 
-/// One open file. All offsets and lengths are bytes. Short transfers and `EINTR` are dealt with
-/// below this trait: an `Ok` means the whole transfer happened.
+/// One open file. All offsets and lengths are bytes. Implementations handle short transfers and
+/// `EINTR`: an `Ok` means the whole transfer happened.
 pub trait File: Any + Send + Sync {
     /// Current length.
     fn len(&self) -> Result<u64>;
@@ -168,39 +170,40 @@ pub trait File: Any + Send + Sync {
     /// every earlier write to this file that had returned.
     fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()>;
 
-    /// Makes all earlier writes to this file durable, and what of the metadata is needed to read
-    /// them back (fdatasync).
+    /// Makes all earlier writes to this file durable, with the metadata needed to read them back
+    /// (fdatasync).
     fn sync_data(&self) -> Result<()>;
 
     /// Makes the file `len` bytes long with every byte *written* as zero, durably, so that later
     /// writes inside that range need no metadata update when they are synced.
     fn fill_zero(&self, len: u64) -> Result<()>;
 
-    /// Makes the file at least `len` bytes long, what is added being zeros, and reserves the disk
-    /// space of all of it, so that later writes inside do not fail for lack of room. Durable only
-    /// after [`File::sync_data`]. When it fails, the length is as before.
+    /// Extends the file with zeros to at least `len` bytes and reserves disk space for all of it,
+    /// so that later writes inside do not fail for lack of space. Durable only after
+    /// [`File::sync_data`]. On failure the length is unchanged.
     ///
-    /// Reserved space is cheap, but unlike after [`File::fill_zero`] the first write to each part of
-    /// it changes metadata. On a file system that never writes in place no reservation is certain.
+    /// Reserving is cheap, but unlike after [`File::fill_zero`] the first write to each part
+    /// changes metadata. A copy-on-write file system cannot guarantee a reservation.
     ///
     /// # Errors
-    /// One that [`is_full`] when there is not enough room.
+    /// An error for which [`is_full`] holds when there is not enough space.
     fn allocate(&self, len: u64) -> Result<()>;
 
-    /// Maps the first `len` bytes for reading and brings them into memory. [`Mapping::read`] is the way to do it: nobody
-    /// hears of a block that cannot be read here.
+    /// Maps the first `len` bytes for reading and brings them into memory. Use [`Mapping::read`]
+    /// instead: this method does not report unreadable blocks.
     ///
-    /// The caller promises that bytes it reads through the mapping are not written any more and
-    /// that the file is never truncated.
+    /// The caller guarantees that bytes read through the mapping are no longer written and that the
+    /// file is never truncated.
     ///
     /// # Errors
     /// Some file systems have no mappings.
     fn map(&self, len: u64) -> Result<Mapping>;
 
-    /// The file as the kernel knows it; `None` for a simulated one, or one that is not always open.
+    /// The kernel's descriptors; `None` for a simulated file, or one that is opened on demand.
     fn descriptors(&self) -> Option<Descriptors<'_>>;
 
-    /// The same file, open for as long as the result lives, if this one is not always open; see [`OpenFiles::file`].
+    /// The same file, open for as long as the result lives, if this one is not always open; see
+    /// [`OpenFiles::file`].
     ///
     /// # Errors
     /// It cannot be opened.
@@ -208,7 +211,7 @@ pub trait File: Any + Send + Sync {
         Ok(None)
     }
 
-    /// Keeps the file open from now on, so that it can be read when its name has gone.
+    /// Keeps the file open from now on, so that it can be read after it has been removed.
     ///
     /// # Errors
     /// It cannot be opened.
@@ -217,7 +220,7 @@ pub trait File: Any + Send + Sync {
     }
 }
 
-/// The rest of [`File`] for one that has only a length and bytes to read.
+/// Implements the remaining methods of [`File`] for a read-only file.
 macro_rules! read_only_file {
     () => {
         fn write_all_at(&self, _: &[u8], _: u64) -> std::io::Result<()> {
@@ -256,6 +259,6 @@ pub(crate) use read_only_file;
 pub struct Descriptors<'a> {
     /// Goes through the page cache.
     pub buffered: BorrowedFd<'a>,
-    /// Goes past it (O_DIRECT), where the file system allows that.
+    /// Bypasses the page cache (O_DIRECT), where the file system allows that.
     pub direct: Option<BorrowedFd<'a>>,
 }

@@ -1,5 +1,5 @@
-//! Files that are open only while they are used: a store may have more of them than a process may have descriptors, which
-//! sockets want, too.
+//! Opens files on demand. A store may have more files than the process has descriptors, and sockets
+//! need descriptors too.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::Result;
@@ -14,19 +14,20 @@ use parking_lot::Mutex;
 use super::errors::lacks_descriptors;
 use super::{Descriptors, File, Io, Mapping, OpenMode};
 
-/// Files that stay open at most, as a part of what the process may have; each takes up to two descriptors.
+/// The descriptor limit divided by this is the maximum number of open files. Each takes up to two
+/// descriptors.
 const SHARE: u64 = 16;
 const FEWEST: u64 = 16;
 const MOST: u64 = 4096;
 
-/// How long a file that is to be read waits for a descriptor when others have all of them.
+/// How long opening a file waits for a descriptor when all are in use.
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A length that has to be asked for.
+/// Marks a length that is not cached.
 const UNKNOWN: u64 = u64::MAX;
 
-/// Opens files when they are used, and closes those that have not been used for longest (the clock algorithm: second
+/// Opens files on use, and closes the least recently used ones (the clock algorithm: second
 /// chance).
 pub struct OpenFiles {
     io: Arc<dyn Io>,
@@ -38,7 +39,7 @@ pub struct OpenFiles {
 #[derive(Default)]
 struct State {
     files: HashMap<u64, Entry>,
-    /// The hand stands at the front.
+    /// The clock hand is at the front.
     order: VecDeque<u64>,
 }
 
@@ -50,7 +51,7 @@ struct Entry {
 }
 
 impl State {
-    /// Takes out a file to be closed, where no lock is held.
+    /// Removes a file, for the caller to close after releasing the lock.
     fn evict(&mut self) -> Option<Arc<dyn File>> {
         loop {
             let id = self.order.pop_front()?;
@@ -70,15 +71,16 @@ impl State {
 }
 
 impl OpenFiles {
-    /// Keeps as many files of `io` open as the process's limit allows beside much else.
+    /// Keeps files of `io` open up to a small share of the process's descriptor limit.
     #[must_use]
     pub fn new(io: Arc<dyn Io>) -> Arc<OpenFiles> {
         let limit = (descriptor_limit() / SHARE).clamp(FEWEST, MOST) as usize;
         Arc::new(OpenFiles { io, limit, next: AtomicU64::new(0), state: Mutex::default() })
     }
 
-    /// A file that is there and will not be renamed. It is opened when it is first used, for writing only if that is
-    /// needed, and closed at times in between. `same` is the same file, if the caller has it open.
+    /// A handle for an existing file that will not be renamed. It is opened on first use, for
+    /// writing only if needed, and may be closed between uses. `same` is the same file, if the
+    /// caller has it open.
     pub fn file(self: &Arc<Self>, path: &Path, same: Option<&dyn File>) -> Arc<dyn File> {
         let len = same.and_then(|file| file.len().ok()).unwrap_or(UNKNOWN);
         Arc::new(OnDemand {
@@ -90,7 +92,7 @@ impl OpenFiles {
         })
     }
 
-    /// Does what needs a descriptor. Where there is none, files are closed for it.
+    /// Runs `call`, closing cached files and retrying while it lacks a descriptor.
     ///
     /// # Errors
     /// Those of `call`.
@@ -145,7 +147,7 @@ impl OpenFiles {
 /// How many descriptors the process may have.
 fn descriptor_limit() -> u64 {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call writes one rlimit, for which there is room.
+    // SAFETY: the call writes one `rlimit`, and `limit` is one.
     match unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } {
         0 => limit.rlim_cur,
         _ => 0,
@@ -156,9 +158,9 @@ fn descriptor_limit() -> u64 {
 struct OnDemand {
     id: u64,
     path: PathBuf,
-    /// Asked for once: lengths change only by what is written here.
+    /// Cached, because the length changes only through this handle.
     len: AtomicU64,
-    /// Open for good, because the name may be gone.
+    /// Kept open permanently, because the file may have been removed.
     pinned: OnceLock<Arc<dyn File>>,
     files: Arc<OpenFiles>,
 }

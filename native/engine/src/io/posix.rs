@@ -112,7 +112,8 @@ impl Io for PosixIo {
         // flock(LOCK_EX | LOCK_NB): it belongs to the open file description, so that a second
         // guard of this process is refused too, and the kernel drops it when the process dies.
         let outcome = file.try_lock();
-        // The last holder may have removed the file meanwhile, and a lock on it excludes nobody.
+        // The last holder may have removed the file meanwhile, and a lock on it then excludes no
+        // process.
         let is_removed = match fs::metadata(path) {
             Ok(named) => {
                 file.metadata().is_ok_and(|own| own.nlink() == 0 && own.ino() != named.ino())
@@ -149,7 +150,7 @@ impl Io for PosixIo {
     }
 }
 
-/// Says what it means that a lock cannot be had at all.
+/// Adds an explanation to the error if the file system has no locks.
 fn explain_lock(error: Error) -> Error {
     if !is_unsupported(&error) && error.raw_os_error() != Some(libc::ENOLCK) {
         return error;
@@ -188,7 +189,7 @@ pub(super) struct PosixFile {
 }
 
 impl PosixFile {
-    /// The file behind it, for other ways to reach the same descriptor.
+    /// The underlying file, for back ends that use the same descriptor.
     #[cfg(all(target_os = "linux", not(feature = "portable")))]
     pub(super) fn as_std(&self) -> &fs::File {
         &self.file
@@ -206,8 +207,8 @@ impl PosixFile {
         Ok(())
     }
 
-    /// Reserves the space of the first `len` bytes by `reserve`, which is [`Os::allocate`] but for
-    /// tests; where that is not supported, by writing zeros behind the present end.
+    /// Reserves the first `len` bytes with `reserve`, which is [`Os::allocate`] except in tests.
+    /// Where that is unsupported, writes zeros after the current end.
     fn allocate_by(&self, len: u64, reserve: impl Fn(&fs::File, u64) -> Result<()>) -> Result<()> {
         check_range(0, len)?;
         let length = self.len()?;
@@ -221,7 +222,7 @@ impl PosixFile {
             }
         };
         outcome.inspect_err(|_| {
-            // Gives back what was reserved until then; the first error says more than this one.
+            // Releases the partial reservation. The first error is the more useful one to return.
             if self.len().is_ok_and(|grown| grown > length) {
                 drop(self.file.set_len(length));
             }

@@ -16,8 +16,8 @@ pub enum Backend {
     Auto,
     /// io_uring, or an error that says what is missing.
     Uring,
-    /// Ordinary system calls; io_uring is never touched, not even to ask, because some sandboxes
-    /// kill the process for it.
+    /// Ordinary system calls. io_uring is not even probed, because some sandboxes kill the process
+    /// for that.
     Posix,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Backend {
     }
 }
 
-/// A name that is no [`Backend`].
+/// A name that is not a [`Backend`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown I/O back end {0:?}; allowed values: auto, uring, posix")]
 pub struct UnknownBackend(String);
@@ -59,8 +59,8 @@ pub fn open_backend(choice: Backend) -> Result<Arc<dyn Io>> {
         Backend::Uring => Os::open_uring(),
         Backend::Auto => match Os::open_uring() {
             Ok(uring) => Ok(uring),
-            // What forbids io_uring (an old kernel, seccomp, a sysctl, a memory limit) leaves
-            // ordinary system calls as they were.
+            // The causes (an old kernel, seccomp, a sysctl, a memory limit) do not affect ordinary
+            // system calls.
             Err(_) => Ok(Arc::new(PosixIo)),
         },
     }

@@ -1,9 +1,8 @@
 //! The io_uring back end: a durable write is one submission instead of two system calls.
 //!
-//! Aligned writes, which all of a log's frames are, go past the page cache (O_DIRECT) where the
-//! file system allows it: the kernel then starts them at once, while it hands a buffered write that
-//! is to be durable to a worker thread first. Everything that is not on the commit path is the
-//! posix back end's.
+//! Aligned writes, which include all log frames, bypass the page cache (O_DIRECT) where the file
+//! system allows it. The kernel starts those at once, whereas it first hands a durable buffered
+//! write to a worker thread. Everything outside the commit path is delegated to the posix back end.
 
 use std::fs;
 use std::io::Result;
@@ -35,7 +34,7 @@ const DIRECT_ALIGNMENT: u64 = 4096;
 /// Files whose durable writes and syncs go through one io_uring.
 ///
 /// The ring serves one operation at a time and is meant for one committer thread. A thread that
-/// finds it in use does the same by ordinary system calls, so that nobody waits for another's sync.
+/// finds it in use falls back to ordinary system calls, so that no thread waits for another's sync.
 pub(crate) struct UringIo {
     shared: Arc<Shared>,
 }
@@ -61,12 +60,12 @@ impl UringIo {
         let metadata = posix.as_std().metadata()?;
         let id = FileId { device: metadata.dev(), inode: metadata.ino() };
         if mode != OpenMode::Read {
-            // Whoever had this file before may have left writes without a sync.
+            // A previous user of this file may have left unsynced writes.
             self.shared.unsynced.mark(id);
         }
         let shared = self.shared.clone();
         let direct = match mode {
-            // Most files that are only read never meet a batch reader.
+            // Opened lazily: most read-only files are never used by a batch reader.
             OpenMode::Read => OnceLock::new(),
             OpenMode::Write | OpenMode::Create => OnceLock::from(open_direct(path, true)),
         };
@@ -136,13 +135,13 @@ impl Io for UringIo {
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {
         match UringReader::open(depth) {
             Ok(reader) => Ok(Box::new(reader)),
-            // A further ring may need what the first one did not: memory, or a newer kernel.
+            // A second ring may need more memory or a newer kernel than the first.
             Err(_) => PosixIo.reader(depth),
         }
     }
 }
 
-/// The file once more, for direct writes; `None` where the file system has none.
+/// Opens the file again for direct I/O; `None` if the file system does not support it.
 fn open_direct(path: &Path, write: bool) -> Option<fs::File> {
     let mut options = fs::OpenOptions::new();
     options.read(true).write(write).custom_flags(libc::O_DIRECT).open(path).ok()
@@ -150,11 +149,12 @@ fn open_direct(path: &Path, write: bool) -> Option<fs::File> {
 
 struct UringFile {
     posix: PosixFile,
-    /// The same file opened with O_DIRECT, if that is possible; not tried yet where it is empty.
+    /// The same file opened with O_DIRECT, if possible. Unset until that has been tried.
     direct: OnceLock<Option<fs::File>>,
     id: FileId,
     shared: Arc<Shared>,
-    /// Whether the file system is known to honour RWF_DSYNC; if not, each write is followed by a sync.
+    /// Whether the file system is known to honour RWF_DSYNC; if not, each write is followed by a
+    /// sync.
     trusts_dsync: bool,
     /// False once the file system has refused RWF_DSYNC or a direct write.
     dsync: AtomicBool,
@@ -171,8 +171,8 @@ impl UringFile {
         self.direct.get_or_init(open).as_ref()
     }
 
-    /// Writes as much of `buf` as one operation takes, and returns how much once that, and all
-    /// that was written before, is on stable storage.
+    /// Writes as much of `buf` as one operation accepts. Returns the byte count once these bytes
+    /// and all earlier writes are on stable storage.
     fn write_some_durable(&self, buf: &[u8], offset: u64) -> Result<usize> {
         if let Some(result) = self.write_some_dsync(buf, offset) {
             return result;
@@ -190,17 +190,17 @@ impl UringFile {
         Ok(written)
     }
 
-    /// The write with RWF_DSYNC, or `None` where that is not available or does not do.
+    /// Writes with RWF_DSYNC; `None` if that is unavailable or not sufficient.
     ///
-    /// RWF_DSYNC covers the range it writes and nothing else, so it is not enough as long as an
-    /// earlier write to this file has not been synced.
+    /// RWF_DSYNC covers only the range that it writes, so it is not sufficient while an earlier
+    /// write to this file is unsynced.
     fn write_some_dsync(&self, buf: &[u8], offset: u64) -> Option<Result<usize>> {
         if !self.dsync.load(Ordering::Relaxed) || self.shared.unsynced.contains(self.id) {
             return None;
         }
         let file = self.writer_for(buf, offset);
         let ring = self.trusts_dsync.then_some(&self.shared.ring);
-        // Without the ring, a frame still goes past the page cache.
+        // Without the ring, a frame still bypasses the page cache.
         let result = ring.and_then(|ring| ring.write(file, buf, offset, libc::RWF_DSYNC));
         let result = result.unwrap_or_else(|| {
             let written = file.write_at(buf, offset)?;
@@ -246,8 +246,8 @@ impl File for UringFile {
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {
         let result = self.posix.write_all_at(buf, offset);
-        // Even a failed write may have left some bytes; and marking before the write would let a
-        // concurrent sync that misses them take the mark away.
+        // Even a failed write may have written some bytes. Marking before the write would let a
+        // concurrent sync that misses them clear the mark.
         self.mark_unsynced();
         result
     }
@@ -297,7 +297,7 @@ mod tests {
     use super::*;
     use crate::io::TempDir;
 
-    /// Runs `test` on a fresh file, or says that this machine has no io_uring.
+    /// Runs `test` on a fresh file, or skips it if this machine has no io_uring.
     fn with_file(test: impl FnOnce(&UringIo, &UringFile)) {
         let uring = match UringIo::new() {
             Ok(uring) => uring,
@@ -305,7 +305,7 @@ mod tests {
         };
         let dir = TempDir::new();
         let file = uring.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
-        // Whatever file system the test runs on.
+        // Trusts RWF_DSYNC regardless of the test's file system.
         test(&uring, &UringFile { trusts_dsync: true, ..file });
     }
 

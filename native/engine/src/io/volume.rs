@@ -1,4 +1,4 @@
-//! What a file system says about its space.
+//! File system size and free space.
 
 use std::ffi::CString;
 use std::io::{Error, Result};
@@ -8,12 +8,12 @@ use std::path::Path;
 
 use crate::platform::{Os, Platform};
 
-/// The file system below a directory.
+/// The file system that holds a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// Its size in bytes; `u64::MAX` if it does not say.
+    /// The size in bytes; `u64::MAX` if it is not reported.
     pub total: u64,
-    /// Bytes that an unprivileged writer could still allocate; `u64::MAX` if it does not say.
+    /// Bytes that an unprivileged writer could still allocate; `u64::MAX` if not reported.
     pub free: u64,
     /// Overwriting a block takes a new one.
     pub copy_on_write: bool,
@@ -32,14 +32,14 @@ impl Volume {
     pub(super) fn of(dir: &Path) -> Result<Volume> {
         let path = CString::new(dir.as_os_str().as_bytes())?;
         let mut stat = MaybeUninit::<libc::statfs>::uninit();
-        // SAFETY: `path` ends in NUL and `stat` is room for one statfs; both outlive the call.
+        // SAFETY: `path` ends in NUL and `stat` has space for one statfs; both outlive the call.
         if unsafe { libc::statfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
             return Err(Error::last_os_error());
         }
         // SAFETY: statfs returned 0, so it has filled the structure.
         let stat = unsafe { stat.assume_init() };
         if stat.f_blocks == 0 {
-            // It does not say how large it is: what does not fit will be refused.
+            // The size is not reported, so a full disk shows only as failed writes.
             return Ok(Volume::with_free(u64::MAX));
         }
         Ok(Os::volume(&stat))

@@ -1,8 +1,9 @@
-//! Which records of the log others may name, where several stores have the same log.
+//! Tracks which log records may be referenced when several stores share a log.
 //!
-//! A change of a large value names the record before it by its address. Merging moves records to addresses that are each
-//! store's own, so nothing may name them there. And a store may not merge away what the leader goes on to name: so the leader
-//! merges segments of the log first, and says in the log which it still has. The others merge those that it no longer has.
+//! A change to a large value refers to the previous record by its address. Compaction moves records
+//! to addresses that differ between stores, so they must not be referenced there. And a store must
+//! not compact a segment that the leader will still reference. So the leader compacts log segments
+//! first, and logs which ones it retains. Followers compact only the others.
 
 mod stored;
 
@@ -17,7 +18,7 @@ use crate::record::u64_at;
 /// The key, in the reserved key space, of the list of segments.
 pub(crate) const KEY: &[u8] = b"log segments";
 
-/// The segments of the log that no leader has merged.
+/// The log segments that no leader has compacted.
 #[derive(Debug)]
 pub(crate) struct Lasting {
     kept: RwLock<Kept>,
@@ -34,9 +35,9 @@ impl Default for Lasting {
 /// As logged: `next`, then the numbers, 8 bytes each.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Kept {
-    /// Segments from this number on are all there.
+    /// All segments from this number on are retained.
     next: u64,
-    /// Those before it that are.
+    /// The retained segments before `next`.
     numbers: BTreeSet<u64>,
 }
 
@@ -61,12 +62,12 @@ impl Lasting {
         self.kept.read().has(number)
     }
 
-    /// Takes a list that was logged.
+    /// Installs a list that was logged.
     pub(crate) fn set(&self, value: &[u8]) {
         *self.kept.write() = Kept::decode(value);
     }
 
-    /// Has segments stay from this address on.
+    /// Retains the segments from this address on.
     pub(crate) fn keep_from(&self, address: Lsn) {
         self.wanted_from.store(address, Ordering::Relaxed);
     }

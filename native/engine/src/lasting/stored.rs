@@ -1,4 +1,4 @@
-//! The list of these segments as a record of the store, and what follows from it.
+//! Stores and loads the list of retained segments as a record.
 
 use super::{KEY, Kept};
 use crate::address::{Region, region};
@@ -9,7 +9,7 @@ use crate::meta::Meta;
 use crate::stats::Counters;
 
 impl Core {
-    /// Whether a record that is logged now may name the one at `address`.
+    /// Whether a record that is logged now may refer to the one at `address`.
     pub(crate) fn may_be_named(&self, address: u64) -> bool {
         // Without a list, a single server's snapshots have every segment that it still has.
         !self.is_replayable || self.is_everywhere(address)
@@ -20,10 +20,10 @@ impl Core {
             && self.log.segments.number_of(address).is_some_and(|number| self.lasting.has(number))
     }
 
-    /// Logs that this store has merged the segments `gone`, which are still there. For a thread that may wait.
+    /// Logs that this store has compacted the segments `gone`, which still exist. May block.
     ///
     /// # Errors
-    /// See [`WriteError`]; then they must stay.
+    /// See [`WriteError`]; the segments must then be kept.
     pub(crate) fn log_segments_without(&self, gone: &[u64]) -> Result<(), WriteError> {
         let in_log =
             |state: &SegmentState| region(self.log.segments.start(state.number)) == Region::Log;
@@ -41,7 +41,7 @@ impl Core {
         loop {
             let put = access.lock(&key).put(&key, Meta::default(), &kept.encode());
             match put {
-                // The list before may be on disk only.
+                // The previous list may be on disk only.
                 Err(WriteError::Cold) => access.wait_for_missing(attempts),
                 outcome => break outcome?,
             }
@@ -53,7 +53,7 @@ impl Core {
         Ok(())
     }
 
-    /// Reads the list of a store that was just opened. For a thread that may wait.
+    /// Reads the list of a store that was just opened. May block.
     pub(crate) fn read_lasting(&self) -> Result<(), String> {
         let mut access = crate::Access::new(self, self.time.now_ms());
         let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);

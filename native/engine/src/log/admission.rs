@@ -1,8 +1,8 @@
 //! Admits writes to the log as far as disk space has been granted to them.
 //!
-//! The disk budget gives each [`Tier`] a log address that its records may reach. A writer compares
-//! with it, which is one atomic load. A writer that would pass it is told to wait while compaction
-//! can free space, and is refused when compaction cannot, or has taken too long.
+//! The disk budget gives each [`Tier`] a log address that its records may reach. A writer checks it
+//! with one atomic load. A writer that would pass it must wait while compaction can free space, and
+//! is refused when compaction cannot, or has taken too long.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,10 +15,10 @@ use crate::stats::Counters;
 
 /// A write that has not been tried again for this long is no longer waiting.
 const DEMAND_LIFETIME: Duration = Duration::from_secs(1);
-/// While writers are paced, each grant covers one part in this many of the space they may use.
+/// While writers are paced, each grant covers their usable space divided by this.
 const PACED_PART: u64 = 4;
 
-/// What a write is for. Each tier may use space that the ones before it may not.
+/// The purpose of a write. Each tier may use space that the ones before it may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tier {
     /// A command that may add data.
@@ -31,7 +31,7 @@ pub(crate) enum Tier {
     Image,
     /// The few bytes that compaction logs before it can release segments. Never waits.
     Compaction,
-    /// A flush that has been refused as a deletion. It has the last bytes of the log to itself.
+    /// A flush that has been refused as a deletion. The last bytes of the log are reserved for it.
     Flush,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Grant {
     pub position: u64,
     /// The address that each tier may reach.
     pub ends: [u64; TIERS],
-    /// Compaction has to work for space.
+    /// Space is low, so compaction must free some.
     pub tight: bool,
     /// Compaction is catching up, so ordinary writes get their space a part at a time.
     pub paced: bool,
@@ -55,13 +55,13 @@ pub(crate) struct Grant {
     pub headroom: Option<u64>,
     /// So little is left that refusing one ordinary write means refusing all.
     pub nearly_full: bool,
-    /// No amount of compaction makes room for more bytes than this.
+    /// The most bytes that compaction could ever make available.
     pub obtainable: u64,
     /// Steady time in milliseconds.
     pub now_ms: u64,
 }
 
-/// The largest write of a tier that has recently been turned away.
+/// The largest write of a tier that was recently delayed or refused.
 #[derive(Clone, Copy)]
 struct Demand {
     /// Bytes of its records, and of the log that it would take.
@@ -74,7 +74,7 @@ struct Demand {
     verdict: Option<Verdict>,
 }
 
-/// Compaction has looked for space and found none.
+/// Compaction's decision that it cannot free space for a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     /// Holds while clients have made this many writes: the next one may be a deletion.
@@ -119,7 +119,7 @@ pub(crate) struct Admission {
     /// A frame that was admitted cannot be written for lack of space.
     stuck: AtomicBool,
     wake_compaction: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// How often a write was told to wait, and how often one was refused.
+    /// How often a write was delayed, and how often one was refused.
     pub delayed: AtomicU64,
     pub refused: AtomicU64,
 }
@@ -152,7 +152,8 @@ impl Admission {
         }
     }
 
-    /// Has `wake` called when a write begins to wait. Only the first one that is set counts.
+    /// Registers `wake`, to be called when a write begins to wait. Only the first registration
+    /// counts.
     pub(crate) fn on_demand(&self, wake: Box<dyn Fn() + Send + Sync>) {
         let _ = self.wake_compaction.set(wake);
     }
@@ -163,8 +164,9 @@ impl Admission {
         self.limits[tier as usize].load(Ordering::Relaxed)
     }
 
-    /// Where a page may end. It does not wait for the cloud tier: the clients would use up every
-    /// grant first, and the list or stream that they add to would grow in memory without bound.
+    /// The address that a spilled page may reach. Spills do not wait for the cloud tier: clients
+    /// would use up every grant first, and the list or stream that they add to would grow in memory
+    /// without bound.
     pub(crate) fn spill_limit(&self) -> u64 {
         self.spill_limit.load(Ordering::Relaxed)
     }
@@ -274,7 +276,7 @@ impl Admission {
         self.limits.iter().zip(limits).for_each(|(to, limit)| to.store(limit, Ordering::Relaxed));
     }
 
-    /// The last tier that has a write which does not fit.
+    /// The highest tier that has a write which does not fit.
     pub(crate) fn blocked(&self) -> Option<Tier> {
         let state = self.state.lock();
         WAITING.into_iter().rev().find(|&tier| state.is_blocked(tier))
@@ -285,8 +287,8 @@ impl Admission {
         self.state.lock().demands.iter().flatten().map(|demand| demand.need).max().unwrap_or(0)
     }
 
-    /// Compaction has found no space for the tiers up to `last`. `writes` counted the clients'
-    /// writes when it began to look; `None` if they keep writing.
+    /// Records that compaction found no space for the tiers up to `last`. `writes` is the clients'
+    /// write count when the search began; `None` if they keep writing.
     pub(crate) fn refuse(&self, last: Tier, writes: Option<u64>) {
         let verdict = writes.map_or(Verdict::Regardless, Verdict::After);
         let mut state = self.state.lock();
@@ -306,7 +308,7 @@ impl Admission {
         self.spill_limit.store(0, Ordering::Relaxed);
     }
 
-    /// Says whether an admitted frame lacks space. While one does, everything is refused.
+    /// Sets whether an admitted frame lacks space. While one does, all writes are refused.
     pub(super) fn set_stuck(&self, stuck: bool) {
         let _state = self.state.lock();
         self.stuck.store(stuck, Ordering::Release);
@@ -334,7 +336,7 @@ impl Admission {
     }
 }
 
-/// Remembers a write that was turned away, unless a larger one is waiting.
+/// Remembers a write that was not admitted, unless a larger one is waiting.
 fn note_demand(slot: &mut Option<Demand>, len: u64, need: u64) -> Demand {
     let asked_at = Instant::now();
     let new =
@@ -359,7 +361,7 @@ mod tests {
         Admission::new(true, Duration::from_millis(TIMEOUT_MS))
     }
 
-    /// Ordinary writes may take `room` bytes behind address 1000, deletions 500 more.
+    /// Ordinary writes may take `room` bytes after address 1000, deletions 500 more.
     fn grant(room: u64, now_ms: u64) -> Grant {
         let ends = [0, 250, 500, 500, 600, 650].map(|more| 1000 + room + more);
         let nearly_full = room < 100;

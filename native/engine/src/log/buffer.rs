@@ -11,9 +11,9 @@ use crate::platform::{Os, Platform};
 /// Page-aligned memory outside the allocator, written through raw pointers. Zeroed, unless it comes
 /// from a [`BufferPool`].
 ///
-/// Who may write where is the log's rule: bytes of records in the open frame belong to the writer that
-/// has a claim to them, until it says it is done; bytes of sealed frames never change, but for checksums
-/// and frame headers, which only the committer writes and reads.
+/// The log controls access. Record bytes in the open frame belong to the writer that has claimed
+/// them, until it releases the claim. Sealed frames never change, except for checksums and frame
+/// headers, which only the committer writes and reads.
 pub(crate) struct Buffer {
     /// `None` only while it is dropped.
     map: Option<MmapRaw>,
@@ -33,8 +33,8 @@ impl Buffer {
     /// The system has no memory or no address space left.
     pub(crate) fn new(len: usize) -> std::io::Result<Buffer> {
         let map = MmapOptions::new().len(len).map_anon()?;
-        // All of it is written soon, one page after another. Without large pages the faults cost more than the writing; a
-        // system that has none does without.
+        // The whole buffer is soon written sequentially. Without huge pages the page faults cost
+        // more than the writes. This is only a hint.
         Os::prefer_huge_pages(&map);
         Ok(Buffer::of(map.into()))
     }
@@ -43,7 +43,7 @@ impl Buffer {
         Buffer { map: Some(map), pool: Weak::new() }
     }
 
-    /// Has its memory go to `pool` when it is dropped.
+    /// Returns the memory to `pool` when the buffer is dropped.
     pub(super) fn returning_to(mut self, pool: &Arc<BufferPool>) -> Buffer {
         self.pool = Arc::downgrade(pool);
         self
@@ -61,15 +61,15 @@ impl Buffer {
     /// Returns the pages that lie entirely within `range` to the system.
     ///
     /// # Safety
-    /// Nobody reads or writes the range any more.
+    /// The range must no longer be read or written.
     pub(crate) unsafe fn give_back(&self, range: Range<usize>) {
         let range = whole_pages(range, page_size());
         if range.is_empty() {
             return;
         }
-        // SAFETY: the memory is anonymous and private, and nobody relies on what is in it.
+        // SAFETY: the memory is anonymous and private, and its contents are no longer needed.
         let advised = unsafe { Os::discard_pages(self.map(), range) };
-        // Where that cannot be done it is freed with the rest.
+        // On failure the pages are freed with the rest of the buffer.
         drop(advised);
     }
 

@@ -1,4 +1,5 @@
-//! Group commit: whoever has the [`Committer`] writes the log, most often a thread of its own.
+//! Group commit. The holder of the [`Committer`] writes the log; usually that is a dedicated
+//! thread.
 
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
@@ -21,18 +22,19 @@ use crate::record::frame::{self, BLOCK, Frame, Incarnation};
 use crate::record::manifest::Manifest;
 use crate::record::{HEADER, Header, align_up, checksum};
 
-/// Time between two tries to write what there was no room for, or no descriptor.
+/// Time between attempts to write a frame that lacked disk space or a descriptor.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a log that is stopped waits for a descriptor.
+/// How long a stopping log waits for a descriptor.
 const LAST_WAIT: Duration = Duration::from_secs(5);
 
-/// The committer's own state: where it is in the log.
+/// The committer's state: its position in the log.
 pub(crate) struct Committer {
     pub log: Arc<Log>,
     pub files: Arc<Files>,
     pub manifest: Manifest,
     pub clock: Arc<dyn Clock>,
-    /// Frames taken from the log that are not on disk: there was no room, or no descriptor for their file.
+    /// Frames taken from the log that are not on disk, for lack of space or of a descriptor for
+    /// their file.
     pub waiting: VecDeque<Sealed>,
     /// File of the segment that is written to, if it exists yet.
     pub current: Option<(u64, Arc<dyn File>)>,
@@ -67,26 +69,27 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
     }
 }
 
-/// Writes what has been appended on the calling thread, which waits for the disk. False if another one is writing: then
-/// whoever waits for it to be durable has it written after that.
+/// Writes all appended records on the calling thread, which waits for the disk. Returns false if
+/// another thread is writing; a durability waiter then triggers the next write.
 pub(crate) fn commit_here(shared: &Mutex<Committer>) -> bool {
     let Some(mut committer) = shared.try_lock() else { return false };
-    // What there is no room for is tried again by the thread, and the last frame is its, too.
+    // Only the committer thread retries frames that lacked space, and writes the last frame.
     if !committer.waiting.is_empty() || committer.log.handover.is_stopping() {
         return false;
     }
     let _watch = FailOnPanic(Arc::clone(&committer.log));
     committer.commit_or_fail();
     if !committer.waiting.is_empty() {
-        // Only the thread tries again, and no new write may come to wake it: they are refused.
+        // Only the committer thread retries, and no new write may wake it, since writes are
+        // refused.
         committer.log.has_unwritten_frames.store(true, Ordering::SeqCst);
         committer.log.kick_now();
     }
     true
 }
 
-/// Fails the log when the committer's thread panics, in a waiter for instance: nobody must wait for
-/// a thread that is gone.
+/// Fails the log when the committer's thread panics, in a waiter for instance, so that no caller
+/// waits for a dead thread.
 struct FailOnPanic(Arc<Log>);
 
 impl Drop for FailOnPanic {
@@ -97,13 +100,13 @@ impl Drop for FailOnPanic {
     }
 }
 
-/// What a frame is for.
+/// The purpose of a frame.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameKind {
     Records,
-    /// To end the log.
+    /// Ends the log.
     Close,
-    /// To begin an incarnation with this number.
+    /// Begins the term with this number.
     Begin(u32),
 }
 
@@ -115,12 +118,12 @@ pub(super) struct Durable {
 }
 
 impl Durable {
-    /// All before a frame.
+    /// The position before a frame.
     fn before(frame: &Sealed) -> Durable {
         Durable { position: frame.start, previous_end: frame.previous_end }
     }
 
-    /// All up to the end of a frame.
+    /// The position after a frame.
     pub(super) fn behind(frame: &Sealed) -> Durable {
         Durable { position: align_up(frame.end, BLOCK), previous_end: frame.previous_end }
     }
@@ -133,15 +136,15 @@ impl Log {
         is_due || self.has_unwritten_frames.load(Ordering::SeqCst)
     }
 
-    /// Sleeps until there is something to write; true when the log is being stopped. `is_waiting`: some frames have found
-    /// no room.
+    /// Sleeps until there is something to write; true when the log is stopping. `is_waiting` means
+    /// that some frames could not be written yet.
     fn wait_for_work(&self, is_waiting: bool, last_sync: Instant) -> bool {
         let rest = || match self.durability {
             Durability::Quorum => None,
             Durability::Async { interval } => Some(Rest::new(interval, last_sync.elapsed())),
         };
         if is_waiting {
-            // What is new cannot be written either.
+            // New frames cannot be written either.
             std::thread::park_timeout(RETRY);
             return self.handover.is_stopping();
         }
@@ -154,8 +157,8 @@ impl Log {
         }
     }
 
-    /// Takes all frames that are ready, the open one included, and what is durable once they are; and the place of the next
-    /// frame, if its segment is to have a file already.
+    /// Takes all ready frames, including the open one. Also returns the position that is durable
+    /// once they are, and the location of the next frame if its segment needs a file now.
     fn take_frames(&self) -> (Vec<Sealed>, Durable, Option<Sealed>) {
         let mut tail = self.hold();
         let mut frames: Vec<Sealed> = tail.sealed.drain(..).collect();
@@ -172,7 +175,7 @@ impl Log {
 }
 
 impl Committer {
-    /// Writes all there is, and fails the log if that cannot be done. A log that has failed is not written any more.
+    /// Writes all pending frames, and fails the log on error. A failed log is never written again.
     fn commit_or_fail(&mut self) {
         if self.log.failure().is_none() {
             let outcome = self.commit_all();
@@ -203,7 +206,8 @@ impl Committer {
             self.waiting.pop_front();
             let record_bytes = sealed.end - sealed.start - frame::HEADER;
             self.log.count_frame(len, records, record_bytes);
-            // Not up to the next one: where that is in another segment, other stores may go on in this one.
+            // Not up to the next frame: if that is in another segment, other stores may continue in
+            // this one.
             let reached = if self.waiting.is_empty() { durable } else { Durable::behind(&sealed) };
             self.publish(reached, self.number + 1);
         }
@@ -217,7 +221,8 @@ impl Committer {
         Ok(())
     }
 
-    /// Makes the file of a segment before it has a frame; false if that has to wait for its first one.
+    /// Creates a segment's file before it has a frame; false if that has to wait for the first
+    /// frame.
     fn prepare(&mut self, next: &Sealed) -> Result<bool> {
         match self.file_of(next) {
             Err(error) if is_full(&error) || lacks_descriptors(&error) => Ok(false),
@@ -225,9 +230,10 @@ impl Committer {
         }
     }
 
-    /// Writes a frame; `None` when that has to be tried again: for want of room, or of a descriptor for its segment's file.
-    /// A frame that did not fit is written again as a whole, and what is before it is durable, so that it does not matter
-    /// which of its bytes are on disk, and which the system takes for written.
+    /// Writes a frame; `None` if it must be retried for lack of space, or of a descriptor for its
+    /// segment's file. A frame that did not fit is rewritten whole, and everything before it is
+    /// durable. So it does not matter which of its bytes reached the disk, or which the kernel
+    /// considers written.
     fn write_or_wait(&mut self, sealed: &Sealed) -> Result<Option<(u64, u32)>> {
         let written = self
             .file_of(sealed)
@@ -252,7 +258,8 @@ impl Committer {
         }
     }
 
-    /// Who stops does not wait for room, and for a descriptor not for ever.
+    /// Writes the remaining frames at shutdown. Does not wait for space, and only briefly for a
+    /// descriptor.
     fn all_written(&mut self) -> Result<()> {
         let since = Instant::now();
         while !self.waiting.is_empty() {
@@ -268,7 +275,8 @@ impl Committer {
         Ok(())
     }
 
-    /// Everything below `durable` is on stable storage, and the frame there has `number`.
+    /// Publishes that everything below the position is on stable storage, and that the next frame
+    /// has `number`.
     pub(super) fn publish(&self, Durable { position, previous_end }: Durable, number: u64) {
         let mark = Mark { position, number, incarnation: self.incarnation, previous_end };
         self.log.written_here(mark, self.clock.now_ms());
@@ -312,9 +320,9 @@ impl Committer {
             incarnation,
             flags: Frame::flags_at(flags, self.clock.now_ms()),
         };
-        // SAFETY: the frame lies within the segment's buffer, which `memory` keeps alive; it is
-        // sealed, so nobody writes to it but this thread, and readers of its records do not touch
-        // the checksums, the frame header and the padding that are written here.
+        // SAFETY: the frame lies within the segment's buffer, which `memory` keeps alive. It is
+        // sealed, so only this thread writes to it, and readers of its records do not touch the
+        // checksums, the frame header and the padding that are written here.
         let (records, bytes) = unsafe {
             let start = buffer.base().add(offset as usize);
             // A reused buffer has old data there, which may have been deleted.
@@ -322,13 +330,14 @@ impl Committer {
             (finish_frame(start, header), std::slice::from_raw_parts(start, len as usize))
         };
         self.log.tell_frame(&header);
-        // One that has to be written again has the same number.
+        // A retried frame keeps its number.
         file.write_durable(bytes, offset).inspect_err(|_| self.number -= 1)?;
         self.incarnation = header.incarnation();
         Ok((len, records))
     }
 
-    /// Raises the format if the cluster has been finalized, and returns the flag for the next frame.
+    /// Raises the format if the cluster has been finalized, and returns the flag for the next
+    /// frame.
     fn format_flag(&mut self) -> Result<u32> {
         let is_finalized = || self.log.agreement.as_ref().is_some_and(|it| it.is_finalized());
         if self.log.format.get() == Format::V4 && is_finalized() {
@@ -366,14 +375,14 @@ impl Committer {
         Ok(file)
     }
 
-    /// Ends the log with a frame that says so: then damage to the frame before it cannot pass for
-    /// a write that a crash cut short. An empty log has nothing to protect.
+    /// Ends the log with a close frame, so that corruption of the frame before it cannot be
+    /// mistaken for a torn write. An empty log has nothing to protect.
     fn close(&mut self) -> Result<()> {
         if self.number == 0 || !self.waiting.is_empty() || self.log.is_shared() {
             return Ok(());
         }
         let last = match self.log.last_frame() {
-            // Without it the store is as after a crash right now: whole.
+            // Without a close frame the store is as after a crash now: intact.
             Err(WriteError::Full) => return Ok(()),
             last => last.map_err(std::io::Error::other)?,
         };
@@ -391,9 +400,8 @@ impl Committer {
 /// Fills in the checksums of a frame's records and its header; returns how many records there are.
 ///
 /// # Safety
-/// `start` points to the frame's first byte in memory valid for `header.len` bytes that are
-/// full of records written by `fill_record`; nobody else writes to it, and nobody reads
-/// the checksums.
+/// `start` points to the frame's first byte in memory valid for `header.len` bytes that are full of
+/// records written by `fill_record`. No other thread writes to it or reads the checksums.
 unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
     let mut body = frame::Body::default();
     let (mut at, mut records) = (frame::HEADER, 0);
@@ -414,7 +422,7 @@ unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
     }
     let body = if header.begins_incarnation() { header.body } else { body.finish() };
     let bytes = Frame { records, body, ..header }.encode();
-    // SAFETY: the frame's memory begins with room for its header.
+    // SAFETY: the frame's memory begins with space for its header.
     unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), start, bytes.len()) };
     records
 }

@@ -33,7 +33,7 @@ struct State {
 }
 
 impl Log {
-    /// What a reply waits for that depends on the log up to `position`.
+    /// The position or ticket that a reply must wait for if it depends on the log up to `position`.
     pub(crate) fn hold_reply(&self, position: Lsn) -> Lsn {
         let (Some(confirmations), Some(agreement)) = (&self.confirmations, &self.agreement) else {
             return position;

@@ -17,7 +17,7 @@ use crate::record::segment_header::SegmentHeader;
 
 /// A zero-filled file that waits to become the next segment.
 pub(crate) const SPARE: &str = "spare";
-/// Files that are being made, without a meaning yet.
+/// Temporary names of files that are being created.
 pub(crate) const UNFINISHED: &str = "spare.new";
 pub(crate) const NEW_SEGMENT: &str = "segment.new";
 pub(crate) const NEW_MERGED: &str = "merged.new";
@@ -29,16 +29,17 @@ pub(crate) const CHECKPOINT_PREFIX: &str = "checkpoint-";
 /// The list of the store's segments.
 pub(crate) const LIST: &str = "SEGMENTS";
 
-/// Bytes of the spare file that are written at a call.
+/// Bytes of the spare file that are written per call.
 const SPARE_PIECE: u64 = 4 << 20;
 
-/// A file system that is mounted with `discard` keeps the disk busy for long when a file goes. After such a removal the log has the
-/// disk for a while: a new segment or an election takes several syncs in a row, and each would wait for another file.
+/// On a file system mounted with `discard`, removing a file keeps the disk busy for a long time. A
+/// pause after such a removal leaves the disk to the log: a new segment or an election takes
+/// several syncs in a row, and each would otherwise wait for another removal.
 const SLOW_REMOVAL: Duration = Duration::from_millis(5);
 const AFTER_SLOW_REMOVAL: Duration = Duration::from_millis(40);
 
-/// What the name `SPARE` stands for: nothing, a file that may be taken, or one that was taken and
-/// still has that name. Only then may the next one get the name.
+/// The state of the name `SPARE`: no file, a file that may be taken, or one that was taken and not
+/// yet renamed. The next spare may get the name only when no file has it.
 const NONE: u8 = 0;
 const READY: u8 = 1;
 const TAKEN: u8 = 2;
@@ -62,7 +63,7 @@ pub(crate) fn path_at(dir: &Path, start: u64, shift: u32) -> PathBuf {
     }
 }
 
-/// The files of a store that mean something, by their numbers, ascending.
+/// The numbers of a store's finished files, ascending.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     /// Ids of log segments.
@@ -100,8 +101,8 @@ pub(crate) struct Files {
     /// Numbers of the reserve files.
     pub(super) reserve: Mutex<Vec<u64>>,
     pub(super) has_last_reserve: AtomicBool,
-    /// A file was refused although there seemed to be space: a quota, or a limit on lengths. Set
-    /// until the disk budget has probed how much there really is.
+    /// A file was refused although there seemed to be space: a quota, or a file size limit. Set
+    /// until the disk budget has probed how much space there really is.
     pub was_refused: AtomicBool,
     /// A round of compaction needs the free space, so the log takes reserve files first.
     pub spares_free_space: AtomicBool,
@@ -114,7 +115,7 @@ struct Unfinished {
     file: Arc<dyn File>,
     /// Bytes written and synced.
     filled: u64,
-    /// A piece, aligned so that it can be written past the page cache.
+    /// One chunk of zeros, aligned so that it can bypass the page cache.
     zeros: MmapMut,
 }
 
@@ -140,12 +141,13 @@ impl Files {
         }
     }
 
-    /// The file of a segment that has its name and takes no more frames. `same` is the same file, if it is open.
+    /// The file of a segment that has its name and takes no more frames. `same` is the same file,
+    /// if it is open.
     pub(crate) fn sealed(&self, number: u64, same: Option<&dyn File>) -> Arc<dyn File> {
         self.open.file(&self.path_of(number), same)
     }
 
-    /// [`Io::open`]; closes segments for it if there is no descriptor.
+    /// [`Io::open`], closing segment files if there is no free descriptor.
     pub(crate) fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         self.open.make_room(|io| io.open(path, mode))
     }
@@ -159,7 +161,7 @@ impl Files {
         self.open.make_room(|io| io.list(&self.dir))
     }
 
-    /// What is in the directory.
+    /// Lists the directory.
     pub(crate) fn listing(&self) -> Result<Listing> {
         let mut listing = Listing::default();
         for path in self.paths()? {
@@ -177,16 +179,16 @@ impl Files {
         Ok(listing)
     }
 
-    /// Removes what an earlier run left unfinished.
+    /// Removes the temporary files of an earlier run.
     pub(crate) fn remove_leftovers(&self) -> Result<()> {
         [SPARE, UNFINISHED, NEW_SEGMENT, NEW_MERGED, NEW_CHECKPOINT, NEW_LIST, NEW_STUB, NEW_CACHE]
             .iter()
             .try_for_each(|name| self.remove_if_there(&self.dir.join(name)))
     }
 
-    /// Makes a piece of the spare file if there is none; called ahead of need, now and then. Piece
-    /// by piece, so that syncs of the log in between wait for a piece at most. False while there is
-    /// more to do.
+    /// Writes one chunk of the spare file, unless a spare exists. Called periodically, ahead of
+    /// need. Syncs of the log then wait for at most one chunk. Returns false while there is more to
+    /// do.
     pub(crate) fn prepare_spare(&self) -> Result<bool> {
         let Some(mut unfinished) = self.unfinished.try_lock() else { return Ok(true) };
         if self.spare.load(Ordering::Acquire) != NONE {
@@ -195,18 +197,19 @@ impl Files {
         let path = self.dir.join(UNFINISHED);
         let outcome = self.fill_piece(&path, &mut unfinished);
         if outcome.is_err() {
-            // A disk that is full needs the room for writes. The first error says more than one here.
+            // A full disk needs the space for writes. The first error is the more useful one to
+            // return.
             *unfinished = None;
             drop(self.io.remove(&path));
         }
         if let Err(error) = &outcome {
-            // So that writes are refused before they find no room.
+            // So that writes are refused before they run out of space.
             self.note_refusal(error, 1 << self.shift);
         }
         outcome
     }
 
-    /// Adds a piece to the unfinished file, and makes it the spare when it is whole.
+    /// Adds a chunk to the unfinished file, and makes it the spare when it is complete.
     fn fill_piece(&self, path: &Path, unfinished: &mut Option<Unfinished>) -> Result<bool> {
         let size = 1u64 << self.shift;
         let file = match unfinished.take() {
@@ -214,7 +217,8 @@ impl Files {
             None => {
                 self.remove_if_there(path)?;
                 let zeros = MmapMut::map_anon(size.min(SPARE_PIECE) as usize)?;
-                // A device takes few large pages much sooner than many small ones; a system that has none does without.
+                // A device writes a few huge pages much faster than many small ones. This is only a
+                // hint.
                 Os::prefer_huge_pages(&zeros);
                 Unfinished { file: self.open(path, OpenMode::Create)?, filled: 0, zeros }
             }
@@ -231,8 +235,8 @@ impl Files {
         Ok(true)
     }
 
-    /// Takes the spare file, if there is one. It keeps its name until the
-    /// caller gives it another one and says so.
+    /// Takes the spare file, if there is one. It keeps its name until the caller renames it and
+    /// resets the state.
     fn take_spare(&self) -> bool {
         self.spare.compare_exchange(READY, TAKEN, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
@@ -241,12 +245,12 @@ impl Files {
         self.spare.load(Ordering::Acquire) == READY
     }
 
-    /// Bytes of the files that hold space and have no contents.
+    /// Bytes of the reserve and spare files, which hold space but no data.
     pub(crate) fn held_bytes(&self) -> u64 {
         (self.reserve_files() + u64::from(self.has_spare())) << self.shift
     }
 
-    /// Removes the spare file for the sake of its space; false if there is none.
+    /// Removes the spare file to free its space; false if there is none.
     pub(crate) fn discard_spare(&self) -> bool {
         if !self.take_spare() {
             return false;
@@ -264,7 +268,7 @@ impl Files {
         }
     }
 
-    /// A new file whose room is taken. One that does not fit leaves nothing behind.
+    /// Creates a file and reserves its space. If it does not fit, it is removed.
     pub(super) fn allocate(&self, path: &Path, len: u64) -> Result<Arc<dyn File>> {
         self.remove_if_there(path)?;
         let made = self.open(path, OpenMode::Create).and_then(|file| {
@@ -278,16 +282,16 @@ impl Files {
         made
     }
 
-    /// Something of `len` bytes could not be written. If that was for lack of space although enough
-    /// seems to be free, the free space cannot be trusted.
+    /// Records a failed write of `len` bytes. If it lacked space although enough seems to be free,
+    /// the reported free space cannot be trusted.
     pub(super) fn note_refusal(&self, error: &std::io::Error, len: u64) {
         if is_full(error) && self.io.free_space(&self.dir).is_ok_and(|free| free >= len) {
             self.was_refused.store(true, Ordering::Release);
         }
     }
 
-    /// The file for a segment of the log, made of the reserve if there is no other space: the
-    /// frames that need it have been admitted.
+    /// The file for a log segment. Uses the reserve if there is no other space, because the frames
+    /// that need it have been admitted.
     fn allocate_segment(&self, path: &Path, span: u32) -> Result<(Arc<dyn File>, Source)> {
         let len = u64::from(span) << self.shift;
         let of_reserve = |file| (file, Source::Reserve);
@@ -322,12 +326,12 @@ impl Files {
         }
     }
 
-    /// Makes the file of a new segment, with its header, and makes its name durable. Until the
-    /// name stands the file has no meaning, so that a crash leaves no half-made segment. Its room on
-    /// disk is taken at once: writing to it cannot find the disk full.
+    /// Creates the file of a new segment, with its header, and makes its name durable. The file has
+    /// a temporary name until then, so that a crash leaves no partial segment. Its disk space is
+    /// reserved at once, so writing to it cannot find the disk full.
     ///
     /// # Errors
-    /// It may be tried again if there was no room ([`is_full`]), or no descriptor.
+    /// The call may be retried if it lacked space ([`is_full`]) or a descriptor.
     pub(crate) fn create_segment(
         &self,
         id: u64,
@@ -361,8 +365,8 @@ impl Files {
         Ok((file, source))
     }
 
-    /// Makes the file of a merged segment, with its header. It has no meaning, and no lasting name,
-    /// before [`Files::name_merged`].
+    /// Creates the file of a merged segment, with its header. It has a temporary name until
+    /// [`Files::name_merged`].
     pub(crate) fn create_merged(&self, id: u64, span: u32) -> Result<Arc<dyn File>> {
         let path = self.dir.join(NEW_MERGED);
         self.remove_if_there(&path)?;
@@ -373,7 +377,7 @@ impl Files {
         Ok(file)
     }
 
-    /// Gives the merged segment that was made last, complete and synced, its name, durably.
+    /// Durably renames the last created merged segment, which must be complete and synced.
     pub(crate) fn name_merged(&self, id: u64) -> Result<()> {
         self.io.rename(&self.dir.join(NEW_MERGED), &merged_path(&self.dir, id))?;
         self.sync_dir(&self.dir)
@@ -400,7 +404,8 @@ impl Files {
         self.remove_segments_urgently(numbers, false)
     }
 
-    /// The same; if writers wait for the space, it `is_urgent` and the log gets no pauses.
+    /// Like `remove_segments`. With `is_urgent`, writers wait for the space, so there are no pauses
+    /// for the log.
     pub(crate) fn remove_segments_urgently(&self, numbers: &[u64], is_urgent: bool) -> Result<()> {
         for &number in numbers {
             let began = Instant::now();
@@ -422,7 +427,7 @@ impl Files {
         self.dir.join(LIST)
     }
 
-    /// Makes an empty file that will become a checkpoint; it has no meaning before
+    /// Creates an empty file for a checkpoint. It has a temporary name until
     /// [`Files::name_checkpoint`].
     pub(crate) fn create_checkpoint(&self) -> Result<Arc<dyn File>> {
         let path = self.dir.join(NEW_CHECKPOINT);
@@ -430,15 +435,15 @@ impl Files {
         self.open(&path, OpenMode::Create)
     }
 
-    /// Gives the checkpoint that was made last, complete and synced, its name, durably.
+    /// Durably renames the last created checkpoint, which must be complete and synced.
     pub(crate) fn name_checkpoint(&self, id: u64) -> Result<()> {
         self.io.rename(&self.dir.join(NEW_CHECKPOINT), &self.checkpoint_path(id))?;
         self.sync_dir(&self.dir)
     }
 
-    /// Removes what is there of a checkpoint that failed: a full disk needs the room.
+    /// Removes a failed checkpoint, because a full disk needs the space.
     pub(crate) fn discard_checkpoint(&self) {
-        // The failure that led here says more than one here would.
+        // The original failure is the more useful one to report.
         drop(self.remove_if_there(&self.dir.join(NEW_CHECKPOINT)));
     }
 
@@ -463,7 +468,7 @@ mod tests {
         io.create_dir(dir).unwrap();
         let files = Arc::new(Files::new(Arc::new(io.clone()), dir.into(), 7, 16));
         files.prepare_spare().unwrap();
-        // The background thread gets in before each step of the committer.
+        // The background thread runs before each step of the committer.
         let background = Arc::clone(&files);
         io.on_call(Box::new(move |_, _| assert!(background.prepare_spare().unwrap())));
         for id in 0..3 {

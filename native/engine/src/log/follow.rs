@@ -1,4 +1,4 @@
-//! Frames that another store has written: they go to the same addresses here.
+//! Writes the leader's frames on a follower, at the same addresses.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,15 +15,15 @@ use crate::replica::ReceiveError;
 pub(crate) struct Received {
     pub at: FrameAt,
     pub records: u32,
-    /// The place behind it.
+    /// The position after the frame.
     pub mark: Mark,
-    /// When it was written there, Unix milliseconds.
+    /// When the leader wrote it, in Unix milliseconds.
     pub written_ms: u64,
-    /// Expiry was held there.
+    /// Whether the leader was holding expiry.
     pub holds_expiry: bool,
 }
 
-/// Frames in memory that are written together: they lie behind each other in one segment.
+/// Consecutive frames of one segment, in memory, that are written together.
 struct Run {
     file: Arc<dyn File>,
     segment: u64,
@@ -31,7 +31,7 @@ struct Run {
     to: u64,
 }
 
-/// Why a frame was not taken if a file that it needs could not be made.
+/// The error for a frame whose file could not be created.
 fn not_stored(error: std::io::Error) -> ReceiveError {
     match is_full(&error) || lacks_descriptors(&error) {
         true => ReceiveError::Full { taken: 0 },
@@ -45,14 +45,15 @@ impl Log {
         self.follows.load(Ordering::Relaxed)
     }
 
-    /// The place of a frame that another store has written, which must be the next one; a new segment is made as it was
-    /// there.
+    /// The location of a received frame, which must be the next one. Begins a new segment where the
+    /// leader did.
     fn place_of(&self, frame: &Frame) -> Result<Sealed, ReceiveError> {
         let misplaced = || ReceiveError::Unfit("it is not where the log ends".into());
         let mut tail = self.hold();
         let shift = self.segments.size().trailing_zeros();
         let number = frame.address >> shift;
-        // Any frame may hold deletions, so all go as far as those do, and leave compaction its part.
+        // Any frame may hold deletions, so all use the deletion limit, which leaves compaction its
+        // share.
         let span = (tail.address.min(frame.address), frame.end());
         let is_next = frame.address <= tail.segment_end + BLOCK;
         let admit = || self.admission.admit(Tier::Delete, frame.len, span, || self.client_writes());
@@ -66,7 +67,8 @@ impl Log {
             if frame.address != start + BLOCK || number != next {
                 return Err(misplaced());
             }
-            // One of several sizes is made for one huge group, which is in its first frame.
+            // A segment that spans several sizes is made for one huge group, which is in its first
+            // frame.
             let span = (frame.end() - start).div_ceil(self.segments.size());
             let buffer = usize::try_from(span << shift).ok().map(Buffer::new);
             let buffer = buffer.and_then(Result::ok).ok_or_else(|| {
@@ -83,7 +85,7 @@ impl Log {
         Ok(Sealed { end: frame.address + frame.len, ..tail.open_frame() })
     }
 
-    /// The next frame begins behind this one, whose records have sequence numbers up to `sequence`.
+    /// Advances the tail past `frame`, whose records have sequence numbers up to `sequence`.
     fn pass(&self, frame: &Frame, sequence: u64) {
         let sequence = self.sequence().max(sequence);
         let mut tail = self.hold();
@@ -101,12 +103,13 @@ impl Log {
 }
 
 impl Committer {
-    /// Writes frames of another store behind the last one. Returns those that are on disk, and why that are not all.
+    /// Appends the leader's frames. Returns those that are on disk, and the error that stopped the
+    /// rest.
     pub(crate) fn receive(&mut self, bytes: &[u8]) -> (Vec<Received>, Result<(), ReceiveError>) {
         if !self.log.follows() || self.log.failure().is_some() || self.log.is_stopping() {
             return (Vec::new(), Err(ReceiveError::NotFollowing));
         }
-        // Several frames are written at a time: what a crash leaves of them may lack one in the middle.
+        // Several frames are written at a time, so a crash may lose one in the middle.
         let durable_before = self.log.written();
         let (mut rest, mut received, mut run) = (bytes, Vec::new(), None);
         let mut outcome = Ok(());
@@ -146,7 +149,7 @@ impl Committer {
                 self.number
             )));
         }
-        // It is intact, so it is all there.
+        // The frame has been verified, so all its bytes are present.
         let whole = &bytes[..frame.len as usize];
         let sequence = records.map(|(_, record)| record.header.sequence).max().unwrap_or(0);
         if frame.flags & frame::FLAG_FORMAT_5 != 0 {
@@ -175,7 +178,7 @@ impl Committer {
         Ok(Received { at, records: frame.records, mark, written_ms, holds_expiry })
     }
 
-    /// Puts a frame where it belongs in its segment's memory.
+    /// Copies a frame into its segment's memory.
     fn copy(&self, segment: u64, header: &Frame, bytes: &[u8]) {
         let memory = self.log.segments.memory(segment);
         let Some(Memory::Buffer(buffer)) = memory.as_deref() else {
@@ -185,8 +188,8 @@ impl Committer {
         let padded = bytes.len().next_multiple_of(BLOCK as usize);
         assert!(offset + padded <= buffer.len(), "`place_of` has reserved the space");
         let head = header.encode();
-        // SAFETY: the range lies within the buffer, and behind all that readers can have found; the store takes no writes
-        // of its own, and only the holder of the committer takes frames.
+        // SAFETY: the range lies within the buffer, after everything that readers can have found.
+        // The store takes no writes of its own, and only the holder of the committer takes frames.
         unsafe {
             let at = buffer.base().add(offset);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), at, bytes.len());
@@ -196,13 +199,14 @@ impl Committer {
         }
     }
 
-    /// Writes what was copied. If that fails, so has the log.
+    /// Writes the copied frames. An error fails the log.
     fn write_run(&self, run: &mut Option<Run>) -> Result<(), ReceiveError> {
         let Some(Run { file, segment, from, to }) = run.take() else { return Ok(()) };
         let memory = self.log.segments.memory(segment);
         let Some(Memory::Buffer(buffer)) = memory.as_deref() else { return Ok(()) };
         let offset = from - self.log.segments.start(segment);
-        // SAFETY: the frames lie within the buffer, which `memory` keeps; nobody writes to them any more.
+        // SAFETY: the frames lie within the buffer, which `memory` keeps alive, and are no longer
+        // written.
         let bytes = unsafe {
             std::slice::from_raw_parts(buffer.base().add(offset as usize), (to - from) as usize)
         };
@@ -213,7 +217,7 @@ impl Committer {
         if is_written { Ok(()) } else { Err(ReceiveError::NotFollowing) }
     }
 
-    /// Writes the frame that begins an incarnation, and takes writes from then on.
+    /// Writes the frame that begins a term, and accepts writes from then on.
     pub(crate) fn lead(&mut self, incarnation: u32) {
         if self.log.failure().is_some() || self.log.is_stopping() || !self.log.follows() {
             return;

@@ -1,36 +1,36 @@
-//! How writers get the committer to work: it is woken when it sleeps, and only then.
+//! Wakes the committer, and only when it is asleep.
 //!
-//! Nothing is lost: a writer adds its work *before* it looks at `idle`, and the committer sets `idle`
-//! *before* it looks for work, all of it in the one order of sequentially consistent accesses. So either
-//! the committer sees the work, or the writer sees that it is idle, and wakes it. For being in a hurry
-//! fences do the same: they keep each side from looking before its own store can be seen.
+//! No wakeup is lost: a writer adds its work *before* it reads `idle`, and the committer sets
+//! `idle` *before* it checks for work, all with sequentially consistent accesses. So either the
+//! committer sees the work, or the writer sees that it is idle, and wakes it. For `hurry`, fences
+//! do the same: they keep each side from reading before its own store is visible.
 
 use std::time::Duration;
 
 use crate::sync::{AtomicBool, Ordering, Sleeper, fence};
 
-/// What the committer and those who need it tell each other.
+/// The signals between the committer and the writers.
 #[derive(Default)]
 pub(crate) struct Handover {
     /// True while the committer sleeps or is about to.
     idle: AtomicBool,
-    /// Set to have the committer work now though it would rest.
+    /// Set to make the committer work now instead of waiting out its interval.
     hurry: AtomicBool,
     stop: AtomicBool,
     committer: Sleeper,
 }
 
-/// How long the committer may rest though there is work.
+/// How long the committer may delay pending work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rest {
-    /// What is left of the rest it is taking.
+    /// The time left until the next sync is due.
     pub left: Duration,
-    /// The longest rest, with nothing to do.
+    /// The longest sleep, taken when there is no work.
     pub interval: Duration,
 }
 
 impl Rest {
-    /// The rest in `async` mode, when the last sync was `since_sync` ago.
+    /// The delay in `async` mode, when the last sync was `since_sync` ago.
     pub(crate) fn new(interval: Duration, since_sync: Duration) -> Rest {
         Rest { left: interval.saturating_sub(since_sync), interval }
     }
@@ -43,7 +43,7 @@ enum Step {
     SleepFor(Duration),
 }
 
-/// What the committer does next. It reads no clock, so that a test can supply the time.
+/// The committer's next step. Reads no clock, so that a test can supply the time.
 fn next_step(has_work: bool, hurry: bool, rest: Option<Rest>) -> Step {
     match rest {
         None if has_work => Step::Work,
@@ -55,7 +55,7 @@ fn next_step(has_work: bool, hurry: bool, rest: Option<Rest>) -> Step {
 }
 
 impl Handover {
-    /// The calling thread is the committer.
+    /// Registers the calling thread as the committer.
     pub(crate) fn begin(&self) {
         self.committer.register();
     }
@@ -67,18 +67,18 @@ impl Handover {
         }
     }
 
-    /// Has the committer do what has been added so far without resting first.
+    /// Makes the committer write the work added so far without delay.
     pub(crate) fn hurry(&self) {
         self.hurry.store(true, Ordering::Release);
-        // Against the one in `wait`: it sees `hurry`, or `wake` sees `idle`.
+        // Pairs with the fence in `wait`: either `wait` sees `hurry`, or `wake` sees `idle`.
         fence(Ordering::SeqCst);
         self.wake();
     }
 
-    /// Has the committer end after what there is.
+    /// Makes the committer end after the pending work.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::SeqCst);
-        // Against the one in `wait`, as in `hurry`.
+        // Pairs with the fence in `wait`, as in `hurry`.
         fence(Ordering::SeqCst);
         self.idle.store(true, Ordering::SeqCst);
         self.wake();
@@ -88,8 +88,8 @@ impl Handover {
         self.stop.load(Ordering::SeqCst)
     }
 
-    /// The committer's wait: until `has_work` says so, and until its rest is over or somebody is in
-    /// a hurry. True when it has been told to end.
+    /// Blocks the committer until `has_work` holds and either its delay is over or `hurry` is set.
+    /// Returns true when it must stop.
     pub(crate) fn wait(
         &self,
         has_work: impl Fn() -> bool,
@@ -101,8 +101,8 @@ impl Handover {
             if self.is_stopping() {
                 return true;
             }
-            // Before looking for work: whoever is in a hurry has added its work before it said so,
-            // and taking note of the one without seeing the other would let it wait.
+            // Before checking for work: a writer adds its work before it sets `hurry`, so clearing
+            // the flag without seeing the work would delay that writer.
             let hurry = self.hurry.swap(false, Ordering::AcqRel);
             let due = has_work();
             match next_step(due, hurry, rest()) {

@@ -1,9 +1,9 @@
 //! The log: one address space, one tail, one committer.
 //!
-//! Writers append records to the open frame in memory, all at the same time ([`reservation`] says how).
-//! The committer seals that frame, writes it to the segment's file, syncs it and publishes the durable
-//! position; meanwhile the next frame fills. So one sync covers everybody who wrote since the last one,
-//! and nobody waits for a timer.
+//! Writers append records to the open frame in memory concurrently (see [`reservation`]). The
+//! committer seals that frame, writes it to the segment's file, syncs it and publishes the durable
+//! position; meanwhile the next frame fills. So one sync covers all writes since the last one, and
+//! no writer waits for a timer.
 
 mod admission;
 mod barrier;
@@ -71,17 +71,19 @@ use crate::spaces::PAGES;
 use crate::stats::Counters;
 use crate::trash::Trash;
 
-/// Values from this size on are never updated in place, so that who reads them need not keep the shard locked meanwhile.
+/// Values from this size on are never updated in place, so that readers need not keep the shard
+/// locked.
 pub(crate) const LARGE_VALUE: usize = 64 << 10;
 /// A segment reuses another's memory if at most so many writes like its first would fill it.
 const LARGE_WRITES: u64 = 4096;
-/// What a writer appends at a time without the tail's lock, at most. Longer records take longer to copy than to lock it.
+/// Maximum bytes that a writer appends at a time without the tail's lock. Longer records take
+/// longer to copy than the lock takes.
 const SHORT: u64 = 4 << 10;
-/// The part of the memory budget that what is not durable yet takes at most, as one in so many.
+/// Data that is not durable yet takes at most the memory budget divided by this.
 const UNDURABLE_PART: u64 = 8;
-/// Who waits for durability on a disk without room looks so often whether that has changed.
+/// How often a thread that waits for durability checks for a full disk or a stopping log.
 const ROOM_PATIENCE: Duration = Duration::from_secs(3);
-/// In async mode the committer is woken early when so much is unsynced.
+/// In async mode the committer is woken early when this many bytes are unsynced.
 const ASYNC_WAKE: u64 = 8 << 20;
 
 /// A record to be appended.
@@ -118,14 +120,14 @@ impl Write<'_> {
     }
 }
 
-/// A place between two frames below which everything is durable: where reading the log may begin.
+/// A frame boundary below which everything is durable. Reading the log may begin there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     /// Where the next frame begins, if it is not in a later segment.
     pub position: u64,
     /// Number of that frame.
     pub number: u64,
-    /// Incarnation of the frame before.
+    /// Term of the previous frame.
     pub incarnation: Incarnation,
     /// Where the frames of the segment before that of `position` end; 0 if there is none.
     pub previous_end: u64,
@@ -145,22 +147,22 @@ pub(crate) struct Log {
     has_unwritten_frames: AtomicBool,
     durability: Durability,
     max_undurable: u64,
-    /// Where writers take room. What they cannot do there is done under the tail's lock.
+    /// Writers reserve space here without a lock, and fall back to the tail's lock.
     room: Reservation<SHORT>,
     tail: Mutex<Tail>,
-    /// The number of shards; as a writer's number, that of who has none locked.
+    /// The number of shards. It is also the writer number of a writer that has no shard locked.
     shards: u16,
-    /// Held by that writer.
+    /// Held by the writer that has no shard locked.
     without_shard: Mutex<()>,
-    /// The sequence number of a record is its address in units of [`ALIGN`], and this. It changes only while another store
-    /// takes the writes.
+    /// A record's sequence number is its address in units of [`ALIGN`], plus this offset. It
+    /// changes only on a follower.
     numbering: AtomicU64,
     durable: AtomicU64,
-    /// What lies below never changes: the frames that the committer has taken.
+    /// The end of the frames that the committer has taken. Bytes below it never change.
     submitted: AtomicU64,
-    /// The durable position with what else there is to know about it.
+    /// The durable position, with its frame number and term.
     mark: Mutex<Mark>,
-    /// Who decides what is durable, if this store's disk does not do so alone.
+    /// The replication that decides what is durable, if the local disk alone does not.
     agreement: Option<Arc<dyn Agreement>>,
     pending: Mutex<Pending>,
     confirmations: Option<Confirmations>,
@@ -183,8 +185,9 @@ pub(crate) struct Log {
     handover: Handover,
 }
 
-/// Whether a batch writes a page. It only moves bytes from an object to the log's buffer, so it does
-/// not wait for the disk: else clients that keep the disk busy would make the object grow for ever.
+/// Whether a batch writes a page. It only moves bytes from an object to the log's buffer, so it
+/// does not wait for the disk. Otherwise clients that keep the disk busy would make the object grow
+/// without bound.
 fn is_spill(writes: &[Write<'_>]) -> bool {
     matches!(
         writes,
@@ -193,7 +196,7 @@ fn is_spill(writes: &[Write<'_>]) -> bool {
 }
 
 impl Log {
-    /// A log that goes on with frame `number`, after one of this incarnation.
+    /// A log that continues with frame `number`, after a frame of the given term.
     pub(crate) fn new(
         segments: Segments,
         mut tail: Tail,
@@ -202,7 +205,7 @@ impl Log {
         trash: Trash,
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
-        // One for each shard, and one for who has none.
+        // One writer for each shard, and one without a shard.
         tail.closed = options.agreement.is_some();
         let room = Reservation::new(usize::from(options.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
@@ -254,14 +257,14 @@ impl Log {
         self.durable.load(Ordering::Acquire)
     }
 
-    /// Position below which records do not change any more; above, the value of one that is updated
-    /// in place may be half written for who does not hold its shard's lock.
+    /// Position below which records no longer change. Above it, a reader without the shard's lock
+    /// may see a half-written update in place.
     #[inline]
     pub(crate) fn submitted(&self) -> Lsn {
         self.submitted.load(Ordering::Acquire)
     }
 
-    /// The durable position, as a place to begin reading at.
+    /// The durable position, as a starting point for reading.
     pub(crate) fn mark(&self) -> Mark {
         *self.mark.lock()
     }
@@ -271,9 +274,9 @@ impl Log {
         self.sequence_of(self.look().records_end()) - 1
     }
 
-    /// The sequence number of the record at `address`. They are in the order of addresses, so that writers need not agree
-    /// on more than these. A record that is written anew keeps its number: no other one of its key can have come in
-    /// between.
+    /// The sequence number of the record at `address`. It is derived from the address, so that
+    /// writers need no further coordination. A record that is updated in place keeps its number: no
+    /// other record of its key can have come in between.
     fn sequence_of(&self, address: u64) -> u64 {
         (address / ALIGN).wrapping_add(self.numbering.load(Ordering::Relaxed))
     }
@@ -295,11 +298,12 @@ impl Log {
 
     /// The position that becomes durable when all that was written so far does.
     pub(crate) fn written(&self) -> Lsn {
-        // Not `durable` when no record waits: the committer may have taken some and be writing them.
+        // Not `durable` when no record waits: the committer may have taken some and be writing
+        // them.
         self.look().frames_end()
     }
 
-    /// Why there is no log any more. Who is told it is refused writes already.
+    /// Why the log has failed. Writes are already refused when a caller sees this.
     pub(crate) fn failure(&self) -> Option<&Failure> {
         if self.failed.load(Ordering::Acquire) { self.failure.get() } else { None }
     }
@@ -308,7 +312,7 @@ impl Log {
     /// which. Only one such writer copies at a time.
     ///
     /// # Errors
-    /// As there.
+    /// As for `append_in`.
     pub(crate) fn append(
         &self,
         writes: &[Write<'_>],
@@ -319,8 +323,8 @@ impl Log {
         self.append_in((self.shards, Tier::Image), writes, guard, placed)
     }
 
-    /// Appends records that become durable together or not at all. `placed` is told each record's address. The caller has
-    /// `shard` locked exclusively.
+    /// Appends records that become durable together or not at all. `placed` is called with each
+    /// record's address. The caller has `shard` locked exclusively.
     ///
     /// # Errors
     /// See [`WriteError`]; nothing was appended then.
@@ -349,8 +353,8 @@ impl Log {
         };
         let mut address = claim.address;
         for (number, write) in writes.iter().enumerate() {
-            // SAFETY: `claim` is for `len` bytes of a present segment buffer, which this writer alone has, until it is
-            // dropped.
+            // SAFETY: `claim` is for `len` bytes of a present segment buffer, which this writer
+            // alone has, until it is dropped.
             unsafe { fill_record(self.writable(address, guard), write, self.sequence_of(address)) };
             placed(number, address);
             address += write.total_len();
@@ -359,9 +363,9 @@ impl Log {
         Ok(())
     }
 
-    /// Replaces the value of the record at `address` by one of the same padded length, or by a longer one if
-    /// it is the last record, unless it has been handed to the committer. The caller has the record's `shard` locked
-    /// exclusively.
+    /// Replaces the value of the record at `address` by one of the same padded length, or by a
+    /// longer one if it is the last record, unless it has been handed to the committer. The caller
+    /// has the record's `shard` locked exclusively.
     pub(crate) fn update_in_place(
         &self,
         (shard, address): (u16, u64),
@@ -380,8 +384,9 @@ impl Log {
         {
             return false;
         }
-        // SAFETY: the record is in the open frame, which `claim` keeps from being sealed; its readers and other writers
-        // hold the shard's lock, as does the caller. It is as long as before, or has just been given what is behind it.
+        // SAFETY: the record is in the open frame, which `claim` keeps from being sealed; its
+        // readers and other writers hold the shard's lock, as does the caller. It is as long as
+        // before, or has just been given the bytes after it.
         unsafe { fill_record(self.writable(address, guard), write, self.sequence_of(address)) };
         claim.count_updated();
         true
@@ -419,20 +424,20 @@ impl Log {
         self.undurable_limit().min(self.admission.limit(tier)).min(self.admission.ceiling(tier))
     }
 
-    /// Where the log may end without too much waiting for the disk.
+    /// The address at which the limit on unsynced bytes is reached.
     #[inline]
     fn undurable_limit(&self) -> u64 {
         self.durable().saturating_add(self.max_undurable)
     }
 
-    /// Whether `len` more bytes would be too much that waits for the disk. A record that is longer than that may wait
-    /// alone.
+    /// Whether `len` more bytes would exceed the limit on unsynced bytes. A longer record is
+    /// allowed if nothing else is unsynced.
     fn is_behind(&self, tail: &Tail, len: u64) -> bool {
         tail.address.saturating_sub(self.durable()) > FRAME_HEADER
             && tail.address + len > self.undurable_limit()
     }
 
-    /// The tail as it is; `address` may grow meanwhile.
+    /// Locks the tail for reading. Writers may still advance the real `address`.
     fn look(&self) -> MutexGuard<'_, Tail> {
         let mut tail = self.tail.lock();
         if let Some(next) = self.room.next() {
@@ -441,7 +446,7 @@ impl Log {
         tail
     }
 
-    /// The tail, which nobody else changes until this is dropped.
+    /// Locks the tail and stops lock-free appends until the result is dropped.
     fn hold(&self) -> HeldTail<'_> {
         self.hold_locked(self.tail.lock())
     }
@@ -453,8 +458,9 @@ impl Log {
         HeldTail { room: &self.room, tail }
     }
 
-    /// Takes `len` bytes where writers cannot do that themselves, in a new segment if need be. `None` if they can again: a
-    /// queue of writers that each hold the log's end would keep all others from it.
+    /// The slow path: reserves `len` bytes under the tail's lock, in a new segment if needed.
+    /// Returns `None` if the lock-free path works again: a queue of writers that each hold the tail
+    /// would keep all others off that path.
     #[cold]
     fn take_slowly(
         &self,
@@ -495,13 +501,13 @@ impl Log {
         (id, (BLOCK + FRAME_HEADER + len).div_ceil(size))
     }
 
-    /// Begins a new segment that has room for `len` bytes of records.
+    /// Begins a new segment with space for `len` bytes of records.
     fn roll(&self, tail: &mut Tail, len: u64) -> Result<(), WriteError> {
         let shift = self.segments.size().trailing_zeros();
         let (id, span) = self.next_segment(tail, len);
         let unused = id == tail.segment;
         if unused && tail.making_file {
-            // The file says how long the segment is.
+            // The file that is being created fixes the segment's length.
             return Err(WriteError::Busy);
         }
         if span << shift > MAX_COVERED {
@@ -531,11 +537,11 @@ impl Log {
         (tail.segment, tail.span, tail.frames_end() - self.segments.start(tail.segment))
     }
 
-    /// Goes on in another segment, if `number` is still the one that is written to. It can be merged
-    /// then. False if that cannot be done now.
+    /// Starts a new segment if `number` is still the open one, so that `number` can be compacted.
+    /// False if that is not possible now.
     pub(crate) fn leave(&self, number: u64) -> bool {
         let mut tail = self.hold();
-        // Of a log that other stores have, too, a segment without a frame is no part.
+        // A segment without a frame cannot be part of a replicated log.
         let may = tail.segment == number && self.takes_writes() && !self.is_shared();
         if !may || self.admission.is_stuck() || self.roll(&mut tail, 0).is_err() {
             return false;
@@ -546,14 +552,14 @@ impl Log {
         true
     }
 
-    /// Has the next record begin a new frame.
+    /// Makes the next record begin a new frame.
     pub(crate) fn end_frame(&self) {
         let mut tail = self.hold();
         let sealed = tail.seal();
         tail.sealed.extend(sealed);
     }
 
-    /// Adds a waiter for `lsn`; gives it back when there is nothing to wait for.
+    /// Adds a waiter for `lsn`; returns it if there is nothing to wait for.
     pub(crate) fn wait_durable(&self, lsn: Lsn, waiter: Waiter) -> Option<Waiter> {
         let back = self.durability_waiters.add(lsn, waiter, || {
             self.durable() >= lsn || self.failed.load(Ordering::Acquire) || self.overdue().is_some()
@@ -564,10 +570,10 @@ impl Log {
         back
     }
 
-    /// Returns when everything below `lsn` survives a crash. Only for a thread that may wait.
+    /// Blocks until everything below `lsn` is durable.
     ///
     /// # Errors
-    /// The log has failed, or has no room for it.
+    /// The log has failed, or the disk is full.
     pub(crate) fn await_durable(&self, lsn: Lsn) -> Result<(), String> {
         let (sender, receiver) = channel();
         let waiter = Box::new(move |outcome: Result<Lsn, _>| drop(sender.send(outcome.map(drop))));
@@ -588,7 +594,7 @@ impl Log {
         }
     }
 
-    /// Adds a waiter for room in the log; gives it back when there is room already.
+    /// Adds a waiter for capacity in the log; returns it if there is capacity already.
     pub(crate) fn wait_room(&self, waiter: Waiter) -> Option<Waiter> {
         let back = self
             .room_waiters
@@ -599,7 +605,7 @@ impl Log {
         back
     }
 
-    /// Whether who was refused as too early may try again.
+    /// Whether a writer that was refused as `Busy` may retry.
     fn takes_more(&self) -> bool {
         let is_waiting =
             self.admission.is_stalled() || self.runway.is_reached() || self.is_paused(Tier::Write);
@@ -613,14 +619,14 @@ impl Log {
         }
     }
 
-    /// The file of the tail's segment is there, or will be with its first frame.
+    /// Records that the file of the tail's segment exists, or will be created with its first frame.
     fn file_made(&self) {
         self.tail.lock().making_file = false;
         self.release_room_waiters();
         self.tell_called();
     }
 
-    /// The place of the frame that ends the log, in a new segment if need be. Only for a log that
+    /// The location of the frame that ends the log, in a new segment if needed. Only for a log that
     /// takes no more writes and has no frame left to be written.
     fn last_frame(&self) -> Result<Sealed, WriteError> {
         let mut tail = self.hold();
@@ -633,7 +639,7 @@ impl Log {
         Ok(tail.open_frame())
     }
 
-    /// The place of a frame without records behind the last one, for a log that takes no writes yet.
+    /// Allocates an empty frame after the last one, for a log that takes no writes yet.
     fn empty_frame(&self) -> Result<Sealed, WriteError> {
         let mut tail = self.hold();
         if !tail.fits(0) {
@@ -657,8 +663,7 @@ impl Log {
         end.saturating_sub(self.durable())
     }
 
-    /// Tells the committer that there is something to do. Called once for a batch of commands, not
-    /// for each write.
+    /// Notifies the committer of new work. Called once for a batch of commands, not for each write.
     pub(crate) fn kick(&self) {
         match self.durability {
             Durability::Quorum => self.handover.wake(),
@@ -671,17 +676,17 @@ impl Log {
         }
     }
 
-    /// All that was written until now is durable.
+    /// Records the time of the last sync.
     pub(crate) fn note_sync(&self, now_ms: u64) {
         self.counters.last_sync_s.store(now_ms / 1000, Ordering::Relaxed);
     }
 
-    /// Has the committer sync now, whatever the durability mode.
+    /// Makes the committer sync now, whatever the durability mode.
     pub(crate) fn kick_now(&self) {
         self.handover.hurry();
     }
 
-    /// Takes no more writes; the committer finishes what there is and ends.
+    /// Stops accepting writes. The committer finishes the pending ones and ends.
     pub(crate) fn stop(&self) {
         self.hold().closed = true;
         self.handover.stop();
@@ -691,7 +696,7 @@ impl Log {
         self.tell_called();
     }
 
-    /// The log can no longer be written: no acknowledgement any more.
+    /// Marks the log as failed: no further write is acknowledged.
     pub(crate) fn fail(&self, failure: Failure) {
         let failure = self.failure.get_or_init(|| failure);
         self.failed.store(true, Ordering::Release);
@@ -702,18 +707,19 @@ impl Log {
         self.tell_called();
     }
 
-    /// This thread has called waiters, or told the observer.
+    /// Runs the callback after this thread has called waiters or notified the observer.
     pub(crate) fn tell_called(&self) {
         (self.waiters_called)();
     }
 }
 
-/// What makes `sequence` the number of the record at `address`, see [`Log::sequence_of`].
+/// The offset that makes `sequence` the number of the record at `address`; see
+/// [`Log::sequence_of`].
 fn numbering(address: u64, sequence: u64) -> u64 {
     sequence.wrapping_sub(address / ALIGN)
 }
 
-/// The tail while writers wait for its lock.
+/// The locked tail, with lock-free appends stopped.
 struct HeldTail<'a> {
     room: &'a Reservation<SHORT>,
     tail: MutexGuard<'a, Tail>,
@@ -739,11 +745,13 @@ impl Drop for HeldTail<'_> {
     }
 }
 
-/// Copies `from` to `to`; if it is large, without the pages that are zero in both. So a long string that is mostly
-/// zeros, as a new bitmap, takes neither memory nor much time: a new buffer is zero where nothing was written.
+/// Copies `from` to `to`; if it is large, skips the pages that are zero in both. So a long string
+/// that is mostly zeros, such as a new bitmap, takes neither memory nor much time: a new buffer is
+/// zero where nothing was written.
 ///
 /// # Safety
-/// `to` is valid for reads and writes of as many bytes, they are initialised, and nobody else accesses them.
+/// `to` is valid for reads and writes of `from.len()` bytes, they are initialised, and no other
+/// thread accesses them.
 unsafe fn copy_sparsely(from: &[u8], to: *mut u8) {
     static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
     // SAFETY: as the caller promises.
@@ -759,11 +767,11 @@ unsafe fn copy_sparsely(from: &[u8], to: *mut u8) {
     }
 }
 
-/// Writes a record's bytes but its checksum, which the committer adds.
+/// Writes a record except for its checksum, which the committer adds.
 ///
 /// # Safety
-/// `at` is valid for writes of the record's padded length, and nobody else accesses that range but
-/// readers that are kept out by a lock the caller holds.
+/// `at` is valid for writes of the record's padded length. No other thread accesses that range,
+/// except readers that a lock held by the caller keeps out.
 unsafe fn fill_record(at: *mut u8, write: &Write<'_>, sequence: u64) {
     let header = write.header(sequence).encode();
     let content = HEADER + write.key.len() + write.value_len();

@@ -1,7 +1,8 @@
-//! What is durable, and who hears of it: the one place that says so.
+//! Publishes the durable position and notifies its waiters. No other code does.
 //!
-//! A store by itself says so when its own disk has a frame. Where several stores have the same log, it takes most of
-//! them, this one included: then frames that are written here wait for an [`Agreement`](crate::agreement::Agreement).
+//! On a single server a frame is durable when the local disk has it. In a replicated log it takes a
+//! majority that includes this store, so frames written here wait for an
+//! [`Agreement`](crate::agreement::Agreement).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -15,31 +16,31 @@ use crate::stats::Counters;
 /// See [`Log::on_advance`].
 pub(super) type Advanced = Box<dyn Fn() + Send + Sync>;
 
-/// What is on this store's disk and not agreed on.
+/// Frames that are on the local disk but not yet committed.
 #[derive(Default)]
 pub(super) struct Pending {
     /// The ends of frames.
     marks: VecDeque<Mark>,
-    /// The last frame that most stores have, as far as known.
+    /// The last frame that a majority is known to have.
     agreed: u64,
-    /// Segments that take no more frames, if those in later ones stay; and where they end.
+    /// Segments that are full, provided that the frames in later ones are kept; and where they end.
     full: VecDeque<(u64, Lsn)>,
 }
 
-/// The end of a log that was found on this store's disk, of which it is not known that most stores have it.
+/// The end of a recovered log that is not known to be committed.
 #[derive(Default)]
 pub(crate) struct Unagreed {
-    /// The place in front of its first frame, and those behind each.
+    /// The position before its first frame, and those after each frame.
     pub marks: Vec<Mark>,
-    /// Segments behind which there are only such frames, and where they end.
+    /// Segments that are followed only by such frames, and where they end.
     pub full: Vec<(u64, Lsn)>,
 }
 
 impl Mark {
-    /// The place in front of a frame.
+    /// The position before a frame.
     pub(crate) fn before(frame: &Frame, previous_end: u64) -> Mark {
         let incarnation = match frame.begins_incarnation() {
-            // There is none before the first frame, whatever that says.
+            // The first frame has no previous term, whatever its header says.
             true if frame.number == 1 => Incarnation::default(),
             true => Incarnation { number: frame.body, ..frame.incarnation() },
             false => frame.incarnation(),
@@ -47,7 +48,7 @@ impl Mark {
         Mark { position: frame.address, number: frame.number, incarnation, previous_end }
     }
 
-    /// The place behind it.
+    /// The position after a frame.
     pub(crate) fn behind(frame: &Frame, previous_end: u64) -> Mark {
         let (position, number) = (frame.end(), frame.number + 1);
         Mark { position, number, incarnation: frame.incarnation(), previous_end }
@@ -55,8 +56,8 @@ impl Mark {
 }
 
 impl Log {
-    /// These frames become durable when most stores have them, like those that are written from now on. For a log that
-    /// nobody uses yet.
+    /// Makes recovered frames wait for a majority, like those written from now on. Call it before
+    /// the log is used.
     pub(crate) fn await_agreement(&self, unagreed: Unagreed) {
         let mut marks = unagreed.marks.into_iter();
         if let Some(first) = marks.next() {
@@ -69,7 +70,7 @@ impl Log {
         }
     }
 
-    /// Where those frames end; 0 without any.
+    /// Where the recovered uncommitted frames end; 0 if there are none.
     pub(crate) fn recovered_end(&self) -> Lsn {
         self.recovered_end.load(Ordering::Relaxed)
     }
@@ -79,14 +80,14 @@ impl Log {
         self.agreement.is_some()
     }
 
-    /// This frame is complete in memory, and about to be written.
+    /// Notifies replication that a frame is complete in memory and about to be written.
     pub(super) fn tell_frame(&self, frame: &Frame) {
         if let Some(agreement) = &self.agreement {
             agreement.sealed(FrameAt::of(frame));
         }
     }
 
-    /// This store's disk has everything before `mark`.
+    /// Records that the local disk has everything before `mark`.
     pub(super) fn written_here(&self, mark: Mark, now_ms: u64) {
         let Some(agreement) = &self.agreement else {
             self.set_durable(mark);
@@ -96,20 +97,20 @@ impl Log {
         self.entered(mark, now_ms);
     }
 
-    /// This store's disk has all frames up to one that another store has written.
+    /// Notifies replication that the local disk has all received frames up to `last`.
     pub(super) fn tell_written(&self, last: &FrameAt) {
         if let Some(agreement) = &self.agreement {
             agreement.written(last.number, last.incarnation);
         }
     }
 
-    /// The index shows everything before `mark`, which is on this store's disk.
+    /// Records that everything before `mark` is on the local disk and applied to the index.
     pub(crate) fn entered(&self, mark: Mark, now_ms: u64) {
         self.pending.lock().marks.push_back(mark);
         self.publish_agreed(now_ms);
     }
 
-    /// Most stores have all frames up to `number`, by what others say.
+    /// Records that the cluster reports all frames up to `number` as committed.
     pub(crate) fn agree(&self, number: u64, now_ms: u64) {
         let mut pending = self.pending.lock();
         pending.agreed = pending.agreed.max(number);
@@ -117,7 +118,7 @@ impl Log {
         self.publish_agreed(now_ms);
     }
 
-    /// What most stores have and this one, too, is durable.
+    /// Publishes as durable the frames that are both committed and on the local disk.
     fn publish_agreed(&self, now_ms: u64) {
         let mut pending = self.pending.lock();
         let mut reached = None;
@@ -128,9 +129,9 @@ impl Log {
             reached = Some(mark);
         }
         let Some(mark) = reached else { return };
-        // With the lock held, so that it never falls.
+        // Under the lock, so that the position never decreases.
         self.set_durable(mark);
-        // With a frame behind it: until then another store may go on in that segment.
+        // A later frame must be durable too: until then another store may continue in that segment.
         let is_durable = |(_, end): &&(u64, Lsn)| *end < mark.position;
         let count = pending.full.iter().take_while(is_durable).count();
         let full: Vec<(u64, Lsn)> = pending.full.drain(..count).collect();
@@ -140,7 +141,7 @@ impl Log {
     }
 
     fn set_durable(&self, mark: Mark) {
-        // Whoever sees the mark must see the position too.
+        // A thread that sees the mark must see the position too.
         let mut published = self.mark.lock();
         *published = mark;
         let before = self.durable.swap(mark.position, Ordering::AcqRel);
@@ -152,13 +153,13 @@ impl Log {
         }
     }
 
-    /// Has `advanced` called whenever the durable position passes a multiple of `step` bytes. Only
-    /// the first one that is set counts.
+    /// Registers `advanced`, to be called whenever the durable position passes a multiple of `step`
+    /// bytes. Only the first registration counts.
     pub(crate) fn on_advance(&self, step: u64, advanced: Advanced) {
         let _ = self.advanced.set((step.max(1), advanced));
     }
 
-    /// Adds a waiter for whatever becomes durable after `end`; gives it back if something has.
+    /// Adds a waiter for the durable position to pass `end`; returns it if that has happened.
     pub(crate) fn wait_commit_after(&self, end: Lsn, waiter: Waiter) -> Option<Waiter> {
         self.durability_waiters.add(end + 1, waiter, || self.durable() > end)
     }
@@ -172,7 +173,7 @@ impl Log {
         self.tell_called();
     }
 
-    /// A segment, whose frames end at `end`, takes no more of them.
+    /// Records that a segment is full, and that its frames end at `end`.
     pub(super) fn segment_full(&self, number: u64, end: Lsn) {
         if self.agreement.is_some() {
             self.pending.lock().full.push_back((number, end));
@@ -187,8 +188,8 @@ impl Log {
         }
     }
 
-    /// Has `sealed` called with the number of each segment from now on that takes no more frames and whose frames are
-    /// durable. Only the first one that is set counts.
+    /// Registers `sealed`, to be called with the number of each segment that becomes full and
+    /// durable from now on. Only the first registration counts.
     pub(crate) fn on_sealed(&self, sealed: Box<dyn Fn(u64) + Send + Sync>) {
         let _ = self.sealed.set(sealed);
     }

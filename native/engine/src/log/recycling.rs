@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 
 use super::Buffer;
 
-/// Buffers that wait to be reused, at most.
+/// Maximum number of idle buffers.
 const MAX_IDLE: u64 = 3;
-/// They take at most this part of the memory budget, as one in so many.
+/// Idle buffers take at most the memory budget divided by this.
 const BUDGET_PART: u64 = 16;
-/// They are freed when no segment has asked for one for this long.
+/// Idle buffers are freed when no segment has asked for one for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Buffers of one segment's size.
@@ -23,7 +23,7 @@ pub(crate) struct BufferPool(Mutex<State>);
 #[derive(Default)]
 struct State {
     idle: Vec<MmapRaw>,
-    /// How many may be idle.
+    /// The current maximum of idle buffers.
     limit: usize,
     last_request: Option<Instant>,
 }
@@ -50,7 +50,7 @@ impl BufferPool {
         }
     }
 
-    /// Frees what is not needed or does not fit the budget. Returns the bytes that remain.
+    /// Frees the buffers that are not needed or exceed the budget. Returns the bytes that remain.
     pub(crate) fn trim(&self, budget: u64, segment_size: u64, now: Instant) -> u64 {
         let mut state = self.0.lock();
         let is_needed = state.last_request.is_some_and(|at| now - at < IDLE_TIMEOUT);

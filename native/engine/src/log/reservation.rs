@@ -1,56 +1,60 @@
-//! Room at the end of the log, which many writers take at the same time without a lock for all.
+//! Lock-free reservation of space at the end of the log, for many concurrent writers.
 //!
-//! One word, `next`, says where the next record goes. A writer takes room by adding to it, which cannot fail however many
-//! do so, and fills that room beside all others. What is rare or long (sealing a frame, a new segment, refusing, long
-//! records) is done under the tail's lock by who *holds* the word: its bit [`HELD`] is set then. Who adds to it
-//! nevertheless has got nothing, and goes to the lock, too; what it has added is gone when the holder stores where the log
-//! goes on.
+//! One word, `next`, is the address of the next record. A writer reserves space with an atomic add,
+//! which cannot fail under contention, and fills that space in parallel with other writers. Rare or
+//! slow operations (sealing a frame, a new segment, refusing a write, long records) run under the
+//! tail's lock, in a thread that *holds* the word by setting its [`HELD`] bit. A writer that adds
+//! to a held word has reserved nothing, and takes the lock too. Its addition is overwritten when
+//! the holder stores the new end of the log.
 //!
-//! # No record over the end of a segment
+//! # No record crosses the end of a segment
 //!
-//! Nobody looks at the segment's end when adding. Instead there is a *border* in front of it. A writer whose last record
-//! ended behind the border takes no more by itself; so each adds at most one short record behind it, and for as many there
-//! is room. Once the word has been held behind the border it stays so, and the rest of the segment is given out under the
-//! lock. A border is stored after `next` has come to its segment: who sees it adds there, too, or later.
+//! Writers do not check the segment's end when adding. Instead there is a *border* before it. A
+//! writer whose last record ended past the border leaves the lock-free path. So each writer adds at
+//! most one short record past the border, and there is space for that many. Once the word has been
+//! held past the border it stays held, and the rest of the segment is allocated under the lock. A
+//! border is stored after `next` has reached its segment, so a writer that sees it adds in that
+//! segment or a later one.
 //!
-//! # No frame without its records
+//! # No frame is taken without its records
 //!
-//! The committer must not take a frame before all of it is there. So each writer says in a cache line of its own, `at`,
-//! that it changes nothing in front of that.
+//! The committer must not take a frame before all its records are complete. So each writer
+//! publishes `at`, in its own cache line, and changes nothing below that address.
 //!
-//! | writer of a new record | writer of a record that is there | committer |
+//! | writer of a new record | writer of an existing record | committer |
 //! |---|---|---|
-//! | 1. `at := frame_start` | 1. `at := address` | 1. hold `next`, and let it go behind the new frame's header |
+//! | 1. `at := frame_start` | 1. `at := address` | 1. hold `next`, and release it after the new frame's header |
 //! | 2. add to `next` | 2. below `frame_start`? then it is sealed: go to 4 | 2. `frame_start :=` the new frame |
-//! | 3. fill the record | 3. write it anew | 3. wait for each `at` below it |
+//! | 3. fill the record | 3. overwrite it | 3. wait for each `at` below it |
 //! | 4. `at := NOWHERE` | 4. `at := NOWHERE` | 4. the old frame never changes again |
 //!
-//! - *A new record.* If its 2 comes before the committer's 1, the committer has read what the writer stored in `next`, and
-//!   so sees its `at`. If it comes after, the record is in the new frame.
-//! - *A record that is there* need not touch `next`. Both sides store first and look then, in the one order that all
-//!   sequentially consistent accesses have: either the writer sees the new `frame_start`, or the committer sees its `at`.
-//!   If the record becomes longer, which only the last one can, the writer exchanges `next`, from the record's old end;
-//!   that fails if anything came behind it.
+//! - *A new record.* If its step 2 comes before the committer's step 1, the committer has read what
+//!   the writer stored in `next`, and so sees its `at`. If it comes after, the record is in the new
+//!   frame.
+//! - *An existing record* need not touch `next`. Both sides store and then load, with sequentially
+//!   consistent accesses: either the writer sees the new `frame_start`, or the committer sees its
+//!   `at`. If the record grows, which only the last one can, the writer does a compare-and-swap on
+//!   `next` from the record's old end. That fails if anything was appended after it.
 //!
 //! # Nothing wraps around
 //!
-//! Positions only grow, and end below 2^47. While the word is held, each writer adds to it once, and then has the lock's
-//! holder store it anew: 2^16 writers with 2^12 bytes never reach its highest bit. A position comes back only if a holder
-//! changes nothing.
+//! Positions only grow, and stay below 2^47. While the word is held, each writer adds to it once,
+//! and then the lock's holder overwrites it: 2^16 writers with 2^12 bytes never reach its highest
+//! bit. A position recurs only if a holder changes nothing.
 
 use crate::sync::{AtomicU64, CachePadded, Ordering, pause};
 
-/// Set in `next` while it is held: for as long as the lock, or for good in front of the end of a segment and when the log
-/// is closed.
+/// Set in `next` while it is held: for the duration of the lock, and also near the end of a segment
+/// and when the log is closed.
 const HELD: u64 = 1 << 63;
-/// Where a writer is that writes nothing.
+/// The `at` of an idle writer.
 const NOWHERE: u64 = u64::MAX;
 
-/// The end of the log, as writers see it. `SHORT` is the most that one takes at a time without the lock.
+/// The end of the log, as writers see it. `SHORT` is the largest lock-free reservation.
 pub(crate) struct Reservation<const SHORT: u64> {
     /// Where the next record goes, and [`HELD`].
     next: CachePadded<AtomicU64>,
-    /// Apart from `next`: read by each writer, changed with each frame.
+    /// In a separate cache line from `next`: read by each writer, changed with each frame.
     open: CachePadded<Open>,
     writers: Box<[CachePadded<Writer>]>,
 }
@@ -58,17 +62,17 @@ pub(crate) struct Reservation<const SHORT: u64> {
 struct Open {
     /// Where the open frame begins.
     frame_start: AtomicU64,
-    /// So much in front of the segment's end that each writer still has room for a short record.
+    /// Far enough before the segment's end that each writer still has space for a short record.
     border: AtomicU64,
 }
 
-/// What only one thread at a time does.
+/// The state of one writer, used by one thread at a time.
 struct Writer {
-    /// It changes nothing below.
+    /// The writer changes nothing below this address.
     at: AtomicU64,
     /// Where its last record ends.
     seen: AtomicU64,
-    /// Records it has appended, and records it has written anew.
+    /// Records that it has appended, and records that it has updated in place.
     appended: AtomicU64,
     updated: AtomicU64,
 }
@@ -82,7 +86,8 @@ pub(crate) struct End {
 }
 
 impl<const SHORT: u64> Reservation<SHORT> {
-    /// For so many writers, known by their numbers; `closed` as for [`Reservation::resume`].
+    /// Creates a reservation for `writers` numbered writers; `closed` as for
+    /// [`Reservation::resume`].
     pub(crate) fn new(writers: usize, end: End, closed: bool) -> Self {
         let writer = |_| Writer {
             at: AtomicU64::new(NOWHERE),
@@ -106,17 +111,17 @@ impl<const SHORT: u64> Reservation<SHORT> {
         segment_end.saturating_sub(self.writers.len() as u64 * SHORT)
     }
 
-    /// Where the next record goes; `None` while only the tail's lock says so.
+    /// Where the next record goes; `None` while the word is held, when only the locked tail has it.
     #[inline]
     pub(crate) fn next(&self) -> Option<u64> {
-        // In one order with what tells the committer that it has work.
+        // Sequentially consistent, like the accesses that notify the committer of work.
         let next = self.next.load(Ordering::SeqCst);
         (next & HELD == 0).then_some(next)
     }
 
-    /// Takes `len` bytes for records of `writer`, which does one thing at a time. `None` if they are too many, if the log
-    /// may have come to `limit`, or if the word is held: then the tail's lock is needed. Writers that come to the limit at
-    /// the same time take one record each behind it.
+    /// Reserves `len` bytes for `writer`, which has one claim at a time. Returns `None` if `len` is
+    /// too large, the log may have reached `limit`, or the word is held; the caller then needs the
+    /// tail's lock. Writers that reach the limit concurrently may each take one record past it.
     #[inline]
     pub(crate) fn take(&self, writer: usize, len: u64, limit: u64) -> Option<Claim<'_>> {
         let writer = &*self.writers[writer];
@@ -124,7 +129,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
         if len > SHORT || seen + len > limit.min(self.open.border.load(Ordering::Acquire)) {
             return None;
         }
-        // Whatever is taken now is not in front of that.
+        // Space reserved from now on is not below this address.
         let from = self.open.frame_start.load(Ordering::Acquire);
         let mut claim = Claim::new(writer, from, Ordering::Release);
         claim.address = self.next.fetch_add(len, Ordering::SeqCst);
@@ -135,13 +140,14 @@ impl<const SHORT: u64> Reservation<SHORT> {
         Some(claim)
     }
 
-    /// Whether [`Reservation::take`] gives `len` bytes. For who has the tail's lock: else it may be held again.
+    /// Whether [`Reservation::take`] would reserve `len` bytes. The caller has the tail's lock;
+    /// otherwise the word could be held again.
     pub(crate) fn gives(&self, len: u64, limit: u64) -> bool {
         let border = self.open.border.load(Ordering::Relaxed);
         len <= SHORT && self.next().is_some_and(|next| next + len <= limit.min(border))
     }
 
-    /// [`Reservation::take`] for who holds the word, and moves it on itself.
+    /// [`Reservation::take`] for the thread that holds the word, which advances it itself.
     pub(crate) fn take_held(&self, writer: usize, address: u64, len: u64) -> Claim<'_> {
         let writer = &*self.writers[writer];
         writer.seen.store(address + len, Ordering::Relaxed);
@@ -151,7 +157,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
     /// Keeps the record at `address` from being sealed; `None` if it has been.
     #[inline]
     pub(crate) fn reopen(&self, writer: usize, address: u64) -> Option<Claim<'_>> {
-        // Most records are sealed, and need no more than this.
+        // Fast path: most records are sealed.
         if address < self.open.frame_start.load(Ordering::Relaxed) {
             return None;
         }
@@ -159,22 +165,24 @@ impl<const SHORT: u64> Reservation<SHORT> {
         (address >= self.open.frame_start.load(Ordering::SeqCst)).then_some(claim)
     }
 
-    /// Takes `more` bytes behind the record of a claim, which ends at `end`, if the log ends there, too, and not behind
-    /// `limit` then.
+    /// Reserves `more` bytes after a claimed record that ends at `end`, if the log ends there too
+    /// and would stay within `limit`.
     pub(crate) fn extend(&self, _: &Claim<'_>, end: u64, more: u64, limit: u64) -> bool {
         let longer = end + more;
         longer <= limit.min(self.open.border.load(Ordering::Acquire))
             && self.next.compare_exchange(end, longer, Ordering::SeqCst, Ordering::Relaxed).is_ok()
     }
 
-    /// Sends all writers to the tail's lock, which the caller has, until [`Reservation::resume`]. Returns where the next
-    /// record goes; `None` if it was held before: then the last one who resumed has said so.
+    /// Sends all writers to the tail's lock, which the caller has, until [`Reservation::resume`].
+    /// Returns where the next record goes; `None` if the word was already held, in which case the
+    /// last `resume` set that address.
     pub(crate) fn hold(&self) -> Option<u64> {
         let next = self.next.fetch_or(HELD, Ordering::SeqCst);
         (next & HELD == 0).then_some(next)
     }
 
-    /// Lets writers go on at `end`, by themselves if there is room in front of the border; not if the log is `closed`.
+    /// Lets writers continue at `end`, lock-free unless it is past the border or the log is
+    /// `closed`.
     pub(crate) fn resume(&self, end: End, closed: bool) {
         let border = self.border(end.segment_end);
         let held = if closed || end.next > border { HELD } else { 0 };
@@ -183,7 +191,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
         self.open.frame_start.store(end.frame_start, Ordering::SeqCst);
     }
 
-    /// Returns when nothing below `position`, where the open frame begins, changes any more.
+    /// Waits until no writer changes anything below `position`, where the open frame begins.
     pub(crate) fn settle(&self, position: u64) {
         for writer in &self.writers {
             let mut round = 0;
@@ -200,7 +208,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
         self.writers[writer].appended.load(Ordering::Relaxed)
     }
 
-    /// Records appended by all writers, and records written anew.
+    /// Records appended by all writers, and records updated in place.
     pub(crate) fn counts(&self) -> (u64, u64) {
         self.writers.iter().fold((0, 0), |(appended, updated), writer| {
             let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
@@ -212,7 +220,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
 /// Bytes of the log that one writer alone may write, until this is dropped.
 pub(crate) struct Claim<'a> {
     writer: &'a Writer,
-    /// Where they begin.
+    /// The first address.
     pub address: u64,
 }
 
@@ -230,14 +238,14 @@ impl<'a> Claim<'a> {
         add(&self.writer.appended, records);
     }
 
-    /// Counts a record that was written anew.
+    /// Counts a record that was updated in place.
     #[inline]
     pub(crate) fn count_updated(&self) {
         add(&self.writer.updated, 1);
     }
 }
 
-/// Adds to what nobody else changes.
+/// Adds to a counter that has a single writer.
 #[inline]
 fn add(count: &AtomicU64, n: u64) {
     count.store(count.load(Ordering::Relaxed) + n, Ordering::Relaxed);

@@ -14,7 +14,7 @@ pub(crate) const RESERVE_PREFIX: &str = "reserve-";
 /// A small file that is given up only after a flush. Releasing segments takes a new list of them,
 /// and by then another program may have taken the space of all other reserve files.
 const LAST_RESERVE: &str = "reserve-last";
-/// Its length, as one part in this many of a segment, and at most: a list of 16,000 segments.
+/// Its length is the segment size divided by this, up to the size of a list of 16,000 segments.
 const LAST_RESERVE_PART: u64 = 4;
 const MAX_LAST_RESERVE_BYTES: u64 = 1 << 20;
 
@@ -95,9 +95,9 @@ impl Files {
         if count == 0 { Ok(()) } else { self.sync_dir(&self.dir) }
     }
 
-    /// Has `consume` rename or remove a reserve file; false if there is none.
+    /// Calls `consume` to rename or remove a reserve file; false if there is none.
     pub(super) fn take_reserve(&self, consume: impl FnOnce(&Path) -> Result<()>) -> Result<bool> {
-        // Locked throughout, so that the name is not given out again before it has gone.
+        // Locked throughout, so that the name is not reused before the file is gone.
         let mut held = self.reserve.lock();
         let Some(&number) = held.last() else { return Ok(false) };
         consume(&self.reserve_path(number))?;

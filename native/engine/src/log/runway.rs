@@ -1,12 +1,12 @@
-//! Limits how far the log may run ahead of the space that it has taken.
+//! Limits how far the log may run ahead of the space that it has allocated.
 //!
 //! A grant is only as good as the measurement behind it: another program can fill the disk a moment
-//! later. Admitted frames must be written all the same, so their segments are then made of reserve
-//! files. The *runway* bounds that damage. It is the length of log that may be admitted behind the
-//! last segment whose allocation is known to be covered, and the disk budget holds files for it in
+//! later. Admitted frames must still be written, so their segments are then made of reserve files.
+//! The *runway* bounds that exposure. It is the length of log that may be admitted after the last
+//! segment whose allocation is known to be covered, and the disk budget holds files for it in
 //! addition to the reserve.
 //!
-//! It ends at a segment boundary, so only a writer that begins a new segment looks at it.
+//! It ends at a segment boundary, so only a writer that begins a new segment checks it.
 
 use parking_lot::Mutex;
 
@@ -43,7 +43,8 @@ impl Runway {
         self.0.lock().is_reached
     }
 
-    /// The log has its space up to `end`, and has not taken a reserve file for the last segment.
+    /// Records that the log has its space up to `end`, and took no reserve file for the last
+    /// segment.
     pub(super) fn advance(&self, end: u64) {
         let mut state = self.0.lock();
         (state.start, state.is_reached) = (state.start.max(end), false);

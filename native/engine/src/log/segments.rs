@@ -1,10 +1,10 @@
-//! The segments: from an address to the memory it is read from, or to its place on disk.
+//! Maps an address to its memory, or to its location on disk.
 //!
-//! Readers look addresses up without a lock, under an epoch (crossbeam-epoch); whoever replaces or
-//! drops a segment's memory waits until no reader can still be using it.
+//! Readers look addresses up without a lock, under an epoch (crossbeam-epoch). A segment's replaced
+//! or dropped memory is freed only when no reader can still be using it.
 //!
-//! A segment is known by its number: the address of its first byte divided by the segment size. So
-//! the numbers of merged segments are their ids with the region above.
+//! A segment's number is the address of its first byte divided by the segment size. So the number
+//! of a merged segment is its id, with the region in the high bits.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,15 +22,16 @@ use crate::record::summary::Summary;
 use crate::record::{HEADER, Header};
 use crate::trash::Trash;
 
-/// Memory of a segment that is still appended to is given back in granules: 2^5 to a segment, which are large pages where
-/// segments have their usual size.
+/// The memory of an open segment is released in granules, 2^5 to a segment. With the default
+/// segment size a granule is a huge page.
 const GRANULES_SHIFT: u32 = 5;
 
-/// What a segment is read from.
+/// The memory that a segment is read from.
 pub(crate) enum Memory {
-    /// Memory of ours.
+    /// An anonymous buffer.
     Buffer(Buffer),
-    /// A sealed file, since the store was opened: its pages may have to be read again.
+    /// A sealed file that was mapped when the store was opened. Its pages may have to be read
+    /// again.
     Mapped(Mapping),
 }
 
@@ -60,7 +61,7 @@ impl Memory {
     /// All bytes.
     ///
     /// # Safety
-    /// Nobody writes to them: the segment is sealed.
+    /// The segment is sealed, so they are no longer written.
     pub(crate) unsafe fn bytes(&self) -> &[u8] {
         // SAFETY: the memory is valid for its length and lives as long as `self`; that its bytes do
         // not change is the caller's promise.
@@ -68,16 +69,16 @@ impl Memory {
     }
 }
 
-/// Where the bytes at an address are.
+/// The file location of an address.
 pub(crate) struct Place {
     pub file: Arc<dyn File>,
     /// Offset in the file, bytes.
     pub offset: u64,
-    /// Where the file's data end; nothing is read from there on.
+    /// Where the file's data ends; nothing is read from there on.
     pub end: u64,
 }
 
-/// A segment and where it is.
+/// A segment's memory, file and state.
 struct Segment {
     /// Number of segment sizes it covers; more than 1 only for one huge group.
     span: u32,
@@ -89,7 +90,7 @@ struct Segment {
     file: Option<Arc<dyn File>>,
     /// Known once it is sealed and has been read through.
     summary: Option<Summary>,
-    /// Not all of it is intact: its records are fetched, and verified, one by one.
+    /// The segment has corruption, so its records are fetched and verified one by one.
     damaged: bool,
     /// Records that were recently fetched from it; counted only for the cloud tier.
     reads: u64,
@@ -112,7 +113,7 @@ impl Segment {
     }
 }
 
-/// What there is to know about a segment at the moment.
+/// A snapshot of a segment's state.
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentState {
     pub number: u64,
@@ -143,14 +144,14 @@ type Bases = Box<[AtomicPtr<u8>]>;
 pub(crate) struct Segments {
     shift: u32,
     granule_shift: u32,
-    /// Base address of each granule's memory, for the log and for merged segments; null when it is not in
-    /// memory.
+    /// Base address of each granule's memory, for the log and for merged segments; null when it is
+    /// not in memory.
     bases: [Atomic<Bases>; 2],
     list: Mutex<BTreeMap<u64, Segment>>,
 }
 
-/// Segments of the log, merged ones, bytes of their buffers, bytes of their mappings, and those that
-/// are on disk only.
+/// Counts of log and merged segments, bytes of their buffers and mappings, and the count of those
+/// that are on disk only.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub segments: u64,
@@ -201,7 +202,8 @@ impl Segments {
     /// The memory behind `address`, valid while `guard` lives; `None` when it is on disk only.
     ///
     /// The address must be that of a record (or of a frame or segment header) of the log or of a
-    /// merged segment; then everything up to the end of that record can be reached from the pointer.
+    /// merged segment; then everything up to the end of that record can be reached from the
+    /// pointer.
     pub(crate) fn at(&self, address: u64, guard: &Guard) -> Option<*mut u8> {
         let bases = self.bases_of(address, guard);
         let granule = (position(address) >> self.granule_shift) as usize;
@@ -218,7 +220,7 @@ impl Segments {
         unsafe { bases.deref() }
     }
 
-    /// Adds a segment; takes the place of one with the same number, which must be unused, so that no
+    /// Adds a segment. It replaces one with the same number, which must be unused, so that no
     /// reader can have a pointer into it.
     pub(crate) fn add(
         &self,
@@ -237,23 +239,23 @@ impl Segments {
         list.insert(number, segment);
     }
 
-    /// Gives a segment its file, or another way to the same one.
+    /// Sets a segment's file, or another handle for the same file.
     pub(crate) fn set_file(&self, number: u64, file: Arc<dyn File>) {
         let mut list = self.list.lock();
         let old = list.get_mut(&number).and_then(|segment| segment.file.replace(file));
         drop(list);
-        // Which may close it.
+        // Outside the lock, because this may close the file.
         drop(old);
     }
 
-    /// Notes what is in a sealed segment.
+    /// Records the summary of a sealed segment.
     pub(crate) fn set_summary(&self, number: u64, summary: Summary) {
         if let Some(segment) = self.list.lock().get_mut(&number) {
             segment.summary = Some(summary);
         }
     }
 
-    /// Notes that a segment is not to be served from memory, because not all of it is intact.
+    /// Marks a segment as corrupt, so that it is not served from memory.
     pub(crate) fn set_damaged(&self, number: u64) {
         if let Some(segment) = self.list.lock().get_mut(&number) {
             segment.damaged = true;
@@ -304,7 +306,7 @@ impl Segments {
         self.list.lock().range(from..).next().map(|(&number, segment)| segment.state(number))
     }
 
-    /// The segments that have files, with these.
+    /// The segments that have files, and those files.
     pub(crate) fn with_files(&self) -> Vec<(SegmentState, Arc<dyn File>)> {
         let list = self.list.lock();
         list.iter().filter_map(|(&at, it)| Some((it.state(at), it.file.clone()?))).collect()
@@ -318,7 +320,7 @@ impl Segments {
         }
     }
 
-    /// Ages these counts.
+    /// Decays the read counts.
     pub(crate) fn halve_reads(&self) {
         self.list.lock().values_mut().for_each(|segment| segment.reads /= 2);
     }
@@ -335,13 +337,14 @@ impl Segments {
         self.list.lock().get(&number).and_then(|segment| segment.memory.clone())
     }
 
-    /// The same if nothing of it has been released; what is released later stays as long as the guard.
+    /// Like `memory`, if none of it has been released. Memory that is released later lives as long
+    /// as the guard.
     pub(crate) fn whole_memory(&self, number: u64, _: &Guard) -> Option<Arc<Memory>> {
         self.list.lock().get(&number).filter(|segment| segment.released == 0)?.memory.clone()
     }
 
-    /// Serves a sealed segment from `memory` from now on, or from disk only. What it was served
-    /// from before goes to `trash` when no reader can be using it any more.
+    /// Serves a sealed segment from `memory` from now on, or from disk only. The old memory goes to
+    /// `trash` when no reader can be using it any more.
     pub(crate) fn replace(&self, number: u64, memory: Option<Memory>, trash: &Trash) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
@@ -353,8 +356,8 @@ impl Segments {
         retire(old, guard, trash);
     }
 
-    /// Serves what lies below `end` from disk only, in a segment that may still be appended to, as far as whole
-    /// granules go. All of it must be on disk.
+    /// Releases the memory of whole granules below `end`, in a segment that may still be open. They
+    /// must already be on disk.
     pub(crate) fn release(&self, number: u64, end: u64, trash: &Trash) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
@@ -384,7 +387,7 @@ impl Segments {
         segment.file
     }
 
-    /// What the segments take while the log ends at `tail`: pages behind it were never touched.
+    /// The segments' usage while the log ends at `tail`: pages after it were never touched.
     pub(crate) fn usage(&self, tail: u64) -> Usage {
         let list = self.list.lock();
         let mut usage = Usage::default();
@@ -462,14 +465,14 @@ struct Released {
 impl Drop for Released {
     fn drop(&mut self) {
         if let Memory::Buffer(buffer) = &*self.memory {
-            // SAFETY: readers do not find the range any more since it was released, and those that had found
-            // it are gone (rule 3); it is durable, so that the committer has no more to do with it.
+            // SAFETY: readers cannot find the range since it was released, and those that had found
+            // it are gone (rule 3). It is durable, so the committer no longer accesses it.
             unsafe { buffer.give_back(self.range.clone()) };
         }
     }
 }
 
-/// Frees memory when no reader can be using it, on the thread that empties the bin.
+/// Frees memory when no reader can be using it, on the thread that drains the deferred free queue.
 fn retire<T: Send + Sync + 'static>(old: Option<Arc<T>>, guard: Guard, trash: &Trash) {
     let Some(old) = old else { return };
     let trash = trash.clone();
@@ -480,7 +483,8 @@ fn retire<T: Send + Sync + 'static>(old: Option<Arc<T>>, guard: Guard, trash: &T
 impl Drop for Segments {
     fn drop(&mut self) {
         for bases in &self.bases {
-            // SAFETY: `&mut self`: nobody reads the array any more; it is owned by this value alone.
+            // SAFETY: `&mut self` means that the array has no readers, and this value alone owns
+            // it.
             unsafe {
                 let bases = bases.load(Ordering::Relaxed, epoch::unprotected());
                 drop(bases.into_owned());

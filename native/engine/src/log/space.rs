@@ -1,4 +1,4 @@
-//! What the log does about disk space: it asks for admission, and bounds every wait for space.
+//! The log's handling of disk space: it asks for admission, and bounds every wait for space.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,14 +12,14 @@ use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER};
 pub(super) const NO_SPACE: &str = "No space left on device";
 const NO_MAJORITY: &str = "a majority of nodes has not stored the write; their disks may be full";
 
-/// How long clients wait for a frame that this disk, or those of a majority, will not take.
+/// How long clients wait for a frame that the local disk, or a majority, cannot store.
 const STUCK_TIMEOUT_MS: u64 = 5_000;
 const MAJORITY_TIMEOUT_MS: u64 = 30_000;
 
-/// Notices that the durable position has stopped for lack of space.
+/// Detects that the durable position has stalled for lack of space.
 #[derive(Default)]
 pub(super) struct Standstill {
-    /// The position at which it stands, and since when in steady milliseconds.
+    /// The stalled position, and since when in steady milliseconds.
     since: Mutex<Option<(Lsn, u64)>>,
     is_overdue: AtomicBool,
 }
@@ -57,7 +57,7 @@ impl Log {
         len: u64,
         is_spill: bool,
     ) -> Result<(), WriteError> {
-        // By where it begins, so that a write of any size can get through.
+        // Checks where the write begins, so that a write of any size can get through.
         let is_at_ceiling = tail.address >= self.admission.ceiling(tier);
         let outcome = match is_at_ceiling {
             true => Err(WriteError::Full),
@@ -100,7 +100,7 @@ impl Log {
         is_admitted
     }
 
-    /// The log has taken its space up to `end` without touching the reserve.
+    /// Records that the log has allocated its space up to `end` without using the reserve.
     pub(super) fn advance_runway(&self, end: u64) {
         self.runway.advance(end);
         if !self.room_waiters.is_empty() {
@@ -133,8 +133,8 @@ impl Log {
         self.tell_called();
     }
 
-    /// Why nobody should wait for durability at the moment. The frames are still written if space
-    /// comes, so the outcome of their writes is unknown.
+    /// Why waits for durability currently fail. The frames are still written if space becomes
+    /// available, so the outcome of their writes is unknown.
     pub(crate) fn overdue(&self) -> Option<&'static str> {
         let why =
             if self.admission.is_stuck() || !self.is_shared() { NO_SPACE } else { NO_MAJORITY };

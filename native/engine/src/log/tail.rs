@@ -14,7 +14,7 @@ pub(crate) struct Sealed {
     /// Segment sizes the segment covers.
     pub span: u32,
     pub start: u64,
-    /// Just behind the last record.
+    /// The end of the last record.
     pub end: u64,
     /// Where the frames of the segment before end: for the segment's header.
     pub previous_end: u64,
@@ -22,7 +22,8 @@ pub(crate) struct Sealed {
 
 /// State under the log's tail lock.
 pub(crate) struct Tail {
-    /// Where the next record goes; as it was when the lock was taken, since writers move it without that.
+    /// Where the next record goes, as of when the lock was taken: writers advance it without the
+    /// lock.
     pub address: u64,
     /// Where the open frame begins; records from here on may be updated in place.
     pub frame_start: u64,
@@ -39,9 +40,10 @@ pub(crate) struct Tail {
     /// Frames closed because their segment was full.
     pub sealed: VecDeque<Sealed>,
     pub closed: bool,
-    /// The tail's segment is to have its file before it has a frame, so that the one before is complete.
+    /// The tail's segment needs its file before it has a frame, so that the previous segment is
+    /// complete.
     pub wants_file: bool,
-    /// The committer makes that file: the segment stays as long as it is.
+    /// The committer is creating that file, so the segment's length must not change.
     pub making_file: bool,
 }
 
@@ -70,7 +72,7 @@ impl Tail {
         }
     }
 
-    /// Where writers go on.
+    /// Where writers continue.
     pub(super) fn end(&self) -> End {
         End { next: self.address, frame_start: self.frame_start, segment_end: self.segment_end }
     }
@@ -90,8 +92,8 @@ impl Tail {
         self.address + len <= self.segment_end
     }
 
-    /// Closes the open frame and begins the next one behind it, in the same segment. `None` when
-    /// there is nothing in it.
+    /// Closes the open frame and begins the next one after it, in the same segment. `None` if the
+    /// frame is empty.
     pub(crate) fn seal(&mut self) -> Option<Sealed> {
         if !self.has_records() {
             return None;
@@ -102,13 +104,13 @@ impl Tail {
         Some(sealed)
     }
 
-    /// Has the next frame begin at `address`, in the same segment.
+    /// Begins the next frame at `address`, in the same segment.
     pub(super) fn go_to(&mut self, address: u64) {
         self.frame_start = address;
         self.address = address + FRAME_HEADER;
     }
 
-    /// The open frame as it is.
+    /// The current extent of the open frame.
     pub(super) fn open_frame(&self) -> Sealed {
         Sealed {
             segment: self.segment,
@@ -135,7 +137,7 @@ impl Tail {
         self.segment_end = (self.segment + u64::from(span)) << shift;
     }
 
-    /// Goes on at the beginning of the segment `id` of `span` segment sizes.
+    /// Continues at the start of the segment `id`, which covers `span` segment sizes.
     pub(crate) fn roll(&mut self, id: u64, span: u32, shift: u32) {
         let previous_end = self.frames_end();
         if let Some(sealed) = self.seal() {

@@ -1,4 +1,4 @@
-//! Who waits for the disk, and for what.
+//! Callbacks that wait for a log position.
 
 use parking_lot::Mutex;
 
@@ -15,8 +15,7 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// Adds a waiter unless `reached` says, with the list locked, that there is nothing to wait
-    /// for; then gives it back.
+    /// Adds a waiter, or returns it if `reached` holds. `reached` is called with the list locked.
     pub(crate) fn add(
         &self,
         lsn: Lsn,
@@ -31,7 +30,7 @@ impl Waiters {
         None
     }
 
-    /// Calls everybody who waits for `durable` or less.
+    /// Calls all waiters for `durable` or less.
     pub(crate) fn release(&self, durable: Lsn) {
         let due: Vec<Waiter> = {
             let mut list = self.list.lock();
@@ -40,13 +39,13 @@ impl Waiters {
         due.into_iter().for_each(|waiter| waiter(Ok(durable)));
     }
 
-    /// Tells everybody that the wait is in vain.
+    /// Fails all waiters.
     pub(crate) fn fail(&self, failure: &Failure) {
         let all = std::mem::take(&mut *self.list.lock());
         all.into_iter().for_each(|(_, waiter)| waiter(Err(failure.clone())));
     }
 
-    /// The same for those who wait for `last` or less.
+    /// Fails the waiters for `last` or less.
     pub(crate) fn fail_up_to(&self, last: Lsn, failure: &Failure) {
         let due: Vec<_> = self.list.lock().extract_if(.., |(lsn, _)| *lsn <= last).collect();
         due.into_iter().for_each(|(_, waiter)| waiter(Err(failure.clone())));

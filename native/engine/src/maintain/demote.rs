@@ -1,5 +1,5 @@
-//! Compaction's part in the cloud tier: it turns the coldest segments of the log into merged ones,
-//! which can leave, and removes retired segments before they take much of the local limit.
+//! Compaction's part in the cloud tier: it turns the coldest log segments into merged ones, which
+//! can be uploaded, and removes retired segments before they take much of the local limit.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -9,12 +9,12 @@ use super::Worker;
 use crate::disk::Budget;
 use crate::merge::{Effort, Goal, Planned};
 
-/// The least time between two checkpoints that only release remote segments.
+/// Minimum time between two checkpoints that only release remote segments.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 /// A checkpoint up to this size is taken for any remote garbage.
 const CHEAP_CHECKPOINT: u64 = 64 << 20;
 
-/// What the cloud tier needs of a step of compaction.
+/// The cloud tier's requests to a step of compaction.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Demand {
     pub is_over_limit: bool,
@@ -31,12 +31,12 @@ impl Worker {
         Demand {
             is_over_limit: placement.excess > 0,
             wants_release: placement.wants_release() || self.has_remote_garbage(),
-            // During an outage the copies could not leave.
+            // During an outage the copies could not be uploaded.
             to_demote: if cloud.can_upload() { placement.to_demote() } else { 0 },
         }
     }
 
-    /// Whether retired remote segments are worth the checkpoint that lets their objects go.
+    /// Whether retired remote segments are worth the checkpoint that allows deleting their objects.
     fn has_remote_garbage(&self) -> bool {
         let (bytes, age) = (self.merger.retired_remote_bytes(), self.taken_at.elapsed());
         bytes > 0
@@ -58,12 +58,12 @@ impl Worker {
         self.merger.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
     }
 
-    /// Compaction begins only once the entries have been settled, so that counts too.
+    /// Resolving chains counts as work too, because compaction begins only after it.
     pub(super) fn has_compaction_work(&self) -> bool {
         self.more_to_merge || self.background && !self.settling.is_done(&self.shared.core)
     }
 
-    /// Tells the cloud tier what compaction has retired, and whether it `is_compacting`.
+    /// Reports the retired segments and `is_compacting` to the cloud tier.
     pub(super) fn inform_cloud(&self, is_compacting: bool) {
         let Some(cloud) = &self.shared.core.cloud else { return };
         *cloud.retired.lock() = self.merger.all_retired().to_vec();

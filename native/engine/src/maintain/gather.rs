@@ -1,7 +1,8 @@
-//! Keeps the disk budget's reserve for new bases current, and shrinks it when writes need the space.
+//! Keeps the disk budget's reserve for new bases current, and shrinks it when writes need the
+//! space.
 //!
 //! *Gathering* gives every value that has deltas a new base, in the order of [`Scatter`]. Only
-//! deletions go on meanwhile: new deltas would tie the segments together again.
+//! deletions continue meanwhile: new deltas would tie the segments together again.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +10,18 @@ use super::Worker;
 use crate::disk::Budget;
 use crate::merge::{MergeError, Scatter};
 
-/// What is remembered from one step of compaction to the next.
+/// State kept between steps of compaction.
 #[derive(Default)]
 pub(super) struct Gather {
-    /// The last survey, with the end of the log and the bytes of values with deltas at that time.
+    /// The last scan of the chains, with the end of the log and the bytes of values with deltas at
+    /// that time.
     survey: Option<(Scatter, [u64; 2])>,
     /// A gathering is under way.
     is_active: bool,
 }
 
 impl Worker {
-    /// Measures the disk. Surveys the chains first, unless all of them can be rewritten at once.
+    /// Measures the disk. Scans the chains first, unless all of them can be rewritten at once.
     pub(super) fn current_budget(&mut self) -> Budget {
         let (core, budget) = (&*self.shared.core, self.disk.refresh());
         if budget.affords_all_bases() && !self.is_gathering() {

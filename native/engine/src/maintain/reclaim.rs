@@ -1,4 +1,4 @@
-//! Compaction as the disk budget directs it, and as an operator asks for it.
+//! Background compaction, driven by the disk budget, and manual compaction.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::Ordering;
@@ -23,16 +23,17 @@ const SLACK_TO_WAIT: u64 = 8 << 30;
 const IDLE_MS: u64 = 2000;
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
 const LATE_SPACE: Duration = Duration::from_secs(3);
-/// Time between two looks while writers wait for something that is under way.
+/// The poll interval while writers wait for work that is in progress.
 const PENDING_PAUSE: Duration = Duration::from_millis(10);
-/// Writes are refused after this many looks in a row although clients wrote during each.
+/// Writes are refused after this many fruitless checks in a row, even if clients wrote during each.
 const DISTURBED_LOOKS: u32 = 3;
 /// When space is tight, a checkpoint is only worth it for this many times its size in segments.
 const CHECKPOINT_GAIN: u64 = 4;
-/// Manual compaction releases its inputs when they are this many segments, and as large as the index.
+/// Manual compaction releases its inputs when they are this many segments, and as large as the
+/// index.
 const MANUAL_BATCH: u64 = 4;
 
-/// What a step has achieved.
+/// The outcome of a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     /// Something was done, and more may be possible at once.
@@ -45,18 +46,19 @@ enum Progress {
     Finished,
 }
 
-/// What is remembered from one step to the next.
+/// State kept between steps.
 #[derive(Default)]
 pub(super) struct Reclaim {
-    /// The clients' writes when they were last counted, and the end of the log when they changed.
-    /// Whatever lies behind that, compaction has written itself.
+    /// The clients' last write count, and the end of the log when it changed. Everything after that
+    /// address was written by compaction.
     writes: Option<u64>,
     horizon: u64,
     /// The end of the log, and when it was first seen there.
     end: (u64, u64),
     /// Rounds have run since the heap was last trimmed.
     has_compacted: bool,
-    /// Looks in a row that found nothing while clients wrote, and so may have missed a deletion.
+    /// Consecutive checks that found nothing while clients wrote, and so may have missed a
+    /// deletion.
     disturbed: u32,
     /// The level that the disk should reach after a release, and until when to wait for that.
     awaited: Option<(u64, Instant)>,
@@ -72,7 +74,7 @@ pub(super) struct Manual {
     /// The clients' writes when it began.
     writes: u64,
     is_last_pass: bool,
-    /// Damage that was met on the way.
+    /// The error if corruption was found.
     outcome: Result<(), String>,
 }
 
@@ -140,7 +142,8 @@ impl Worker {
             return Progress::Worked;
         }
         let is_prevented = core.awaits_records() || self.shared.merging.is_paused();
-        // Asked before the survey, which misses what becomes garbage while it is taken.
+        // Checked before the segment statistics, which miss garbage that arises while they are
+        // collected.
         let is_pending =
             (budget.blocked().is_some() || self.is_gathering()) && self.expects_space();
         let demand = self.cloud_demand(budget);
@@ -193,7 +196,7 @@ impl Worker {
         }
     }
 
-    /// What is left to do when no segment is worth a round.
+    /// The remaining options when no segment is worth a round.
     fn step_without_round(&mut self, budget: &Budget, is_pending: bool) -> Progress {
         let is_blocked = budget.blocked().is_some();
         match self.gather(budget, is_blocked && !is_pending) {
@@ -211,7 +214,7 @@ impl Worker {
         }
     }
 
-    /// Whether garbage or free space is on its way without any help from here.
+    /// Whether work in progress elsewhere will produce garbage or free space.
     fn expects_space(&mut self) -> bool {
         let core = &*self.shared.core;
         // A flush that has been logged holds every shard until its garbage is announced.
@@ -232,8 +235,8 @@ impl Worker {
         is_expected && !log.admission.is_stuck()
     }
 
-    /// Space that is only taken when writes would be refused otherwise: that of the older
-    /// checkpoint, of garbage in the open segment, and of a large newest checkpoint.
+    /// Reclaims space as a last resort before writes are refused: that of the older checkpoint, of
+    /// garbage in the open segment, and of a large newest checkpoint.
     fn last_reserves(&mut self, budget: &Budget) -> Progress {
         let [newest, older] = self.checkpointer.stored_bytes();
         let outcome = if older > 0 {
@@ -249,7 +252,7 @@ impl Worker {
         outcome.map_or(Progress::Prevented, |()| Progress::Worked)
     }
 
-    /// The open segment's number, its span, its used bytes, and what is live in it.
+    /// The open segment's number, span, used bytes and live data.
     fn open_segment(&self) -> (u64, u32, u64, Share) {
         let core = &*self.shared.core;
         let (number, span, used) = core.log.open_segment();
@@ -257,11 +260,11 @@ impl Worker {
         (number, span, used, core.shares(state.as_slice()).pop().unwrap_or_default())
     }
 
-    /// Goes on in a new segment if the open one may have garbage, which can be compacted then.
+    /// Starts a new segment if the open one may have garbage, so that it can be compacted.
     fn leave_open_segment(&self, budget: &Budget) -> bool {
         let log = &self.shared.core.log;
         let (number, _, used, live) = self.open_segment();
-        // Live bytes are counted by size classes: between 3/4 and 3/2 of the truth.
+        // Live bytes are estimated by size class: between 3/4 and 3/2 of the real value.
         let garbage = used.saturating_sub(BLOCK + live.bytes / 3 * 2);
         let least = if budget.blocked() == Some(Tier::Write) { budget.unit / 8 } else { 0 };
         garbage > least
@@ -272,8 +275,9 @@ impl Worker {
             && log.leave(number)
     }
 
-    /// A value larger than a segment gets a large one, in which writing goes on. When most of that
-    /// is garbage, writing moves on, so that the space comes back even if nothing more is written.
+    /// A value larger than a segment gets a large segment, which later writes also use. When most
+    /// of it is garbage, this starts a new segment, so that the space is reclaimed even if nothing
+    /// more is written.
     fn leave_large_garbage(&self, budget: &Budget) {
         let log = &self.shared.core.log;
         if log.open_segment().1 == 1 {
@@ -296,7 +300,7 @@ impl Worker {
         self.shared.in_round.store(false, Ordering::Relaxed);
         self.shared.retired_bytes.store(self.merger.retired_bytes(), Ordering::Relaxed);
         if outcome.is_ok() && budget.is_tight() && !self.merger.retired().is_empty() {
-            // A failure has been noted, and the next step tries again.
+            // A failure has been recorded, and the next step tries again.
             drop(self.release());
         }
         self.disk.end_round();
@@ -326,7 +330,7 @@ impl Worker {
         }
         self.disk.end_round();
         self.disk.watch_quota(true);
-        // Files have holes, so their lengths say more than will come back.
+        // Files have holes, so their lengths overstate the space that is freed.
         let expected = level + retired / 4;
         if budget.is_tight() && self.disk.level() < expected {
             self.checkpointer.settle_removals();
@@ -370,7 +374,7 @@ impl Worker {
             Some(Manual { waiting, segments, writes, is_last_pass: false, outcome: Ok(()) });
     }
 
-    /// One round of the manual compaction, if there is one. Answers those who asked when it ends.
+    /// Runs one round of the manual compaction, if there is one. Calls its waiters when it ends.
     pub(super) fn continue_manual(&mut self) {
         let Some(mut manual) = self.manual.take() else { return };
         let outcome = match self.manual_step(&mut manual) {
@@ -431,7 +435,7 @@ impl Worker {
         Ok(true)
     }
 
-    /// The first pass carries tombstones along until the values they end are gone, and new bases
+    /// The first pass copies tombstones until the values that they delete are gone, and new bases
     /// leave garbage of their own. One more pass removes both; false if that has been done.
     fn begin_last_pass(&self, manual: &mut Manual) -> bool {
         let log = &self.shared.core.log;

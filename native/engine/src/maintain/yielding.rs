@@ -1,4 +1,4 @@
-//! Takes space back from pins and snapshots before writes are refused for their sake.
+//! Reclaims space from pins and snapshots before writes are refused because of them.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use super::Worker;
 use crate::history::Pins;
 use crate::merge::{Goal, Planned};
 
-/// While writes wait, a reader is given so long to move its pin at all, and to move it out of its
+/// While writes wait, how long a reader has to move its pin at all, and to move it out of its
 /// segment. Both are well below the time after which a waiting write is refused.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(6);
@@ -35,7 +35,7 @@ impl AwaitedPin {
     }
 }
 
-/// What has been done for writes that wait.
+/// The outcome of trying to release pins for waiting writes.
 pub(super) enum Yielded {
     /// Pins hold nothing that compaction could use, or must not give way.
     Nothing,

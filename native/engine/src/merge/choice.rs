@@ -1,4 +1,4 @@
-//! Which segments to merge.
+//! Chooses the segments to compact.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -9,35 +9,35 @@ use super::survey::{Known, Survey};
 use crate::address::Region;
 use crate::disk::USUAL_GARBAGE;
 
-/// Inputs of one round, and what they may come to, in segment sizes: what is copied, and what is
-/// read.
+/// Limits of one round: its inputs, and the data copied and read, in segment sizes.
 const MAX_INPUTS: usize = 8;
 const MAX_COPIED: u64 = 4;
 const MAX_READ: u64 = 16;
 /// Share of a segment that must be garbage, in percent.
 const MIN_DEAD: u64 = USUAL_GARBAGE / 10;
-/// The same while the store is idle and garbage takes memory, and the least bytes worth that.
+/// The same while the store is idle and garbage takes memory, and the minimum bytes of garbage
+/// then.
 const MIN_DEAD_IDLE: u64 = 10;
 const MIN_BYTES_IDLE: u64 = 1 << 20;
-/// Share of all records that may be tombstones which merging could not drop, in percent.
+/// Share of all records that may be tombstones which compaction could not drop, in percent.
 const MAX_PINNED: u64 = 3;
 /// Shares of garbage that differ by less than this many thousandths count as the same.
 const SIMILAR: u64 = 20;
-/// So many merged segments that are less than a quarter full become one.
+/// This many merged segments that are less than a quarter full are combined.
 const FRAGMENTS: usize = 8;
 
-/// What is worth a round.
+/// The policy that decides which segments are worth a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effort {
-    /// As much garbage as makes it worth while.
+    /// The default garbage threshold.
     Usual,
-    /// The same, but segments that are turning into garbage quickly are waited for.
+    /// Like `Usual`, but waits for segments that are turning into garbage quickly.
     Patient,
     /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
     Idle,
-    /// Any garbage that can go.
+    /// Any garbage that can be removed.
     Everything,
-    /// So many bytes of the log are to become merged segments, which the cloud tier can take.
+    /// Turns this many bytes of the log into merged segments, which the cloud tier can take.
     Demote(u64),
     /// Disk space is tight.
     Tight {
@@ -45,12 +45,12 @@ pub(crate) enum Effort {
         min_garbage: u64,
         /// Writes are waiting for the space.
         is_blocked: bool,
-        /// The log behind this address holds only bases that compaction has had written.
+        /// The log after this address holds only bases written for compaction.
         horizon: u64,
     },
 }
 
-/// What a round is for, and what it may use.
+/// The purpose and limits of a round.
 pub(crate) struct Goal<'g> {
     pub effort: Effort,
     /// Bytes of records that the round should copy at most, and that a single input may have.
@@ -61,7 +61,8 @@ pub(crate) struct Goal<'g> {
     pub costly: &'g BTreeSet<u64>,
 }
 
-/// The inputs of the next round; none if nothing is worth it. Those `left_alone` are none.
+/// The inputs of the next round; empty if nothing is worth it. Segments in `left_alone` are
+/// excluded.
 pub(super) fn choose(survey: &Survey, goal: &Goal<'_>, left_alone: &HashSet<u64>) -> Vec<Known> {
     let is_usable = |known: &Known| is_usable(survey, goal, left_alone, known);
     let usable: Vec<Known> = survey.known.iter().copied().filter(is_usable).collect();
@@ -104,7 +105,8 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
     let scored = usable.iter().map(|known| (Estimate::of(survey, known), *known));
     let mut scored: Vec<(Estimate, Known)> = scored
         .filter(|(estimate, known)| {
-            // New bases can be far larger than the segment, so they are not written for little.
+            // New bases can be far larger than the segment, so they are not written for a small
+            // gain.
             let least = if known.has_chains() && !is_blocked { USUAL_GARBAGE } else { min_garbage };
             let has_garbage = known.dead_values() > 0
                 || known.summary.tombstones > 0 && estimate.pinned == 0
@@ -112,7 +114,8 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
             has_garbage && estimate.garbage() >= least
         })
         .collect();
-    // Of similar ones the oldest, which needs no tombstones and lets those of others go.
+    // Among similar segments the oldest comes first: it needs no tombstones, and lets those of
+    // others be dropped.
     scored.sort_by_key(|(it, known)| (Reverse(it.garbage() / SIMILAR), known.summary.min_sequence));
     // One value that cannot get a new base must not fail a round for other segments.
     let alone = scored.first().is_some_and(|(_, known)| known.has_chains());
@@ -132,8 +135,8 @@ fn worth_unpinning(survey: &Survey, is_blocked: bool) -> Option<u64> {
     youngest.filter(|_| pinned >= (size / 100).max(survey.segment_size / 4))
 }
 
-/// The segments from which most room is gained for least copying, weighted by age, since what has
-/// been left alone for long will be: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
+/// The segments that free the most space for the least copying, weighted by age, since old data
+/// tends to stay unchanged: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
 /// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
 fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
     let min_dead = |known: &Known| match effort {
@@ -161,13 +164,13 @@ fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
     scored.into_iter().map(|(_, known)| known).collect()
 }
 
-/// Whether merging the segment makes it smaller. A merged segment whose garbage is tombstones that
-/// have to stay would be copied again and again.
+/// Whether compacting the segment makes it smaller. A merged segment whose garbage is tombstones
+/// that have to stay would be copied again and again.
 fn is_gainful(survey: &Survey, known: &Known) -> bool {
     let Known { region, summary, .. } = known;
     let droppable = || survey.pinned_from(&[*known]) >= summary.max_sequence;
     match region {
-        // Nothing of the log is copied twice. And its frames are padded.
+        // A log segment is copied only once, and its frames are padded.
         Region::Log => {
             known.dead_values() > 0 || summary.tombstones > 0 || utilisation(known) < 0.75
         }
@@ -177,7 +180,7 @@ fn is_gainful(survey: &Survey, known: &Known) -> bool {
     }
 }
 
-/// The needed part of the segment's size, from 0 to 1.
+/// The live fraction of the segment's size, from 0 to 1.
 fn utilisation(known: &Known) -> f64 {
     // Weights are three quarters of a record's length at least. So this is the share of the weights
     // in a segment that is packed well, and less in one with much padding.
@@ -185,7 +188,7 @@ fn utilisation(known: &Known) -> f64 {
     (known.live.bytes as f64 / whole as f64).min(1.0)
 }
 
-/// Takes inputs as long as a round may have them; one in any case.
+/// Takes inputs up to the limits of a round, but at least one.
 fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
     let size = survey.segment_size;
     let (mut copied, mut written, mut read) = (0, 0, 0);
@@ -205,7 +208,7 @@ fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
     inputs
 }
 
-/// The youngest tombstone that was carried along, if those take more than their share.
+/// The sequence of the youngest copied tombstone, if copied tombstones exceed their share.
 fn too_many_pinned(usable: &[Known]) -> Option<u64> {
     let records: u64 = usable.iter().map(|known| known.summary.records).sum();
     let merged = |known: &&Known| known.region == Region::Merged && known.summary.tombstones > 0;
@@ -215,7 +218,7 @@ fn too_many_pinned(usable: &[Known]) -> Option<u64> {
     youngest.filter(|_| carried * 100 > records * MAX_PINNED)
 }
 
-/// The segments with the oldest garbage, for whose sake tombstones up to `youngest` have to stay.
+/// The segments with the oldest garbage, which keep tombstones up to `youngest` from being dropped.
 fn oldest(usable: &[Known], youngest: u64) -> Vec<Known> {
     let pins = |known: &&Known| known.dead_values() > 0 && known.summary.min_sequence < youngest;
     let mut chosen: Vec<Known> = usable.iter().filter(pins).copied().collect();

@@ -1,13 +1,13 @@
-//! How fast merging may go, and whether.
+//! Rate limiting, pausing and stopping of compaction.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-/// Work that is ready may run ahead of the rate by so much.
+/// The burst allowance: work may run this far ahead of the rate.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Merging has been told to stop.
+/// Compaction was paused or stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Halted;
 
@@ -17,7 +17,7 @@ struct State {
     stopping: bool,
 }
 
-/// Stops and pauses merging, from any thread.
+/// Stops and pauses compaction, from any thread.
 #[derive(Default)]
 pub(crate) struct Control {
     state: Mutex<State>,
@@ -25,13 +25,13 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// No merging while this is on. A round under way is given up.
+    /// Pauses or resumes compaction. Pausing aborts the current round.
     pub(crate) fn pause(&self, on: bool) {
         self.state.lock().paused = on;
         self.changed.notify_all();
     }
 
-    /// No merging any more.
+    /// Stops compaction permanently.
     pub(crate) fn stop(&self) {
         self.state.lock().stopping = true;
         self.changed.notify_all();
@@ -41,7 +41,7 @@ impl Control {
         self.state.lock().paused
     }
 
-    /// Waits until `due`, unless merging is to stop.
+    /// Waits until `due`, unless compaction is paused or stopped.
     fn wait_until(&self, due: Instant) -> Result<(), Halted> {
         let mut state = self.state.lock();
         loop {
@@ -70,7 +70,7 @@ impl<'c> Throttle<'c> {
         Throttle { control, rate, free_at: Instant::now() }
     }
 
-    /// Waits for so long.
+    /// Sleeps for `time`, unless compaction is paused or stopped.
     pub(super) fn rest(&self, time: Duration) -> Result<(), Halted> {
         self.control.wait_until(Instant::now() + time)
     }

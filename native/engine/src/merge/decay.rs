@@ -1,4 +1,5 @@
-//! Segments whose records are being replaced quickly. What would be copied out of them now is garbage a few seconds later.
+//! Detects segments whose records are being replaced quickly. Records copied from them now would be
+//! garbage a few seconds later.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -6,14 +7,15 @@ use std::time::{Duration, Instant};
 use super::survey::Known;
 use crate::address::Region;
 
-/// Least time between two looks at a segment.
+/// Minimum time between two samples of a segment.
 const LOOK: Duration = Duration::from_millis(900);
-/// A segment is waited for while it loses one in so many of its live bytes from look to look.
+/// Compaction waits while a segment loses more than its live bytes divided by this between samples.
 const QUICK: u64 = 4;
-/// And while more than one in so many of its bytes are live: so for 25 looks at most.
+/// It stops waiting when the live bytes fall to the segment's bytes divided by this: after at most
+/// 25 samples.
 const LITTLE: u64 = 1000;
 
-/// What the segments of the log had when they were last looked at.
+/// The last sample of each log segment.
 #[derive(Default)]
 pub(super) struct Decay(HashMap<u64, Look>);
 
@@ -21,12 +23,12 @@ pub(super) struct Decay(HashMap<u64, Look>);
 struct Look {
     at: Instant,
     live: u64,
-    /// It had lost much since the look before, or there was none.
+    /// The segment lost many live bytes since the previous sample, or this is the first.
     is_quick: bool,
 }
 
 impl Decay {
-    /// The numbers of those segments that are better merged later.
+    /// The numbers of the segments that are better compacted later.
     pub(super) fn worth_waiting_for(&mut self, segments: &[Known], now: Instant) -> Vec<u64> {
         let before = std::mem::take(&mut self.0);
         let mut waiting = Vec::new();
@@ -54,7 +56,7 @@ mod tests {
     use crate::live::Share;
     use crate::record::summary::Summary;
 
-    /// Whether a segment of a megabyte is waited for, at looks that are `step` apart and find so many live bytes.
+    /// Whether compaction waits for a 1 MB segment, given these live bytes at samples `step` apart.
     fn waits<const N: usize>(step: Duration, live: [u64; N]) -> [bool; N] {
         let (mut decay, mut now) = (Decay::default(), Instant::now());
         live.map(|bytes| {

@@ -1,4 +1,4 @@
-//! What compacting a segment would copy and free, in bytes of the disk.
+//! Estimates the disk bytes that compacting a segment would copy and free.
 
 use super::survey::{Known, Survey};
 use crate::address::Region;
@@ -10,14 +10,14 @@ const TOMBSTONE: u64 = 128;
 /// The effect of compacting one segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Estimate {
-    /// What the segment takes without its hint.
+    /// The segment's size without its hint.
     pub size: u64,
     /// Records that would be copied, and the tombstones among them.
     pub copy: u64,
     pub pinned: u64,
-    /// What is written if the dead values have expired, and each leaves a tombstone.
+    /// Bytes written if the dead values have expired, and each leaves a tombstone.
     pub worst_copy: u64,
-    /// What would be freed.
+    /// Bytes that would be freed.
     pub gain: u64,
 }
 
@@ -27,7 +27,8 @@ impl Estimate {
         let counted = survey.record_bytes.get(&known.number).copied();
         let records = counted.unwrap_or_else(|| Estimate::most_records(known));
         let part = |part: u64, whole: u64| (records as f64 * part as f64 / whole as f64) as u64;
-        // Values in the read cache weigh what they do unpacked, which can be more than all.
+        // Values in the read cache count with their uncompressed size, so the live bytes can exceed
+        // the total.
         let needed = match live.bytes < summary.bytes {
             true => part(live.bytes, summary.bytes),
             false => part(live.records, summary.records).min(records),

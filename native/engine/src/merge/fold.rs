@@ -1,4 +1,4 @@
-//! Other bases for values whose records are to go.
+//! Rewrites the bases of values that have records in segments being compacted.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::sync_channel;
@@ -14,13 +14,13 @@ use crate::objects::SMALL_IMAGE;
 use crate::record::delta::Member;
 use crate::record::frame::BLOCK;
 
-/// How often a base is tried: the log may have no room for it for a while, and an object that has been
-/// brought into memory for it may have been driven out again. And the time between two tries.
+/// Attempts to write a base, and the pause between them. The log may lack space for a while, and an
+/// object that was loaded for the rewrite may have been evicted again.
 const TRIES: u32 = 50;
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
 
-/// Has a new base written for each of `values` that has records in the `inputs`, so that none has any
-/// more.
+/// Rewrites the base of each of `values` that has records in the `inputs`, so that none remains
+/// there.
 pub(super) fn fold_all(
     core: &Core,
     values: &BTreeSet<ColdValue>,
@@ -34,7 +34,7 @@ pub(super) fn fold_all(
     Ok(())
 }
 
-/// Has a new base written for a value as long as its chain `needs` one; false if it needed none.
+/// Rewrites a value's base for as long as its chain `needs` it; false if it needed no rewrite.
 pub(super) fn fold_while(
     core: &Core,
     value: &ColdValue,
@@ -46,8 +46,7 @@ pub(super) fn fold_while(
         if needed.is_unavailable {
             return Err(MergeError::Unavailable);
         }
-        // The segments of a value that has turned out to be damaged are left alone from the next
-        // round on.
+        // If the value turns out to be corrupt, its segments are skipped from the next round on.
         if needed.damaged || core.log.follows() || tries >= TRIES || core.log.failure().is_some() {
             return Err(MergeError::Unwritten);
         }
@@ -67,14 +66,15 @@ pub(super) fn fold_while(
     Ok(tries > 0)
 }
 
-/// Has a base of its own written for each value of which there are records of other keys in the `inputs`: a key may have
-/// got the value of another one while these were read.
+/// Writes a separate base for each value that uses records of other keys in the `inputs`: a key may
+/// have received another key's value while the inputs were read.
 pub(super) fn fold_sharing(
     core: &Core,
     inputs: &[Known],
     throttle: &mut Throttle<'_>,
 ) -> Result<(), Failure> {
-    // Shards are looked through one by one: a value that went from key to key meanwhile could be missed in all of them.
+    // Shards are scanned one by one, so a value that moves between keys meanwhile could be missed
+    // in all of them.
     let _leaving = Leaving::announce(core, inputs);
     loop {
         let values = sharing(core, inputs, |_| true);
@@ -85,7 +85,7 @@ pub(super) fn fold_sharing(
     }
 }
 
-/// While this lives, no other key gets a value that is in records of some segments.
+/// While this guard lives, no other key can receive a value that has records in the given segments.
 pub(super) struct Leaving<'c>(&'c Core);
 
 impl Leaving<'_> {
@@ -102,7 +102,8 @@ impl Drop for Leaving<'_> {
     }
 }
 
-/// Whether a damaged value has records of other keys in a segment: what is left of it stays where it is.
+/// Whether a corrupt value uses records of other keys in a segment. Its remaining records must stay
+/// in place.
 pub(super) fn is_held(core: &Core, input: &Known) -> bool {
     !sharing(core, std::slice::from_ref(input), |chain| chain.damaged).is_empty()
 }
@@ -137,7 +138,7 @@ fn are_in(inputs: &[Known], members: &[Member]) -> bool {
     members.iter().any(is_in)
 }
 
-/// Has a base written; `None` if nobody does that any more.
+/// Requests a base rewrite and waits for it; `None` if no thread serves such requests any more.
 fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
     let (sender, receiver) = sync_channel(1);
     let told = move |outcome| {
@@ -151,13 +152,13 @@ fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
 struct Needed {
     /// Length of the image.
     len: u64,
-    /// It cannot be: the value is damaged.
+    /// The rewrite is impossible: the value is corrupt.
     damaged: bool,
-    /// It cannot be now: the old one is in the cloud tier.
+    /// The rewrite is impossible for now: the old base is in the cloud tier.
     is_unavailable: bool,
 }
 
-/// What has to be written if the value still has a chain that `needs` a base.
+/// The base to write, if the value still has a chain that `needs` one.
 fn needed(core: &Core, value: &ColdValue, needs: impl Fn(&Chain) -> bool) -> Option<Needed> {
     let mut shard = core.shards[usize::from(value.shard)].write();
     let space = shard.spaces.iter_mut().find(|space| space.id == value.space)?;

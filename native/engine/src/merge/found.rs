@@ -1,8 +1,8 @@
-//! A record that merging has read, and what happens to it.
+//! A record that compaction has read, and the decision about it.
 
 use crate::record::Header;
 
-/// A record of the bytes that were read last.
+/// A record in the most recently read buffer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Found {
     pub address: u64,
@@ -10,29 +10,29 @@ pub(super) struct Found {
     pub hash: u32,
     pub shard: u16,
     pub verdict: Verdict,
-    /// Where its key is in the bytes that it was found in.
+    /// The offset of its key in that buffer.
     key_at: usize,
 }
 
 impl Found {
-    /// A record whose key is at `key_at` of the bytes that it was found in; nothing is known of it yet.
+    /// An undecided record whose key is at offset `key_at` of its buffer.
     pub(super) fn new(address: u64, header: Header, key_at: usize) -> Found {
         Found { address, header, hash: 0, shard: 0, verdict: Verdict::Drop, key_at }
     }
 
-    /// Its key; `bytes` are those that it was found in.
+    /// The key; `bytes` is the buffer that the record was found in.
     pub(super) fn key<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         &bytes[self.key_at..][..self.header.key_len as usize]
     }
 
-    /// Its value, the same way.
+    /// The value; `bytes` is as for `key`.
     pub(super) fn value<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         let at = self.key_at + self.header.key_len as usize;
         &bytes[at..][..self.header.value_len as usize]
     }
 }
 
-/// What happens to a record.
+/// Compaction's decision about a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Drop,
@@ -41,6 +41,6 @@ pub(super) enum Verdict {
     End,
     /// It belongs to a chain that needs a new base first.
     Fold,
-    /// It belongs to a damaged chain, whose remaining records stay where they are.
+    /// It belongs to a corrupt chain, whose remaining records stay in place.
     Stay,
 }

@@ -1,9 +1,8 @@
-//! Reads of a sealed segment what its hint does not say: the values that are needed.
+//! Reads a sealed segment through its hint, and loads only the values that are needed.
 //!
-//! A hint has the key and the header of each record, under checksums of its own. That is all it
-//! takes to judge them, so what is not needed is neither read nor verified, and a segment without
-//! anything that is needed is not read at all. What is copied has been verified, and is what the
-//! hint says it is.
+//! A hint has the key and the header of each record, under its own checksums. That is enough to
+//! decide about a record, so dead records are neither read nor verified, and a segment without live
+//! records is not read at all. Copied records are verified, and checked against the hint.
 
 use std::sync::Arc;
 
@@ -16,16 +15,17 @@ use crate::log::Place;
 use crate::record::hint::{Cursor, Hint, HintHeader, LEN};
 use crate::record::{Header, Kind, View};
 
-/// Records judged at a time.
+/// Records decided on at a time.
 const GROUP: usize = 4096;
-/// Entries looked at for a group: so that a pause does not wait for many that need no verdict.
+/// Maximum entries scanned per group, so that a pause does not wait for a long run that needs no
+/// decision.
 const LOOKED_AT: usize = 64 * GROUP;
-/// Bytes read at a time, but for longer records.
+/// Maximum bytes per read, except for longer records.
 const PIECE: u64 = 1 << 20;
-/// So many bytes that are not needed are read along rather than beginning another read behind them.
+/// Gaps of up to this many bytes are read through rather than starting another read.
 const GAP: u64 = 16 << 10;
 
-/// A segment by its hint.
+/// A segment that is read through its hint.
 pub(super) struct Hinted {
     file: Arc<dyn File>,
     /// First address.
@@ -34,13 +34,14 @@ pub(super) struct Hinted {
     end: u64,
     /// Whether an entry points to one of its records, or a chain has one.
     is_live: bool,
-    /// `None` if its header has already said that nothing is needed.
+    /// `None` if the hint's header already shows that nothing is needed.
     hint: Option<Hint>,
     cursor: Cursor,
 }
 
 impl Hinted {
-    /// The segment `input` of the store `log_id`, which is at `place`; `None` if it has no intact hint.
+    /// The segment `input` of the store `log_id`, which is at `place`; `None` if it has no intact
+    /// hint.
     pub(super) fn open(
         place: &Place,
         log_id: u64,
@@ -53,7 +54,7 @@ impl Hinted {
             return None;
         }
         let is_live = input.live.records > 0;
-        // Entries that are about no key are tables of key spaces.
+        // Entries without a key are tables of key spaces.
         let says_nothing = header.entries == summary.records
             && !is_live
             && judge.is_droppable(summary.max_sequence);
@@ -69,16 +70,16 @@ impl Hinted {
         (LEN + self.keys().len()) as u64
     }
 
-    /// The bytes that the keys of the records are in.
+    /// The buffer that holds the records' keys.
     pub(super) fn keys(&self) -> &[u8] {
         self.hint.as_ref().map_or(&[], Hint::body)
     }
 
-    /// Replaces `found` by the records that come next and have to be judged, perhaps none; false at
-    /// the end. `spaces` is given the tables of key spaces on the way.
+    /// Replaces `found` with the next records that need a decision, perhaps none; false at the end.
+    /// `spaces` is called for each table of key spaces on the way.
     ///
     /// # Errors
-    /// The hint makes no sense, though its checksum fits.
+    /// The hint is malformed, although its checksum matches.
     pub(super) fn next_group(
         &mut self,
         judge: &Judge<'_>,
@@ -119,7 +120,7 @@ pub(super) fn needs_value(record: &Found) -> bool {
     record.verdict == Verdict::Copy && record.header.kind != Kind::Delete
 }
 
-/// Values that stand close together, read at once.
+/// Nearby values that are read together.
 #[derive(Default)]
 pub(super) struct Run {
     bytes: Vec<u8>,
@@ -128,14 +129,13 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Whether the record is in it.
+    /// Whether the run contains the record.
     pub(super) fn covers(&self, record: &Found) -> bool {
         let end = record.address + record.header.total_len();
         self.from <= record.address && end <= self.from + self.bytes.len() as u64
     }
 
-    /// Reads the first of `records`, and those whose values are needed as well behind it, as far as
-    /// they are near.
+    /// Reads the first needed value of `records`, and the needed values that follow it closely.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -154,17 +154,17 @@ impl Run {
         }
         let len = end - self.from;
         self.bytes.clear();
-        // Not to keep the memory of a huge record for ever.
+        // Frees the memory of an earlier huge record.
         self.bytes.shrink_to(len.max(PIECE) as usize);
         self.bytes.resize(len as usize, 0);
         of.file.read_exact_at(&mut self.bytes, self.from - of.start).map_err(ReadFailure::Io)?;
         Ok(len)
     }
 
-    /// The value of a record that is in it.
+    /// The value of a record in the run.
     ///
     /// # Errors
-    /// The record is damaged, or not the one that the hint means.
+    /// The record is corrupt, or does not match the hint.
     pub(super) fn value(&self, of: &Hinted, record: &Found) -> Result<&[u8], ReadFailure> {
         let damaged = |what| of.damage(record.address, what);
         let bytes = &self.bytes[(record.address - self.from) as usize..];

@@ -1,15 +1,15 @@
-//! Merging: what is still needed of old segments is copied to new ones, and the old ones go.
+//! Compaction: copies the needed records of old segments to new ones, and removes the old ones.
 //!
-//! A record of a segment is needed if its key's index entry points to it, or if it is a tombstone
-//! that still keeps an older record of its key, in another segment, from coming back when the index
-//! is rebuilt from the segments. The rule for that is: the record with the highest sequence number
-//! among all segments of the store is the truth about its key. FORMAT.md has the details.
+//! A record is needed if its key's index entry points to it, or if it is a tombstone that still
+//! keeps an older record of its key, in another segment, from coming back when the index is rebuilt
+//! from the segments. In such a rebuild, a key's record with the highest sequence number among all
+//! segments wins. FORMAT.md has the details.
 //!
-//! A round looks at the hints of some segments ([`hinted`]), or reads those without one from beginning
-//! to end ([`reader`]), asks the index about each record that could be needed ([`verdict`]), writes
-//! what is needed to merged segments ([`output`]) and points the index to the copies ([`repoint`]), unless somebody has changed an entry meanwhile. The segments read stay part
-//! of the store until a list of segments without them is published; a crash
-//! before that leaves things as if there had been no merge.
+//! A round reads the hints of some segments ([`hinted`]), or scans those without one ([`reader`]).
+//! It checks each record that could be needed against the index ([`verdict`]), writes the needed
+//! ones to merged segments ([`output`]) and points the index to the copies ([`repoint`]), unless an
+//! entry has changed meanwhile. The inputs stay part of the store until a list of segments without
+//! them is published; after a crash before that, the compaction has had no effect.
 
 mod choice;
 mod control;
@@ -57,36 +57,37 @@ use reader::ReadFailure;
 use round::Round;
 use survey::{Known, Survey};
 
-/// Sealed segments hold so many times what is needed when merging goes on without a limit.
+/// Compaction ignores its rate limit when sealed segments hold more than this multiple of the live
+/// bytes.
 const BEHIND: u64 = 3;
 
-/// A segment that could not be read is left alone for this time; each further time for twice as long, up to the most.
+/// The initial and maximum backoff for an unreadable segment. It doubles with each failure.
 const FIRST_RETRY: Duration = Duration::from_secs(60);
 const LAST_RETRY: Duration = Duration::from_secs(3600);
 
 /// In the background, the inputs of a failed round are left alone for this long, unless they lose
 /// a quarter of their live bytes or other segments are released.
 const POSTPONED: Duration = Duration::from_secs(10);
-/// Hints that are read for one plan, to find padding in the log.
+/// Maximum hints read for one plan, to find padding in the log.
 const COUNTED_AT_ONCE: usize = 16;
 
-/// Why a round came to no end. Nothing is lost: its inputs stay part of the store.
+/// Why a round failed. Nothing is lost: its inputs stay part of the store.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MergeError {
-    /// It was told to stop.
+    /// Compaction was paused or stopped.
     #[error("compaction was interrupted")]
     Halted,
-    /// A segment is damaged; it is left alone for a while.
+    /// A segment is corrupt; it is skipped for a while.
     #[error("damaged data in {file} at offset {offset}: {what}")]
     Damaged {
         /// The segment's file.
         file: String,
-        /// Where in the file, in bytes.
+        /// The file offset in bytes.
         offset: u64,
-        /// What was expected there.
+        /// A description of the corruption.
         what: &'static str,
     },
-    /// A value that has records in a segment could not be written anew.
+    /// A value that has records in a segment could not be rewritten.
     #[error("compaction: a value could not be rewritten")]
     Unwritten,
     /// A remote segment could not be downloaded.
@@ -106,7 +107,7 @@ impl From<Halted> for MergeError {
     }
 }
 
-/// Why a round came to no end, with what is needed to report it.
+/// Why a round failed, with the details needed to report it.
 enum Failure {
     Merge(MergeError),
     /// The segment with this number cannot be read.
@@ -131,10 +132,10 @@ impl From<MergeError> for Failure {
     }
 }
 
-/// What there is to do for a [`Goal`].
+/// The result of planning for a [`Goal`].
 pub(crate) enum Planned {
     Round(Box<Plan>),
-    /// Not all segments have been looked at closely: ask again.
+    /// Not all segments have been examined: plan again.
     NotYet,
     Nothing,
 }
@@ -145,25 +146,25 @@ pub(crate) struct Plan {
     /// See [`Survey::pinned_from`].
     pinned_from: u64,
     rate: u64,
-    /// Corrupt records that no key needs are left behind. One of them may be a tombstone, so only a
-    /// manual compaction does this: it also removes the values that such a tombstone has ended.
+    /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
+    /// manual compaction does this: it also removes the values that such a tombstone deleted.
     skips_corruption: bool,
-    /// About how many bytes of records it will write at most.
+    /// An estimated upper bound on the bytes of records to write.
     pub copy_bytes: u64,
 }
 
-/// Merges the segments of one store. Used by one thread, and never while a checkpoint is made.
+/// Compacts the segments of one store. Used by one thread, and never during a checkpoint.
 pub(crate) struct Merger {
     core: Arc<Core>,
     files: Arc<Files>,
     route: fn(&[u8], u16) -> u16,
     control: Arc<Control>,
     rate: u64,
-    /// Id of the next merged segment. Never given out twice, whatever became of the segment.
+    /// Id of the next merged segment. Never reused, even if the segment was discarded.
     next_id: u64,
-    /// Segments whose needed records are elsewhere by now, and which are still part of the store.
+    /// Segments whose needed records have been copied, and which are still part of the store.
     retired: Vec<u64>,
-    /// Segments that could not be read: when that was last tried, and how long they are left alone since.
+    /// Unreadable segments, with the time of the last attempt and the backoff.
     unreadable: HashMap<u64, (Instant, Duration)>,
     /// Inputs of failed rounds: when that was, and their live bytes then.
     postponed: HashMap<u64, (Instant, u64)>,
@@ -198,13 +199,13 @@ impl Merger {
         }
     }
 
-    /// Chooses the inputs of a round, which must run before anything else is merged.
+    /// Chooses the inputs of a round, which must run before any other compaction.
     pub(crate) fn plan(&mut self, goal: &Goal<'_>) -> Planned {
         let pinned = self.core.pins.lowest(&self.core.log);
         self.plan_below(goal, pinned.unwrap_or(u64::MAX))
     }
 
-    /// What [`Merger::plan`] would choose if there were no pins.
+    /// Like [`Merger::plan`], as if there were no pins.
     pub(crate) fn plan_ignoring_pins(&mut self, goal: &Goal<'_>) -> Planned {
         self.plan_below(goal, u64::MAX)
     }
@@ -215,8 +216,9 @@ impl Merger {
         }
         let is_blocked = matches!(goal.effort, Effort::Tight { is_blocked: true, .. });
         let unread_from = self.unread_from(is_blocked);
-        // Parts of a base that is being written belong to no chain yet. Asked before the survey: a
-        // base that is complete between the two would have parts that neither of them knows of.
+        // Parts of a base that is being written belong to no chain yet. This is read before the
+        // segment statistics: in the other order, a base completed in between would have parts that
+        // neither covers.
         let folding_from = self.core.objects.folding_from();
         let mut survey = Survey::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);
@@ -290,8 +292,8 @@ impl Merger {
             .is_some_and(|(at, live)| at.elapsed() < POSTPONED && known.live.bytes >= live / 4 * 3)
     }
 
-    /// Finds out from their hints how much of some segments of the log is padding, which size
-    /// classes cannot tell. False if that is known of all.
+    /// Reads the hints of some log segments to measure their padding, which size classes do not
+    /// show. False if all have been measured.
     fn count_records(&mut self, survey: &Survey) -> bool {
         let is_new =
             |it: &&Known| is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number);
@@ -311,7 +313,7 @@ impl Merger {
     /// Runs a round; at full speed if space `is_tight`.
     ///
     /// # Errors
-    /// See [`MergeError`]; what has been copied so far stays, and so do the inputs.
+    /// See [`MergeError`]; the copies made so far stay, and so do the inputs.
     pub(crate) fn run(
         &mut self,
         Plan { inputs, pinned_from, rate, skips_corruption, .. }: Plan,
@@ -351,15 +353,15 @@ impl Merger {
         fold::fold_while(&self.core, &rewrite.value, |chain| rewrite.is_due(chain), &mut throttle)
     }
 
-    /// The rate that was set, or none when garbage has grown far beyond what is needed: else it could
-    /// grow until the disk is full. There is none above the cloud tier's limit either, where every
+    /// The configured rate, or 0 (unlimited) when garbage far exceeds the live data and could
+    /// otherwise fill the disk. It is also unlimited above the cloud tier's limit, where every
     /// write has to be copied and the rate would cap the writers.
     fn rate_for(&self, survey: &Survey) -> u64 {
         let (live, all) = survey.live_and_all();
         if all > BEHIND * live || self.core.is_over_local_limit() { 0 } else { self.rate }
     }
 
-    /// All inputs are retired or none is: tombstones were dropped because all would be.
+    /// Retires all inputs or none: dropping tombstones assumed that all would be retired.
     fn conclude(
         &mut self,
         outcome: Result<(), Failure>,
@@ -376,8 +378,8 @@ impl Merger {
         }
     }
 
-    /// Segments that are no inputs now: those with damaged values, which cannot be copied, and those that could not be
-    /// read a while ago.
+    /// Segments that cannot be inputs now: those with corrupt values, which cannot be copied, and
+    /// those that were recently unreadable.
     fn left_alone(&self) -> HashSet<u64> {
         let mut numbers = self.core.damaged_segments();
         let recent = self.unreadable.iter().filter(|(_, (tried, wait))| tried.elapsed() < *wait);
@@ -398,7 +400,7 @@ impl Merger {
         self.core.suspect(self.core.log.segments.start(number));
     }
 
-    /// A segment that cannot be read is no input for a while, unless there was just no descriptor for it.
+    /// Excludes an unreadable segment for a while, unless it only lacked a descriptor.
     fn unreadable(&mut self, number: u64, failure: ReadFailure) -> MergeError {
         let file = self.files.path_of(number).display().to_string();
         match failure {
@@ -419,11 +421,11 @@ impl Merger {
         }
     }
 
-    /// Segments that are not needed any more: all of them, or none while an entry points to one of
-    /// them. They may cease to be part of the store when everything that was written before now is
-    /// durable: overwriting and deleting is what made records there unneeded.
+    /// The retired segments: all of them, or none while an entry points to one of them. They may be
+    /// removed from the store once all writes so far are durable, since overwrites and deletions
+    /// made their records obsolete.
     pub(crate) fn retired(&self) -> &[u64] {
-        // Records of an emptied key space count as live until they are counted out.
+        // Records of a flushed key space count as live until they have been subtracted.
         let in_use = Survey::live_in(&self.core, &self.retired) > 0;
         if in_use { &[] } else { &self.retired }
     }
@@ -445,7 +447,7 @@ impl Merger {
         self.retired.iter().filter_map(len).sum()
     }
 
-    /// The retired segments are no part of the store any more.
+    /// Forgets the retired segments after they have been removed from the store.
     pub(crate) fn forget_retired(&mut self) {
         for number in self.retired.drain(..) {
             self.record_bytes.remove(&number);
@@ -454,8 +456,8 @@ impl Merger {
     }
 }
 
-/// How values are compressed that are written to a merged segment now. What can stay in memory is
-/// not: it would have to be unpacked for each read.
+/// The compression for values written to a merged segment now. There is none if all data fits in
+/// memory, where each read would have to decompress.
 fn should_compress(core: &Core) -> Compression {
     if core.memory.all_fits.load(Ordering::Relaxed) { Compression::None } else { core.compression }
 }

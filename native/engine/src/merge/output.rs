@@ -13,9 +13,9 @@ use crate::record::segment_header::MAX_COVERED;
 use crate::record::summary::Summary;
 use crate::record::{HEADER, Header, align_up, checksum};
 
-/// Bytes of a frame, unless it is one record's.
+/// Maximum bytes of a frame, unless it holds a single record.
 const FRAME: usize = 1 << 20;
-/// Records in a segment: their moves are kept in memory until it is finished.
+/// Maximum records per segment: their moves are kept in memory until it is finished.
 const MAX_RECORDS: u64 = 1 << 20;
 
 /// A merged segment that is being written.
@@ -25,10 +25,11 @@ pub(super) struct Output {
     id: u64,
     number: u64,
     span: u32,
-    /// First address of the segment, and the address behind its last.
+    /// The segment's first address and its exclusive end.
     start: u64,
     limit: u64,
-    /// The open frame: where it begins, its bytes with room for the header, and what is in it.
+    /// The open frame: its address, its bytes with space for the header, its record count and
+    /// checksum.
     frame_start: u64,
     frame: Vec<u8>,
     records: u32,
@@ -47,7 +48,7 @@ pub(super) struct Finished {
     pub span: u32,
     pub file: Arc<dyn File>,
     pub summary: Summary,
-    /// Length of the hint behind it, if it has one.
+    /// Length of the hint that follows it, if it has one.
     pub hint_bytes: u64,
     pub moves: Vec<Move>,
 }
@@ -166,8 +167,8 @@ impl Output {
         let frames = Frames { end: self.frame_start, first: 1, last: self.frames, incarnation: 0 };
         let hint = std::mem::take(&mut self.hint);
         let (block, summary) = hint.finish(self.log_id, self.start, frames);
-        // The hint's place is behind the address range. A file that is far from filling that is
-        // read as quickly without one, and looks as short as it is.
+        // The hint is stored after the address range. A file that is far from filling that range is
+        // read as quickly without one, and then shows its true size.
         let mut hint_bytes = 0;
         if self.limit - self.frame_start < (self.limit - self.start) / 2 {
             write_in_pieces(&*self.file, &block, self.limit - self.start)?;

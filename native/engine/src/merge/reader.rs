@@ -1,4 +1,5 @@
-//! Reads a sealed segment that has no hint from beginning to end, and verifies every byte that matters.
+//! Reads a sealed segment that has no hint from beginning to end, and verifies every byte that
+//! matters.
 
 use std::sync::Arc;
 
@@ -7,14 +8,14 @@ use crate::io::File;
 use crate::record::frame::{self, BLOCK, Body, Frame};
 use crate::record::{HEADER, Header, View};
 
-/// Bytes read at a time, but for longer records.
+/// Bytes per read, except for longer records.
 const PIECE: usize = 1 << 20;
 
 /// Why a segment cannot be read.
 #[derive(Debug)]
 pub(super) enum ReadFailure {
     Io(std::io::Error),
-    /// The bytes at `offset` of the file are not what they were.
+    /// The bytes at `offset` of the file are corrupt.
     Damage {
         offset: u64,
         what: &'static str,
@@ -28,11 +29,11 @@ struct Walk {
     body: Body,
 }
 
-/// What became of the bytes at hand.
+/// The result of parsing the current chunk.
 enum Parsed {
     /// All records of the segment have been found.
     All,
-    /// So many bytes are needed to go on.
+    /// This many bytes are needed to continue.
     Needs(usize),
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Reader {
     walk: Option<Walk>,
     last_number: Option<u64>,
     piece: Vec<u8>,
-    /// Address of the piece.
+    /// Address of the current chunk.
     from: u64,
 }
 
@@ -59,17 +60,17 @@ impl Reader {
         Reader { file, log_id, start, end, at, walk, last_number, piece, from: at }
     }
 
-    /// The last piece.
+    /// The most recently read chunk.
     pub(super) fn piece(&self) -> &[u8] {
         &self.piece
     }
 
-    /// The value of a record of the last piece.
+    /// The value of a record in the current chunk.
     pub(super) fn value(&self, found: &Found) -> &[u8] {
         found.value(&self.piece)
     }
 
-    /// Replaces `found` by the records that come next; there are none at the end.
+    /// Replaces `found` with the next records; it is empty at the end.
     pub(super) fn next_piece(&mut self, found: &mut Vec<Found>) -> Result<(), ReadFailure> {
         found.clear();
         let mut want = PIECE;
@@ -87,7 +88,7 @@ impl Reader {
         self.from = self.at;
         self.piece.clear();
         if want <= PIECE {
-            // Not to keep the memory of a huge record for ever.
+            // Frees the memory of an earlier huge record.
             self.piece.shrink_to(PIECE);
         }
         self.piece.resize(want.min(left), 0);
@@ -99,7 +100,7 @@ impl Reader {
         ReadFailure::Damage { offset: self.at - self.start, what }
     }
 
-    /// Bytes of the piece from `self.at` on.
+    /// Bytes of the chunk from `self.at` on.
     fn rest(&self) -> &[u8] {
         self.piece.get((self.at - self.from) as usize..).unwrap_or_default()
     }
@@ -118,7 +119,7 @@ impl Reader {
         }
     }
 
-    /// Reads a frame's header; returns how many bytes that would need, if they are not there.
+    /// Reads a frame's header, or returns the bytes needed if the chunk is too short.
     fn open_frame(&mut self) -> Result<Option<usize>, ReadFailure> {
         let len = frame::HEADER as usize;
         if self.rest().len() < len && self.at + frame::HEADER <= self.end {
@@ -198,7 +199,7 @@ mod tests {
             len: frame::HEADER,
             number: 3,
             records: 0,
-            // The incarnation before.
+            // The previous term.
             body: 4,
             incarnation: 5,
             flags: Frame::flags_at(frame::FLAG_BEGIN, 0),

@@ -1,5 +1,5 @@
-//! What the cloud tier means for compaction: remote segments cost a download, and segments of the
-//! log must be compacted before they can leave.
+//! Compaction rules for the cloud tier: remote segments cost a download, and log segments must be
+//! compacted before they can be uploaded.
 
 use std::collections::HashSet;
 
@@ -10,10 +10,10 @@ use crate::core::Core;
 use crate::live::Share;
 use crate::record::summary::Summary;
 
-/// When more than one in so many of all records are tombstones that compaction has had to keep,
-/// the remote segments with the dead values behind them are worth their download.
+/// Remote segments with dead values are worth downloading when the tombstones that compaction had
+/// to keep exceed the record count divided by this.
 const MAX_PINNED_PART: u64 = 4;
-/// Chains that are looked at under one hold of a shard's lock.
+/// Chains examined per hold of a shard's lock.
 const BATCH: usize = 1024;
 
 /// Whether compacting a remote segment frees more than it downloads.

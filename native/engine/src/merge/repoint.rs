@@ -23,13 +23,13 @@ pub(super) struct Move {
     /// Length of the copy, which may be shorter.
     pub len: u64,
     pub hash: u32,
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     pub space: u32,
     pub shard: u16,
 }
 
-/// Points the entries of moved records to their copies, where nobody has changed them meanwhile. Adds
-/// to `folds` the values that deltas have been logged for since: they need the record where it was.
+/// Points the entries of moved records to their copies, unless they have changed meanwhile. Adds to
+/// `folds` the values that have new deltas, which refer to the record's old address.
 pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<ColdValue>) {
     moves.sort_by_key(|moved| moved.shard);
     for of_shard in moves.chunk_by(|a, b| a.shard == b.shard) {
@@ -48,9 +48,9 @@ pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<
     }
 }
 
-/// The only place where merging changes an entry. One that has been given another record, removed,
-/// or emptied with its key space since the record was copied, does not have its address any more.
-/// Returns a value that needs another base before the record can go.
+/// The only place where compaction changes an entry. An entry that was overwritten, removed or
+/// flushed since the copy no longer has the old address, and is skipped. Returns a value that needs
+/// a new base before the record can be removed.
 fn repoint(core: &Core, shard: &mut Shard, moved: &Move, guard: &Guard) -> Option<ColdValue> {
     let Shard { spaces, live, .. } = shard;
     let space = spaces.iter_mut().find(|space| space.id == moved.space)?;
@@ -60,7 +60,7 @@ fn repoint(core: &Core, shard: &mut Shard, moved: &Move, guard: &Guard) -> Optio
     };
     let old = space.index.slot(place);
     if region(old.address()) == Region::Cache {
-        // The entry stays with its copy in memory, and goes back to the new place from there.
+        // The entry keeps pointing to the cached copy, whose origin becomes the new address.
         live.moved((moved.from, old), (moved.to, old));
         core.chunks.set_origin(old.address(), moved.to, guard);
         return None;

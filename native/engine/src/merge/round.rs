@@ -1,4 +1,4 @@
-//! One round: from some segments to others.
+//! One round of compaction: copies input segments to merged segments.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::record::{HEADER, Header, Kind, View, total_len};
 use crate::stats::Counters;
 use crate::tools::visit_intact;
 
-/// What a tombstone that merging writes says of the record it ends: nothing. Addresses do not last.
+/// The address in a tombstone that compaction writes. It is zero, because addresses are not stable.
 const NO_ADDRESS: [u8; 8] = [0; 8];
 
 /// A table of key spaces.
@@ -44,7 +44,7 @@ pub(super) struct Round<'m> {
     /// The newest table found. Whether it is the newest of all does not matter: the one with the
     /// highest sequence counts.
     spaces: Option<Spaces>,
-    /// Records are judged and not copied, see [`Round::fold_first`].
+    /// Records are decided on but not copied; see [`Round::fold_first`].
     only_judges: bool,
     /// See `Plan::skips_corruption`.
     pub skips_corruption: bool,
@@ -77,8 +77,8 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Has the new bases written before anything is copied. If there is no space for one, the round
-    /// then fails without having used any for copies that free nothing.
+    /// Writes the new bases before anything is copied. If one lacks space, the round then fails
+    /// without having spent space on copies that free nothing.
     pub(super) fn fold_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
         let mut with_chains = inputs.iter().filter(|input| input.has_chains());
         self.only_judges = true;
@@ -89,7 +89,7 @@ impl<'m> Round<'m> {
         fold_sharing(self.core, inputs, &mut self.throttle)
     }
 
-    /// Copies what is needed of a segment.
+    /// Copies the needed records of a segment.
     pub(super) fn merge(&mut self, input: &Known) -> Result<(), Failure> {
         let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         match Hinted::open(&place, self.files.log_id, input, &self.judge) {
@@ -101,7 +101,7 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Copies what is needed of the intact records of a corrupt segment.
+    /// Copies the needed records that are intact in a corrupt segment.
     fn merge_intact(&mut self, input: &Known, file: &dyn File) -> Result<(), Failure> {
         let (start, mut intact) = (input.start, Vec::new());
         let segment = (self.files.log_id, start, input.summary.end - start);
@@ -142,7 +142,7 @@ impl<'m> Round<'m> {
         Ok(())
     }
 
-    /// Copies what is needed of a segment by its hint: only that is read of the data.
+    /// Copies the needed records of a segment through its hint, reading only their values.
     fn merge_hinted(&mut self, input: &Known, mut hinted: Hinted) -> Result<(), Failure> {
         let unreadable = |failure| Failure::Read(input.number, failure);
         self.account(hinted.hint_bytes())?;
@@ -154,7 +154,7 @@ impl<'m> Round<'m> {
             if !hinted.next_group(&self.judge, &mut found, note).map_err(unreadable)? {
                 return Ok(());
             }
-            // A pause does not wait for groups of which nothing has to be read.
+            // Checks for a pause even in groups that need no reads.
             self.account(0)?;
             self.judge.judge(hinted.keys(), &mut found);
             if self.only_judges {
@@ -174,7 +174,7 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Copies what is needed of a segment after reading all of it.
+    /// Copies the needed records of a segment by scanning all of it.
     fn merge_read(&mut self, input: &Known, file: Arc<dyn File>) -> Result<(), Failure> {
         let mut reader = Reader::new(file, self.files.log_id, input.start, input.summary.end);
         let mut found: Vec<Found> = Vec::new();
@@ -195,7 +195,7 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Counts bytes that have been read, and waits as long as they may take.
+    /// Counts bytes that have been read, and applies the rate limit.
     fn account(&mut self, read: u64) -> Result<(), Failure> {
         Counters::add(&self.core.log.counters.merge_read, read);
         Ok(self.throttle.spend(read)?)
@@ -224,7 +224,7 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Copies a value, compressed if that is wanted and pays.
+    /// Copies a value, compressed if that is enabled and saves space.
     fn copy_value(&mut self, record: &Found, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         let Some(mut compressor) = self.compressor.take() else {
             return self.copy(record, &record.header, key, value);
@@ -280,9 +280,9 @@ impl<'m> Round<'m> {
         Ok(address)
     }
 
-    /// Makes the open output a lasting part of the store, and points the index to it. The inputs are
-    /// there as well until a list of segments without them is published. The output is lasting first,
-    /// since a delta may be logged that says where in it the value's base is.
+    /// Durably adds the open output to the store, and points the index to it. The inputs remain
+    /// until a list of segments without them is published. The output is made durable first, since
+    /// a delta may then be logged that refers to a base in it.
     fn finish_output(&mut self) -> Result<(), Failure> {
         let Some(output) = &mut self.output else { return Ok(()) };
         let mut finished = output.finish(self.files)?;
@@ -301,12 +301,12 @@ impl<'m> Round<'m> {
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
         repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
-        // It can be uploaded while the round goes on.
+        // It can be uploaded while the round continues.
         self.core.cloud.as_ref().inspect(|cloud| cloud.wake());
         Ok(())
     }
 
-    /// The inputs have been read.
+    /// Finishes the round after all inputs have been read.
     pub(super) fn finish(&mut self, inputs: &[Known]) -> Result<(), Failure> {
         if let Some(Spaces { header, value }) = self.spaces.take() {
             self.write(&header, &[], &value)?;
@@ -323,7 +323,7 @@ impl<'m> Round<'m> {
         }
     }
 
-    /// Says in a log that other stores have, too, that nothing names records of the `inputs` any more.
+    /// Records in a replicated log that nothing refers to records of the `inputs` any more.
     pub(super) fn tell_others(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
@@ -344,8 +344,8 @@ impl<'m> Round<'m> {
         Ok(())
     }
 
-    /// Removes what is unfinished. A file that cannot be removed has no meaning, and goes when the
-    /// store is opened again.
+    /// Removes the unfinished output. A file that cannot be removed is ignored, and deleted when
+    /// the store is next opened.
     pub(super) fn discard(&mut self) {
         if let Some(output) = self.output.take() {
             drop(self.files.discard_merged(output.id()));
@@ -360,7 +360,7 @@ fn note_newest(spaces: &mut Option<Spaces>, header: &Header, value: &[u8]) {
     }
 }
 
-/// Begins a merged segment; its id is not given out again even if it comes to nothing.
+/// Begins a merged segment. Its id is not reused even if the segment is discarded.
 fn begin(files: &Files, next_id: &mut u64, len: u64) -> std::io::Result<Output> {
     let id = *next_id;
     *next_id += 1;

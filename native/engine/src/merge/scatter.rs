@@ -1,9 +1,9 @@
-//! What it takes to compact segments that hold the deltas of many values.
+//! Estimates the space needed to compact segments that hold the deltas of many values.
 //!
 //! The records of a chain cannot move, so a segment is released only when every chain in it has a
-//! new base. If values were changed in turn, most of them are rewritten before the first segment
-//! is released. This module finds an order of rewriting and the space that it needs at its peak.
-//! The disk budget keeps that space in reserve.
+//! new base. If values were changed in turn, most of them are rewritten before the first segment is
+//! released. This module finds an order of rewriting and the space that it needs at its peak. The
+//! disk budget keeps that space in reserve.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,12 +13,12 @@ use crate::core::Core;
 use crate::objects::SMALL_IMAGE;
 use crate::record::delta::Member;
 
-/// Chains that are looked at under one hold of a shard's lock.
+/// Chains examined per hold of a shard's lock.
 const BATCH: u32 = 256;
 /// An image length at which the padding of the last part does not matter.
 const MANY_PARTS: u64 = 16 << 20;
 
-/// A value's place in the order. Values whose bases share a segment are neighbours, and merged
+/// A value's position in the order. Values whose bases share a segment are adjacent, and merged
 /// segments come first, because no deltas keep them from being released.
 type Rank = (bool, u64);
 
@@ -27,19 +27,19 @@ type Rank = (bool, u64);
 pub(crate) struct Rewrite {
     pub(super) value: ColdValue,
     pub bytes: u64,
-    /// What must be free before it is begun.
+    /// Bytes that must be free before the rewrite begins.
     required: u64,
     rank: Rank,
 }
 
 impl Rewrite {
-    /// Whether the value's chain still has deltas, and the base that it had in the survey.
+    /// Whether the value's chain still has deltas, and the same base as when it was scanned.
     pub(super) fn is_due(&self, chain: &Chain) -> bool {
         chain.is_changed() && chain.records.members()[0].address() == self.rank.1
     }
 }
 
-/// What the values with deltas have in one segment.
+/// The totals for values with deltas in one segment.
 #[derive(Default)]
 struct Tenants {
     /// The bytes of their records here, and of their new bases.
@@ -61,7 +61,7 @@ pub(crate) struct Scatter {
 }
 
 impl Scatter {
-    /// Looks at every chain of the store.
+    /// Scans every chain of the store.
     pub(crate) fn survey(core: &Core) -> Scatter {
         let mut scatter = Scatter::default();
         for shard in 0..core.shards.len() as u16 {
@@ -124,8 +124,8 @@ impl Scatter {
         segments.iter().for_each(|start| self.segments.entry(*start).or_default().cost += bytes);
     }
 
-    /// The most space that is in use at a time while all are rewritten in order, if each segment
-    /// is released as soon as that is possible. Garbage that goes with it is not counted on.
+    /// The peak space in use while all values are rewritten in order, if each segment is released
+    /// as early as possible. Garbage that is freed with a segment is not counted.
     pub(crate) fn peak(&self) -> u64 {
         let mut releases: Vec<_> = self.segments.values().map(|it| (it.last, it.held)).collect();
         releases.sort_unstable();

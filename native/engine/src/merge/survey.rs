@@ -1,4 +1,4 @@
-//! What there is to merge: every segment, and how much of it is needed.
+//! Segment statistics for compaction: every segment, and how much of it is live.
 
 use std::collections::{HashMap, HashSet};
 
@@ -27,7 +27,7 @@ impl Known {
         values.saturating_sub(self.live.records)
     }
 
-    /// Whether values would have to get new bases before it can go.
+    /// Whether values need new bases before the segment can be removed.
     pub(super) fn has_chains(&self) -> bool {
         self.live.has_chains()
     }
@@ -38,7 +38,7 @@ impl Known {
     }
 }
 
-/// A segment for whose sake tombstones have to stay: it has values that are not needed.
+/// A segment with dead values, which keep tombstones from being dropped.
 struct Pin {
     number: u64,
     min_sequence: u64,
@@ -68,7 +68,8 @@ impl Survey {
         (live, self.known.iter().map(|known| known.summary.bytes).sum())
     }
 
-    /// Looks at all segments but the `retired` ones, which are as good as gone.
+    /// Collects statistics of all segments except the `retired` ones, which are about to be
+    /// removed.
     pub(super) fn take(core: &Core, retired: &[u64]) -> Survey {
         let segments = &core.log.segments;
         let durable = core.log.durable();
@@ -107,12 +108,12 @@ impl Survey {
         Survey { segment_size, known, record_bytes, remote, heat, unknown, pins }
     }
 
-    /// The sequence number from which on tombstones have to stay when the segments `going` go:
-    /// those up to it have no older record that is not needed in any other segment, so they keep
-    /// nothing from coming back.
+    /// The sequence number from which tombstones must be kept when the segments `going` are
+    /// removed. No other segment has a dead record older than a tombstone up to that number, so
+    /// such a tombstone hides nothing.
     ///
-    /// It holds for as long as a round with these inputs takes: whatever a tombstone in them ends was
-    /// not needed before already, and nothing becomes older than it later on.
+    /// This holds throughout a round with these inputs: every record that their tombstones hide is
+    /// already dead, and no older record can appear later.
     pub(super) fn pinned_from(&self, going: &[Known]) -> u64 {
         let stays = |pin: &&Pin| !going.iter().any(|input| input.number == pin.number);
         match self.pins.iter().find(stays) {

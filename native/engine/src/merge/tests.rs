@@ -1,5 +1,5 @@
-//! What merging must never do to the truth in the files, checked against the files themselves: the
-//! record with the highest sequence among the segments of the store is the truth about its key.
+//! Checks that compaction preserves the data in the segment files, by reading the files themselves.
+//! A key's record with the highest sequence among the store's segments is authoritative.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const SPACES: u16 = 3;
 /// Keys of all spaces with value and expiry.
 type Content = BTreeMap<(u16, Vec<u8>), (Vec<u8>, u64)>;
 
-/// A store without background threads but the committer, and what it must contain.
+/// A store whose only background thread is the committer, and its expected contents.
 struct Store {
     io: SimIo,
     core: Arc<Core>,
@@ -52,7 +52,7 @@ struct Store {
 }
 
 impl Merger {
-    /// These segments, and no others, are no inputs.
+    /// Excludes exactly these segments from compaction.
     fn leave_out(&mut self, numbers: impl IntoIterator<Item = u64>) {
         let left = |number| (number, (Instant::now(), LAST_RETRY));
         self.unreadable = numbers.into_iter().map(left).collect();
@@ -164,7 +164,8 @@ impl Store {
             .collect();
     }
 
-    /// Removes what has expired from the index, and accounts for emptied spaces, as the sweeper does.
+    /// Removes what has expired from the index, and accounts for emptied spaces, as the sweeper
+    /// does.
     fn sweep(&self) {
         for (number, shard) in (0..).zip(&self.core.shards) {
             let mut shard = shard.write();
@@ -202,7 +203,7 @@ impl Store {
         }
     }
 
-    /// Begins a new segment, and finds out what is in those before.
+    /// Begins a new segment, and summarises the earlier ones.
     fn seal(&mut self) {
         self.seal_without_looking();
         self.summarise(|_| true);
@@ -273,14 +274,14 @@ impl Store {
         at
     }
 
-    /// What the files of the store say, all segments or without the retired ones.
+    /// The contents according to the store's files, with or without the retired segments.
     fn truth(&self, with_retired: bool) -> Content {
         let truths = [false, true].map(|last| self.truth_by(with_retired, last));
         assert_eq!(truths[0], truths[1], "copies of a record are alike");
         truths[0].clone()
     }
 
-    /// Of two copies of a record, the last one found counts or the first.
+    /// `last` chooses whether the last or the first of two copies of a record counts.
     fn truth_by(&self, with_retired: bool, last: bool) -> Content {
         self.settle();
         type Version = (u64, Option<(Vec<u8>, u64)>);
@@ -325,7 +326,7 @@ impl Store {
         content
     }
 
-    /// What a reader sees.
+    /// The contents that a reader sees.
     fn shown(&self) -> Content {
         let mut content = Content::new();
         for space in 0..SPACES {
@@ -368,7 +369,7 @@ impl Store {
         assert_eq!(counted, BTreeMap::new(), "segments that are not there");
     }
 
-    /// Merges all that can be, and looks at the outcome before and after publication.
+    /// Compacts everything possible, and checks the outcome before and after publication.
     fn merge(&mut self) {
         while self.round(Effort::Everything).expect("merge") {
             self.check();
@@ -424,7 +425,8 @@ impl Drop for Store {
     }
 }
 
-/// Merging looks for such values shard by shard, and would miss one that goes from key to key meanwhile.
+/// Compaction searches for such values shard by shard, and would miss one that moves between keys
+/// meanwhile.
 #[test]
 fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away() {
     let mut store = Store::new();
@@ -456,7 +458,7 @@ fn a_deleted_key_does_not_return_after_a_merge() {
     store.seal();
     store.delete(0, b"gone");
     store.seal();
-    // Only the segment with the tombstone is merged, as if the other were not worth it.
+    // Only the segment with the tombstone is compacted, as if the other were not worth it.
     store.merger.leave_out([0]);
     store.merge();
     assert_eq!(store.count(Kind::Delete), 1, "the older record is still there");
@@ -465,7 +467,7 @@ fn a_deleted_key_does_not_return_after_a_merge() {
     assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 1));
 }
 
-/// What is in a segment may not be known yet, or its hint could not be written.
+/// A segment may not have been summarised yet, or its hint could not be written.
 #[test]
 fn a_segment_whose_contents_are_not_known_keeps_tombstones() {
     let mut store = Store::new();
@@ -575,7 +577,7 @@ fn flushes_and_exchanges_of_spaces_are_respected() {
     assert_eq!(store.count(Kind::Put), 21);
 }
 
-/// Every write of an output is an occasion for somebody to change what is being copied.
+/// Another thread can change the records being copied at any write to an output.
 #[test]
 fn what_changes_during_a_merge_is_respected() {
     for change in 0..6 {
@@ -586,7 +588,7 @@ fn what_changes_during_a_merge_is_respected() {
         }
         store.seal();
         store.delete(0, b"k\x00");
-        // The hook runs in the middle of the round, on the merger's thread, without a lock held.
+        // The hook runs in the middle of the round, on the compaction thread, without a lock held.
         let (core, clock) = (Arc::clone(&store.core), Arc::clone(&store.clock));
         let fired = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let once = Arc::clone(&fired);
@@ -681,12 +683,12 @@ fn garbage_that_outgrows_the_rest_is_removed_without_a_limit() {
 fn cold_values_are_compressed() {
     for codec in [Compression::Lz4, Compression::Zstd] {
         let mut store = Store::with(|options| {
-            // Not everything has room in memory, or nothing would be compressed.
+            // The data must not all fit in memory, or nothing would be compressed.
             (options.compression, options.max_memory) = (codec, 1 << 30);
         });
         for n in 0..30u8 {
             store.put(&[b'k', n], &[n; 1_000]);
-            // A frame each: the padding makes them worth merging.
+            // A frame each: the padding makes them worth compacting.
             store.settle();
         }
         store.put(b"short", b"1");
@@ -699,7 +701,7 @@ fn cold_values_are_compressed() {
         assert_eq!(store.truth(true), store.model);
         store.publish();
         store.check_accounts();
-        // What is compressed has to be fetched.
+        // A compressed value has to be fetched.
         let mut access = store.enter();
         let key = access.key(0, route(b"k\x01", 3), b"k\x01");
         assert!(access.lock(&key).get(&key).is_err());
@@ -811,7 +813,7 @@ impl Rng {
     }
 }
 
-/// Random writes between random rounds, of which some are given up in the middle.
+/// Random writes between random rounds, some of which fail in the middle.
 #[test]
 fn whatever_is_merged_when_the_files_tell_the_truth() {
     for seed in seeds(30) {

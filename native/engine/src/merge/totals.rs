@@ -1,7 +1,7 @@
 //! The live and dead bytes of all segments, for metrics.
 //!
-//! Compaction counts records by size class, which is up to half too much or a quarter too little
-//! if all have the same length. The totals correct that by what else is known of each segment.
+//! Compaction counts records by size class, which is up to half too much or a quarter too little if
+//! all have the same length. The totals correct that with other statistics of each segment.
 
 use super::estimate::Estimate;
 use super::survey::{Known, Survey};
@@ -10,13 +10,13 @@ use crate::core::Core;
 use crate::live::Plain;
 use crate::record::frame::BLOCK;
 
-/// What the segments hold, in bytes. Garbage is known only of those that have a summary.
+/// Byte totals of the segments. Garbage is known only for segments that have a summary.
 #[derive(Default)]
 pub(crate) struct Totals {
     /// Records that are needed, and those that are not.
     pub live: u64,
     pub dead: u64,
-    /// About the disk space that compacting all of them would free.
+    /// The estimated disk space that compacting all of them would free.
     pub reclaimable: u64,
 }
 
@@ -41,7 +41,8 @@ pub(crate) fn totals(core: &Core) -> Totals {
 impl Totals {
     fn add(&mut self, survey: &Survey, known: &Known, plain: Plain) {
         let (size, weight) = (known.size().saturating_sub(BLOCK), known.summary.bytes);
-        // If the records fill the segment, its size tells what they take; if not, it is padding.
+        // If the records fill the segment, its size gives their length; otherwise the difference is
+        // padding.
         let is_dense = Estimate::most_records(known) == size;
         let by_size = if is_dense { size as f64 / weight.max(1) as f64 } else { 1.0 };
         let by_live = match plain.weight {

@@ -1,4 +1,4 @@
-//! Which records are still needed.
+//! Decides which records compaction must keep.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -23,7 +23,7 @@ struct Holder {
     /// Which of the shard's key spaces it is in.
     space: usize,
     place: Place,
-    /// If it leads to a chain: the record is one of that.
+    /// Set if the entry points to a chain, which then contains the record.
     chain: Option<ChainPlace>,
 }
 
@@ -35,12 +35,12 @@ enum Presence {
     Unknown,
 }
 
-/// The order of records by shard, and in each as they were found (a counting sort).
+/// Orders records by shard, keeping their order within each shard (a counting sort).
 #[derive(Default)]
 struct ByShard {
-    /// Which records, by shard.
+    /// Record indexes, grouped by shard.
     order: Vec<u32>,
-    /// For each shard where its records end there.
+    /// The end of each shard's group in `order`.
     ends: Vec<u32>,
 }
 
@@ -51,7 +51,7 @@ impl ByShard {
         found.iter().for_each(|record| self.ends[usize::from(record.shard)] += 1);
         let mut begin = 0;
         for end in &mut self.ends {
-            // Where they begin, and while they are put there, where the next one goes.
+            // Becomes the start of the group, and then its next free position while it is filled.
             begin += std::mem::replace(end, begin);
         }
         self.order.clear();
@@ -71,13 +71,13 @@ impl ByShard {
     }
 }
 
-/// Judges records by the index.
+/// Decides about records by looking them up in the index.
 pub(super) struct Judge<'c> {
     core: &'c Core,
     route: fn(&[u8], u16) -> u16,
     /// See `Survey::pinned_from`.
     pinned_from: u64,
-    /// Values whose chains have to have another base, since records of theirs are to go.
+    /// Values that need a new base, because they have records in the inputs.
     pub folds: BTreeSet<ColdValue>,
     by_shard: ByShard,
 }
@@ -87,14 +87,14 @@ impl<'c> Judge<'c> {
         Judge { core, route, pinned_from, folds: BTreeSet::new(), by_shard: ByShard::default() }
     }
 
-    /// Whether anything but [`Verdict::Drop`] is possible for a record about a key, by its header
-    /// alone; `is_live` says whether anything is needed of its segment.
+    /// Whether a key's record could get a decision other than [`Verdict::Drop`], from its header
+    /// alone. `is_live` says whether its segment has any live record.
     pub(super) fn may_be_needed(&self, header: &Header, is_live: bool) -> bool {
         match header.kind {
             Kind::Spaces => false,
             Kind::Delete => !self.is_droppable(header.sequence),
             _ if is_live => true,
-            // Nothing else may say that the key has expired: see `unheld`.
+            // This record may be the only evidence that the key has expired: see `unheld`.
             Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared => {
                 header.expiry_ms != 0 && !self.is_droppable(header.sequence)
             }
@@ -102,7 +102,7 @@ impl<'c> Judge<'c> {
         }
     }
 
-    /// Sets the verdicts of records about keys; `bytes` are those that they were found in.
+    /// Sets the decision for each record of a key; `bytes` is the buffer that they were found in.
     pub(super) fn judge(&mut self, bytes: &[u8], found: &mut [Found]) {
         let shards = self.core.shards.len() as u16;
         for record in found.iter_mut() {
@@ -144,7 +144,8 @@ impl<'c> Judge<'c> {
         }
     }
 
-    /// What needs a record, if anything does: one search for both, since most are not needed.
+    /// The entry that needs a record, directly or through a chain. One search covers both, since
+    /// most records are dead.
     fn holder(&self, shard: &Shard, record: &Found, guard: &Guard) -> Option<Holder> {
         let space = shard.spaces.iter().position(|space| space.id == record.header.space)?;
         let Space { index, chains, .. } = &shard.spaces[space];
@@ -162,7 +163,7 @@ impl<'c> Judge<'c> {
         Some(Holder { space, place, chain })
     }
 
-    /// A record that is needed, unless it has expired.
+    /// The decision for a referenced record, which is needed unless it has expired.
     fn held(
         &mut self,
         shard: &mut Shard,
@@ -177,7 +178,7 @@ impl<'c> Judge<'c> {
             Some(ChainPlace::Handle(handle)) => {
                 self.member(shard, record, (space, place, handle), now_ms, guard)
             }
-            // It is all that is known of the chain, and unreadable.
+            // The record is all that is known of the chain, which is unreadable.
             Some(ChainPlace::Newest(_)) => Verdict::Stay,
             None if self.is_to_expire(shard, record.header.end(), now_ms) => {
                 self.core.note_expired(space, key, record.header.end());
@@ -195,8 +196,9 @@ impl<'c> Judge<'c> {
             && !shard.is_reserved()
     }
 
-    /// A record of a chain is needed. Where it is is written in others, so it is not moved: the value
-    /// gets another base. Only an image that no delta refers to is moved like any other value.
+    /// The decision for a record of a chain. Other records contain its address, so it is not moved:
+    /// the value gets a new base instead. Only an image that no delta refers to is moved like any
+    /// other value.
     fn member(
         &mut self,
         shard: &mut Shard,
@@ -212,7 +214,7 @@ impl<'c> Judge<'c> {
         if self.is_to_expire(shard, end, now_ms) {
             self.core.note_expired(number, &chain.key, end);
             self.expire(shard, (number, place), end, guard);
-            // The newest of them says, until it goes, that the value has expired.
+            // Only the newest record shows that the value has expired, so it becomes the tombstone.
             let is_newest = newest.address() == record.address;
             let end = || self.unless_droppable(&record.header, Verdict::End);
             return if is_newest { end() } else { Verdict::Drop };
@@ -252,8 +254,8 @@ impl<'c> Judge<'c> {
         self.core.count_expired(slot.end());
     }
 
-    /// A value that nothing needs has been overwritten or deleted, by a younger record, or has
-    /// expired: then nothing else says so.
+    /// The decision for an unreferenced value. Either a younger record overwrote or deleted it, or
+    /// it expired; in that case no other record shows that the key is gone.
     fn unheld(
         &self,
         shard: &Shard,
@@ -268,9 +270,10 @@ impl<'c> Judge<'c> {
             return Verdict::Drop;
         }
         match self.presence(space, record.hash, key, guard) {
-            // Whatever the clock says by now: there may have been a time at which it had expired.
+            // Regardless of the current time: the key may have expired before the clock was set
+            // back.
             Presence::Absent => self.unless_droppable(&record.header, Verdict::End),
-            // If it has, a younger record of the key does no harm to a tombstone.
+            // The record has expired, and a tombstone is harmless if the key has a younger record.
             Presence::Unknown if now_ms > expiry_ms => {
                 self.unless_droppable(&record.header, Verdict::End)
             }
@@ -294,9 +297,9 @@ impl<'c> Judge<'c> {
         }
     }
 
-    /// Whether the number of a key space that does not exist will never be in use again. A store
-    /// that has been opened with fewer spaces than before, and has never logged their table, may
-    /// give numbers from there on back to them.
+    /// Whether the generation of a key space that does not exist will never be used again. A store
+    /// that was opened with fewer spaces than before, and has never logged their table, may give
+    /// the generations from `next_id` on back to them.
     fn is_gone(&self, header: &Header) -> bool {
         header.space < self.core.spaces.next_id.load(Ordering::Relaxed)
     }
@@ -305,7 +308,7 @@ impl<'c> Judge<'c> {
         if self.is_droppable(header.sequence) { Verdict::Drop } else { needed }
     }
 
-    /// Whether a tombstone with this sequence number keeps nothing from coming back.
+    /// Whether a tombstone with this sequence number hides no older record.
     pub(super) fn is_droppable(&self, sequence: u64) -> bool {
         sequence <= self.pinned_from
     }

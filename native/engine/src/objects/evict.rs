@@ -1,8 +1,8 @@
-//! Evicting the least recently used objects.
+//! Evicts the least recently used objects.
 //!
-//! A small object whose deltas are worth it is written as one record first, and its chain goes with
-//! it. Of others the chain stays, without the object: what there is to be read is bounded by the
-//! rule for new bases.
+//! A small object with enough deltas is first written as one record, and its chain is dropped with
+//! it. Other chains stay without their object: the rule for new bases bounds the cost of reloading
+//! them.
 
 use super::fold::{SMALL_IMAGE, place_of};
 use crate::address::ChainPlace;
@@ -13,26 +13,27 @@ use crate::record::total_len;
 use crate::shard::{Shard, Space};
 use crate::stats::Counters;
 
-/// Objects that are evicted, and bytes that may be written for them, while a shard is locked once.
+/// Maximum objects evicted, and bytes written for them, per hold of a shard's lock.
 const BATCH: usize = 16;
 const WRITTEN: u64 = 256 << 10;
 /// An image up to this length costs less to write than its chain costs to keep.
 const TINY_IMAGE: u64 = 4 << 10;
-/// A longer one is written anew if there is one byte of deltas for so many of it.
+/// A longer image is rewritten if its deltas amount to its length divided by this.
 const WORTH: u64 = 8;
-/// Chains looked at to find some without an object, and of these under one hold of a shard's lock.
+/// Maximum chains examined to find some without an object: in total, and per hold of a shard's
+/// lock.
 const LOOKS: usize = 1 << 14;
 const LOOKS_A_HOLD: usize = 1 << 10;
-/// The last object of each table stays for so many seconds after its use. Otherwise one that exceeds the limit would be
-/// evicted before the command runs that needs it.
+/// The last object of each table is not evicted for this many seconds after its use. Otherwise an
+/// object that exceeds the limit would be evicted before the command that needs it runs.
 const SPARED_S: u32 = 2;
 
-/// What happens to a chain whose object is evicted.
+/// The fate of a chain whose object is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// It is one `Put`, to which the key's entry leads from now on.
+    /// The chain is one `Put`, to which the key's entry points from now on.
     Plain,
-    /// The same, once that has been written.
+    /// Like `Plain`, after that `Put` has been written.
     Fold,
     Stays,
 }
@@ -44,8 +45,8 @@ impl Chain {
         self.object.is_none() && small && !is_final && !self.damaged && !self.folding
     }
 
-    /// `save` says that chains without an object take too much memory already; `is_done_with`, that
-    /// the object was only needed for a moment.
+    /// `save` means that chains without an object already take too much memory; `is_done_with`,
+    /// that the object was only needed briefly.
     fn end(&self, save: bool, is_done_with: bool) -> End {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
@@ -64,11 +65,11 @@ impl Chain {
 }
 
 impl Core {
-    /// Evicts objects until there is room for `bytes` more, or nothing is left to evict. Frees them itself, so it is
-    /// for the engine's own threads.
+    /// Evicts objects until `bytes` more fit, or nothing is left to evict. Frees them on the
+    /// calling thread, so it is for the engine's own threads.
     pub(crate) fn trim_objects(&self, bytes: u64) {
         loop {
-            // Others change both meanwhile.
+            // Other threads change both values meanwhile.
             let wanted = self.objects.heap.used().saturating_add(bytes);
             let excess = wanted.saturating_sub(self.objects.limit());
             if excess == 0 {
@@ -86,8 +87,8 @@ impl Core {
         }
     }
 
-    /// The part of a key space, by the numbers of its shard and itself, with the object that was used
-    /// least recently; and when the oldest of the other parts was used.
+    /// The shard and key space that have the least recently used object, and when the oldest object
+    /// elsewhere was used.
     fn oldest_objects(&self) -> Option<(usize, usize, u32)> {
         let now_s = self.time.now_s();
         let mut ages: Vec<(u32, usize, usize)> = Vec::new();
@@ -107,8 +108,8 @@ impl Core {
         Some((number, space, until_s))
     }
 
-    /// Evicts some objects of one part that were last used before `until_s`, the oldest in any case, until `excess`
-    /// bytes are freed.
+    /// Evicts some objects of one part that were last used before `until_s`, the oldest in any
+    /// case, until `excess` bytes are freed.
     fn let_go(
         &self,
         shard: &mut Shard,
@@ -130,7 +131,8 @@ impl Core {
             let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save, false) };
             if end == End::Fold {
                 written += chain.records.image_len;
-                // Without it the chain stays: memory is short, whatever the log says.
+                // If the write fails, the chain stays but the object is still evicted, because
+                // memory is short.
                 let folded = self.fold_small(shard, space, handle);
                 end = if folded.is_ok() { End::Plain } else { End::Stays };
             }
@@ -146,7 +148,7 @@ impl Core {
         }
     }
 
-    /// Evicts a value's object that was only needed for a moment.
+    /// Evicts a value's object that was only needed briefly.
     pub(super) fn give_up_object(&self, value: ColdValue) {
         let shard = &mut *self.shards[usize::from(value.shard)].write();
         let Some((space, handle)) = place_of(shard, value) else { return };

@@ -1,9 +1,9 @@
-//! Writing a value's image anew, so that its deltas are not needed any more.
+//! Base rewrites: writing a value's image again, so that its deltas are no longer needed.
 //!
 //! The image of a small object is one `Put`, written at once. That of a large one is written in the
-//! background: the object is frozen under the shard's lock, its image written in parts without it,
-//! and at the end a `Base` says which parts make it up and which deltas came meanwhile. Until then
-//! the parts are not part of anything, and the chain is as it was.
+//! background: the object is frozen under the shard's lock, its image is written in parts without
+//! the lock, and a final `Base` lists the parts and the deltas that came meanwhile. Until then
+//! nothing refers to the parts, and the chain is unchanged.
 
 use crossbeam_epoch as epoch;
 use parking_lot::RwLockWriteGuard;
@@ -26,17 +26,18 @@ pub(crate) const SMALL_IMAGE: u64 = 64 << 10;
 const PART: usize = 256 << 10;
 /// A part that does not fit leaves the end of a segment unused, so a segment holds this many.
 const PARTS_PER_SEGMENT: u64 = 16;
-/// An image is written anew when its deltas have as many bytes as it has, or would have now, or so many if
-/// that is small; or when there are so many deltas, and one for so many of its bytes. The first keeps down
-/// what is written for a change, and writes a value that only grows hardly more than once; the second what is
-/// read to bring a value back whose store was not closed.
+/// Thresholds for rewriting a base. The first rule: the deltas have as many bytes as the old and
+/// the current image, and at least a minimum. It limits write amplification, and writes a value
+/// that only grows hardly more than once. The second rule: the deltas reach a fixed count, plus one
+/// per `BYTES_A_DELTA` bytes of image. It limits the reads needed to load a value after an unclean
+/// shutdown.
 const SMALL_BYTES: u64 = 4 << 10;
 const SMALL_DELTAS: u64 = 64;
 const LARGE_DELTAS: u64 = 1 << 10;
 const BYTES_A_DELTA: u64 = 128;
 /// The deltas of a value with pages may be three times as long as its image, up to this length.
 const ROOT_BYTES: u64 = 4 << 20;
-/// So many more deltas have to come before what could not be written is tried again.
+/// After a failed rewrite, this many more deltas must arrive before the next attempt.
 const RETRY_AFTER: u32 = 64;
 /// A large value that has shrunk is written again when its records are this many eighths of its
 /// image: with ample disk space, and when that is tight. Until then they all count as live.
@@ -49,8 +50,8 @@ impl Chain {
         self.object.as_ref().map_or(self.records.bytes(), |object| object.image_len() as u64)
     }
 
-    /// Whether reading the value has become so much dearer than reading its image that it is to be
-    /// written anew, and how long the image is then.
+    /// If the value has become so much more expensive to read than its image that its base should
+    /// be rewritten, the length of the new image.
     pub(crate) fn is_fold_due(&self, is_tight: impl FnOnce() -> bool) -> Option<u64> {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref()?.image_len() as u64;
@@ -58,7 +59,7 @@ impl Chain {
         let is_small = longer <= SMALL_IMAGE;
         let (count, bytes) =
             if is_small { (SMALL_DELTAS, SMALL_BYTES) } else { (LARGE_DELTAS, SMALL_IMAGE) };
-        // What is pushed onto a root is written twice already, as a delta and in a page.
+        // Data pushed onto a root is already written twice, as a delta and in a page.
         let is_root = self.object.as_ref()?.paged().is_some_and(|it| it.footprint().family != 0);
         let bytes = if is_root { bytes.max((3 * longer).min(ROOT_BYTES)) } else { bytes };
         let due = u64::from(deltas.count) >= count + longer / BYTES_A_DELTA
@@ -75,14 +76,14 @@ impl Chain {
     }
 }
 
-/// The length of a part. Segments too small for several short parts get the usual length.
+/// The length of a part. Segments too small for several short parts get the default length.
 fn part_len(segment_size: u64) -> usize {
     let share = segment_size / PARTS_PER_SEGMENT;
     if share < SMALL_IMAGE { PART } else { PART.min(share as usize) }
 }
 
 impl Core {
-    /// The log that an image of `len` bytes takes: parts leave the ends of segments unused.
+    /// Log bytes that an image of `len` bytes takes: parts leave the ends of segments unused.
     pub(crate) fn image_space(&self, len: u64) -> u64 {
         let size = self.log.segments.size();
         let part = part_len(size) as u64;
@@ -93,13 +94,13 @@ impl Core {
         if len <= SMALL_IMAGE { len } else { len.div_ceil(part) * taken }
     }
 
-    /// The log that a new base of the largest value would take; `None` if there are no chains.
+    /// Log bytes that a new base of the largest value would take; `None` if there are no chains.
     pub(crate) fn largest_image(&self) -> Option<u64> {
         let heap = &self.objects.heap;
         (heap.used() > 0).then(|| self.image_space(heap.large().largest()))
     }
 
-    /// Writes the image of an object as a `Put`, at once. If that fails the chain is as it was.
+    /// Writes the image of an object as a `Put`, at once. On failure the chain is unchanged.
     pub(crate) fn fold_small(
         &self,
         shard: &mut Shard,
@@ -161,11 +162,11 @@ pub(super) struct Fold {
 }
 
 impl Fold {
-    /// Begins to write a base of a value; what is small is written at once. Unless somebody has
-    /// `asked` for it, it is not needed if there has been another one since it was due.
+    /// Begins to write a base of a value; a small one is written at once. Unless it was `asked`
+    /// for, the rewrite is skipped if another base has been written since it became due.
     ///
     /// # Errors
-    /// There is nothing more to do, for the reason that is told.
+    /// The final outcome, if nothing more is to be done.
     pub(super) fn begin(core: &Core, value: ColdValue, asked: bool) -> Result<Fold, Folded> {
         let shard = &mut *core.shards[usize::from(value.shard)].write();
         let (number, handle) = place_of(shard, value).ok_or(Folded::Gone)?;
@@ -189,7 +190,7 @@ impl Fold {
         }
         // The newest delta is in the image as it is now.
         (chain.folding, chain.is_being_written, chain.open) = (true, true, false);
-        // Set before the log grows: merging leaves alone what is behind this position.
+        // Set before the log grows: compaction skips everything after this position.
         core.objects.set_folding_from(core.log.submitted());
         let len = object.image_len() as u64;
         let is_single = asked
@@ -323,12 +324,12 @@ impl Fold {
         Folded::Done
     }
 
-    /// Ends it after success.
+    /// Finishes a successful rewrite.
     pub(super) fn conclude(self, core: &Core) {
         core.objects.set_folding_from(u64::MAX);
     }
 
-    /// Abandons it: what has been written is garbage.
+    /// Abandons the rewrite. The parts already written become garbage.
     pub(super) fn give_up(self, core: &Core) {
         let shard = &mut *core.shards[usize::from(self.value.shard)].write();
         if let Some((number, handle)) = place_of(shard, self.value)

@@ -11,25 +11,25 @@ use std::sync::atomic::Ordering;
 use crate::chains::Chain;
 use crate::core::Core;
 
-/// An object is large from this part of the budget on, as one in so many. Reloading a smaller one
-/// costs little beside loading the others that have displaced it.
+/// An object is large from the budget divided by this. Reloading a smaller one costs little
+/// compared with loading the others that displaced it.
 const LARGE_PART: u64 = 128;
 const MIN_LARGE: u64 = 64 << 10;
-/// Kept objects may take so many quarters of what objects and records have together.
+/// Kept objects may take this many quarters of the memory for objects and records.
 const KEPT_QUARTERS: u64 = 3;
-/// So many are kept even if they take more.
+/// This many objects are kept even if they take more.
 const ALWAYS_KEPT: usize = 4;
-/// An object is in use for this long after a command, and a second more per so many bytes, so that
-/// reloading takes a small part of the time.
+/// An object counts as in use for the minimum time after a command, plus a second per
+/// `BYTES_PER_SECOND` up to the maximum, so that reloading takes a small part of the time.
 const MIN_IN_USE_S: u32 = 2;
 const MAX_IN_USE_S: u32 = 30;
 const BYTES_PER_SECOND: u64 = 4 << 20;
-/// One that is loaded again after a pause up to this long is in use for twice the pause.
+/// An object that is reloaded after a pause up to this long counts as in use for twice the pause.
 const MAX_PAUSE_S: u32 = 300;
 /// Time between two warnings, and the bytes of a key that one shows.
 const WARNING_INTERVAL_S: u32 = 10;
 const SHOWN_KEY: usize = 128;
-/// Warnings that may wait for their turn.
+/// Maximum number of queued warnings.
 const MAX_WARNINGS: usize = 64;
 
 /// A large object in memory.
@@ -47,7 +47,7 @@ struct Large {
 }
 
 impl Chain {
-    /// Notes that the object is being loaded, before its time of use is updated.
+    /// Records that the object is being loaded. Call it before the time of use is updated.
     pub(super) fn note_load(&mut self, now_s: u32) {
         let pause_s = now_s.saturating_sub(self.used_s());
         let is_reload = self.was_evicted && pause_s <= MAX_PAUSE_S;
@@ -95,7 +95,7 @@ impl Core {
         (self.memory.max() / LARGE_PART).max(MIN_LARGE)
     }
 
-    /// Whether an object of so many bytes may be kept.
+    /// Whether an object of this size may be kept.
     pub(super) fn is_large(&self, bytes: u64) -> bool {
         bytes >= self.min_large()
     }

@@ -1,4 +1,4 @@
-//! Making an object of the records of its chain.
+//! Builds an object from the records of its chain.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -19,8 +19,7 @@ use crate::record::in_memory::RecordRef;
 use crate::shard::{Damage, Shard};
 use crate::stats::Counters;
 
-/// Begins to make an object of `value`; `None` if it has changed since it was asked for, or is one
-/// already.
+/// Begins to load `value`; `None` if it has changed since it was requested, or is already loaded.
 pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
     let guard = epoch::pin();
     let shard = core.shards[usize::from(value.shard)].read();
@@ -33,7 +32,7 @@ pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
             }
             Some(Load::of_chain(value, chain))
         }
-        // The value is requested again, and is a chain of the table then.
+        // The value will be requested again, and its chain is in the table by then.
         Some(ChainPlace::Newest(_)) => {
             drop(shard);
             settle_one(core, value);
@@ -54,17 +53,18 @@ fn of_record(
     space.index.find(value.hash, |slot| slot.address() == value.address)?;
     let record = core.record(value.address, guard)?;
     let header = record.header();
-    // A record of this length never changes: it takes too long to be copied under the lock.
+    // A large record never changes, and takes too long to copy under the lock.
     let shard = Some(shard).filter(|_| (header.value_len as usize) < LARGE_VALUE);
-    // SAFETY: the record was found under the shard's lock, `guard` keeps its memory, and it is not
-    // changed while it is looked at: it is large, or the lock is held on.
+    // SAFETY: the record was found under the shard's lock, `guard` keeps its memory, and it does
+    // not change while it is read: either it is large, or the lock is still held.
     let content = unsafe { record.content(&header) };
     let load = Load::of_record(value, content, &header);
     drop(shard);
     Some(load)
 }
 
-/// Takes those of the load's next records that are in memory; the rest has to be read.
+/// Consumes the load's next records that are in memory, and returns those that must be read from
+/// disk.
 pub(super) fn read_window(core: &Core, load: &Load, number: u64) -> Vec<ColdRef> {
     let guard = &epoch::pin();
     let ColdValue { shard, space, hash, .. } = load.value;
@@ -95,7 +95,8 @@ pub(super) fn read_window(core: &Core, load: &Load, number: u64) -> Vec<ColdRef>
     cold.collect()
 }
 
-/// Decodes what has been read, and gives the object to its chain. False if there is more to read.
+/// Decodes the records read so far, and attaches the object to its chain. False if there is more to
+/// read.
 pub(super) fn go_on(core: &Core, load: &Load) -> bool {
     if load.is_abandoned() {
         return true;
@@ -120,13 +121,14 @@ pub(super) fn go_on(core: &Core, load: &Load) -> bool {
     drop((left, guard));
     core.objects.heap.note_released(load.len());
     if is_large {
-        // Before the next load evicts it, and its command has to ask again.
+        // Before the next load evicts it, which would make its command request it again.
         core.keep_objects_in_use();
     }
     true
 }
 
-/// What is wrong: with a record that cannot be read, or else with the value whose newest is `newest`.
+/// Describes the corruption: an unreadable record, or else the value whose newest record is
+/// `newest`.
 fn damage(core: &Core, load: &Load, newest: u64) -> Damage {
     let (of, now_ms) = ((load.value.space, load.value.hash), core.time.now_ms());
     match load.unreadable() {
@@ -137,7 +139,8 @@ fn damage(core: &Core, load: &Load, newest: u64) -> Damage {
     }
 }
 
-/// Gives the object to its chain, if that has the records it was made of; otherwise back.
+/// Attaches the object to its chain if that still has the records it was built from; otherwise
+/// returns it.
 fn give(
     core: &Core,
     load: &Load,
@@ -160,7 +163,7 @@ fn give(
     match (chain, object) {
         (Some(chain), Ok(object)) => {
             chain.note_load(now_s);
-            // That of a record on disk was an estimate.
+            // The length was an estimate while the record was on disk.
             chain.records.image_len = load.image_len();
             Counters::add(&core.log.counters.loaded, 1);
             let old = space.chains.set_used_object(handle, object, now_s);
@@ -178,7 +181,8 @@ fn give(
     }
 }
 
-/// Makes a chain of the ordinary record that the object was made of, if it is still the key's.
+/// Creates a chain for the ordinary record that the object was built from, if it is still the
+/// key's.
 fn found(
     core: &Core,
     load: &Load,
@@ -196,7 +200,8 @@ fn found(
     let same = || {
         let Some(record) = core.record(address, guard) else { return false };
         let header = record.header();
-        // SAFETY: the record was found under the shard's lock, which is held; `guard` keeps its memory.
+        // SAFETY: the record was found under the shard's lock, which is held; `guard` keeps its
+        // memory.
         let (_, now) = unsafe { record.content(&header) };
         Meta::of(&header) == load.meta && (image.len() >= LARGE_VALUE || now == image)
     };
@@ -216,8 +221,8 @@ fn found(
     (None, None)
 }
 
-/// What is dropped after the lock is released: an object that is no longer needed, and one that was evicted for
-/// another.
+/// Dropped after the lock is released: an object that is no longer needed, and one that was evicted
+/// for another.
 type Unused = (Option<Box<dyn Object>>, Option<Discarded>);
 
 fn unused(object: Result<Box<dyn Object>, Malformed>) -> Unused {
@@ -225,8 +230,8 @@ fn unused(object: Result<Box<dyn Object>, Malformed>) -> Unused {
 }
 
 impl Core {
-    /// Makes a chain of the ordinary record at `place` in a key space, whose image is as long as is
-    /// said and has become `object`. `None` if there are as many chains as there can be.
+    /// Creates a chain for the ordinary record at `place` in a key space. Its image has `image_len`
+    /// bytes and was decoded to `object`. `None` if the table of chains is full.
     pub(crate) fn found_chain(
         &self,
         shard: &mut Shard,
@@ -243,8 +248,8 @@ impl Core {
         self.enter_chain(shard, number, place, chain, guard)
     }
 
-    /// Has the entry at `place` in a key space, which leads to a record, lead to a chain that has this record. `None` if
-    /// there are as many chains as there can be.
+    /// Repoints the entry at `place` in a key space from its record to a chain that contains that
+    /// record. `None` if the table of chains is full.
     pub(crate) fn enter_chain(
         &self,
         shard: &mut Shard,

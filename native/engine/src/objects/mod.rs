@@ -1,9 +1,9 @@
-//! The thread that makes objects of what is on disk, writes new bases of large ones, and keeps all of
-//! them within their part of the memory budget.
+//! The thread that loads objects from disk, writes new bases of large ones, and keeps all of them
+//! within their part of the memory budget.
 //!
-//! What it is asked for is in [`crate::chains::Objects`]. Records are read by the fetching threads, many
-//! at a time; here they are put together, and the object is given to its chain if that still has the
-//! same records.
+//! Its requests are queued in [`crate::chains::Objects`]. The fetch threads read the records, many
+//! at a time. This thread assembles them, and attaches the object to its chain if that still has
+//! the same records.
 
 mod evict;
 mod fold;
@@ -21,9 +21,9 @@ use fold::Fold;
 pub(crate) use fold::{SMALL_IMAGE, place_of};
 pub(crate) use settle::{Settling, follow_one, settle_one};
 
-/// How often an object that others drive out again is brought into memory to write its base.
+/// Maximum loads of an object for one base rewrite, if it keeps being evicted.
 const MOST_LOADS: u32 = 3;
-/// Chains without an object that are being given up at a time, when there are too many.
+/// Maximum chains without an object that are flattened at a time, when there are too many.
 const MOST_TIDIED: usize = 32;
 
 /// Works until [`crate::chains::Objects::stop`].
@@ -56,7 +56,7 @@ fn begin_load(core: &Arc<Core>, value: ColdValue) {
     read_window(core, Arc::new(load));
 }
 
-/// Starts reading the next of them.
+/// Starts reading a load's next records.
 fn read_window(core: &Arc<Core>, load: Arc<Load>) {
     let number = core.objects.next_load();
     let cold = load::read_window(core, &load, number);
@@ -67,7 +67,8 @@ fn read_window(core: &Arc<Core>, load: Arc<Load>) {
     }
 }
 
-/// Writes the values of some chains without an object as one record each, so that they need no chain.
+/// Writes the values of some chains without an object as one record each, so that they need no
+/// chain.
 fn tidy(core: &Arc<Core>) {
     if core.log.follows() {
         return;

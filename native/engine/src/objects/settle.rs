@@ -1,9 +1,9 @@
-//! Following the chains of a store that was just opened.
+//! Resolves the chains of a store that was just opened.
 //!
-//! Recovery indexes the newest record of each key, which is all it knows of a chain. *Settling* follows each chain,
-//! enters it in its table and counts its records as live. A value that a command needs is settled first; the others
-//! follow in the background. Nothing is merged until all are settled: before that, the records of a chain are not known
-//! to be live.
+//! Recovery indexes the newest record of each key, which is all it knows of a chain. *Resolving*
+//! follows each chain, adds it to its table and counts its records as live. A value that a command
+//! needs is resolved first; the others follow in the background. Nothing is compacted until all are
+//! resolved: before that, the records of a chain are not known to be live.
 
 use std::sync::atomic::Ordering;
 
@@ -23,7 +23,7 @@ const BATCH: usize = 256;
 #[derive(Clone, Copy, Debug)]
 struct Unsettled {
     shard: u16,
-    /// Incarnation of the key space.
+    /// Generation of the key space.
     space: u32,
     slot: Slot,
     newest: Member,
@@ -36,7 +36,7 @@ impl Unsettled {
         Some(Unsettled { shard, space, slot, newest })
     }
 
-    /// What is known of it if its chain is `broken`.
+    /// The corruption report for this entry, whose chain is `broken`.
     fn damage(&self, core: &Core, broken: &Broken) -> Damage {
         let of = (self.space, self.slot.hash());
         Damage::new(of, broken.address, &broken.what, core.time.now_ms())
@@ -48,7 +48,7 @@ impl Unsettled {
     }
 }
 
-/// The number of the key space with an entry, its place, and the entry.
+/// Finds an entry: the number of its key space, its position, and its slot.
 fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, Place, Slot)> {
     let number = shard.spaces.iter().position(|it| it.id == space)?;
     let index = &shard.spaces[number].index;
@@ -56,7 +56,8 @@ fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, Pl
     Some((number, place, index.slot(place)))
 }
 
-/// Follows the chain of one value, if the entry still exists and its chain has not been followed. Reads from disk.
+/// Follows the chain of one value, if the entry still exists and its chain has not been followed.
+/// Reads from disk.
 pub(crate) fn settle_one(core: &Core, value: ColdValue) {
     let ColdValue { shard, space, hash, address, .. } = value;
     let found = find(&core.shards[usize::from(shard)].read(), space, hash, address);
@@ -67,7 +68,7 @@ pub(crate) fn settle_one(core: &Core, value: ColdValue) {
 /// The records of a value, from its newest one on. Reads from disk.
 ///
 /// # Errors
-/// Says where they do not lead to one another.
+/// Describes where the chain is broken.
 pub(crate) fn follow_one(core: &Core, start: Start) -> Result<Records, String> {
     let outcomes = follow(&[start], &|address| core.log.segments.on_disk(address));
     match outcomes.into_iter().next() {
@@ -105,7 +106,7 @@ fn with_hash(core: &Core, entry: &Unsettled, followed: Followed) -> Result<Follo
     Err(Broken { address, what, gone: false, newest: None, members: Vec::new() })
 }
 
-/// Enters a chain in its table, unless the entry leads elsewhere by now; returns its handle.
+/// Adds a chain to its table, unless the entry points elsewhere by now; returns its handle.
 fn enter(
     core: &Core,
     shard: &mut Shard,
@@ -120,7 +121,7 @@ fn enter(
     describe(&mut chain);
     let Shard { spaces, live, .. } = shard;
     let space = &mut spaces[number];
-    // There are not as many chains as there are numbers: each takes more memory than that.
+    // Handles cannot run out: memory would be exhausted first.
     let handle = space.chains.insert(chain, live)?;
     space.chains.settled(entry.newest.address(), live);
     space.index.set(place, slot.moved_to(ChainPlace::Handle(handle).address()));
@@ -138,8 +139,8 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
         core.note_damage(shard, slot.address(), damage);
         return;
     };
-    // Records of a chain that has expired go when their segments are merged, the newest not always
-    // first. Nothing but that takes a segment away from under a chain.
+    // Compaction removes the records of an expired chain segment by segment, not always the newest
+    // first. Nothing else removes a segment that a chain uses.
     let end = header.end();
     if end.at_ms != 0 && (broken.gone || end.is_over(core.expiry_limit_ms())) {
         core.note_expired(number, &key, end);
@@ -168,8 +169,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
 
 /// One pass through all entries, in the background.
 pub(crate) struct Settling {
-    /// The shard that is being looked through, and the incarnations of its key spaces that have
-    /// not been.
+    /// The shard that is being scanned, and the generations of its remaining key spaces.
     shard: usize,
     spaces: Option<Vec<u32>>,
     /// Where the next table of the last of these begins.
@@ -186,7 +186,7 @@ impl Settling {
         self.shard >= core.shards.len()
     }
 
-    /// Goes on with the next table; false when there is none.
+    /// Resolves the chains of the next table; false when there is none.
     pub(crate) fn step(&mut self, core: &Core) -> bool {
         let Some(shard) = core.shards.get(self.shard) else { return false };
         let spaces = self.spaces.get_or_insert_with(|| {
@@ -211,7 +211,7 @@ impl Settling {
         self.table = copy.next;
         let of_slot = |slot: &Slot| Unsettled::of(self.shard as u16, id, *slot);
         let entries: Vec<Unsettled> = copy.slots.iter().filter_map(of_slot).collect();
-        // Whoever closes the store does not wait for the rest.
+        // Closing the store does not wait for the remaining chains.
         let open = |_: &&[Unsettled]| !core.stopped.load(Ordering::Relaxed);
         entries.chunks(BATCH).take_while(open).for_each(|batch| settle(core, batch));
         true

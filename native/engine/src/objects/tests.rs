@@ -1,4 +1,4 @@
-//! Objects against ordinary maps, in a store that has memory for few of them.
+//! Compares objects with a model of ordinary maps, in a store that has memory for few of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn route(key: &[u8], shards: u16) -> u16 {
     key.iter().fold(7u16, |sum, &byte| sum.wrapping_mul(31).wrapping_add(u16::from(byte))) % shards
 }
 
-/// What a command may fail with.
+/// The retryable failures of a command.
 enum Stop {
     Cold,
     Busy,
@@ -309,7 +309,7 @@ impl Store {
         }
     }
 
-    /// Looks at everything: contents, and what is counted.
+    /// Checks all contents and the accounting.
     fn check_all(&self) {
         for space in 0..SPACES {
             for number in 0..12 {
@@ -321,7 +321,7 @@ impl Store {
     }
 }
 
-/// Compares what is counted with what there is; different for a moment while key spaces are emptied
+/// Compares the accounting with the actual state. They differ briefly while key spaces are flushed
 /// or objects freed.
 fn accounts(core: &Core) -> Result<(), String> {
     let guard = crossbeam_epoch::pin();

@@ -1,9 +1,10 @@
-//! Deletes the pages that no root names: mark and sweep, one family at a time.
+//! Deletes the pages that no root references: mark and sweep, one family at a time.
 //!
-//! A page is only ever named by the batch that writes it, and by copies of a root that names it. So
-//! a page that existed before the roots were looked at, and that none of them names, is garbage for
-//! good, unless a root got another name meanwhile, which changes the family's version. Deletions
-//! follow in the log the changes that made them possible, so no crash leaves a root without a page.
+//! A page is only ever referenced by the batch that writes it, and by copies of a root that
+//! references it. So a page that existed before the roots were examined, and that none of them
+//! references, is permanently garbage, unless a root got another name meanwhile, which changes the
+//! family's version. Deletions follow in the log the changes that made them possible, so no crash
+//! leaves a root without a page.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::Ordering;
@@ -23,7 +24,7 @@ const BATCH: usize = 256;
 
 /// Reads the names of all pages and holders into the registry, unless it has them.
 pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
-    // Set first, so that what a follower enters meanwhile resets it.
+    // Set first, so that records which a follower applies meanwhile reset it.
     if core.pages.is_complete.swap(true, Ordering::AcqRel) {
         return Ok(());
     }
@@ -43,8 +44,8 @@ pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
     }
 }
 
-/// Deletes the garbage of a family. Adds the time that marking took to `marking`. `released` is
-/// what roots had released when the pass through the families began.
+/// Deletes the garbage of a family. Adds the time that marking took to `marking`. `released` is the
+/// bytes that roots had released when the pass through the families began.
 pub(super) fn collect(
     core: &Core,
     id: u64,
@@ -52,7 +53,8 @@ pub(super) fn collect(
     marking: &mut Duration,
 ) -> Result<(), Retry> {
     let known = core.pages.registry.lock().get(id).map(|it| (it.holders.clone(), it.clean_at));
-    // Holders are deleted last. Pages without any have lost them to damage, and may well be needed.
+    // Holders are deleted last. Pages without any have lost them to corruption, and may still be
+    // needed.
     let Some((holders, clean_at)) = known.filter(|(holders, _)| !holders.is_empty()) else {
         return Ok(());
     };
@@ -107,7 +109,8 @@ pub(super) fn collect(
     Ok(())
 }
 
-/// A number that changes with any key that has one of these names; `None` if it might not.
+/// A hash that changes whenever a key with one of these names does; `None` if that cannot be
+/// guaranteed.
 fn state_of(core: &Core, holders: &[Box<[u8]>]) -> Result<Option<u64>, Retry> {
     let mut hasher = DefaultHasher::new();
     for holder in holders {
@@ -120,7 +123,7 @@ fn state_of(core: &Core, holders: &[Box<[u8]>]) -> Result<Option<u64>, Retry> {
     Ok(Some(hasher.finish()))
 }
 
-/// Sorts the page numbers, and removes those that a root names.
+/// Sorts the page numbers, and removes those that a root references.
 fn keep_unnamed<'r>(numbers: &mut Vec<u64>, roots: impl Iterator<Item = &'r dyn Object>) {
     let mut named = Vec::new();
     roots.filter_map(Object::paged).for_each(|root| root.page_numbers(&mut named));
@@ -151,7 +154,7 @@ fn delete(
             let before = size.bytes();
             if let Err(error) = locked.delete(&key) {
                 drop(locked);
-                // Their names are read together.
+                // Requests the remaining keys' names, so that they are read together.
                 for bytes in left.clone() {
                     let key = access.key(core.page_space(), core.shard_of(bytes), bytes);
                     access.look_for(&key, Part::Name);

@@ -17,12 +17,12 @@ const HOLDER: u8 = b'h';
 /// Where the family ends, and where a holder's name begins.
 const FAMILY_END: usize = 17;
 const NAME: usize = FAMILY_END + 8;
-/// Candidates that are tried to find a key of a given shard.
+/// Maximum candidates tried to find a key of a given shard.
 const MAX_TRIES: u32 = 1 << 20;
 
 pub(crate) type PageKey = [u8; FAMILY_END + 16];
 
-/// What a key of the page key space stands for.
+/// A parsed key of the page key space.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Parsed {
     Page(PageId),

@@ -1,13 +1,14 @@
 //! The pages of large lists and streams: see [`crate::paged`].
 //!
 //! Commands neither write nor delete pages. When a change leaves too much in a root, the engine
-//! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that names it. Pages
-//! that no root names any more are found and deleted in the background (`collect.rs`). Popping,
-//! trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
+//! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that references it.
+//! Pages that no root references any more are found and deleted in the background (`collect.rs`).
+//! Popping, trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
 //!
-//! The size of the data counts a root by what it holds, and pages by their records. What roots have
-//! released is subtracted until the collector has deleted it. Where that amount is unknown, as after
-//! opening the store, nothing is evicted before the collector has looked at every root.
+//! The size of the data counts a root by its contents, and pages by their records. The bytes that
+//! roots have released are subtracted until the collector has deleted them. When that amount is
+//! unknown, as after opening the store, nothing is evicted before the collector has examined every
+//! root.
 
 mod collect;
 pub(crate) mod keys;
@@ -33,26 +34,26 @@ use crate::meta::Meta;
 use crate::object::Object;
 use crate::paged::Footprint;
 
-/// The lengths of pages. Each is three quarters of a power of two, which is what a record of its
-/// size class is taken to weigh.
+/// The bounds of a page's length. Each is three quarters of a power of two, which is the estimated
+/// size of a record in its size class.
 const MIN_PAGE: u64 = 12 << 10;
 const MAX_PAGE: u64 = 192 << 10;
-/// Pages grow with their value, which has about this many until they are as long as they get.
+/// Pages grow with their value, which has about this many until they reach the maximum length.
 const PAGES_A_VALUE: u64 = 64;
-/// No page is longer than one part in this many of the memory budget, unless it is the shortest.
+/// A page is at most the memory budget divided by this, unless it has the minimum length.
 const PAGES_A_BUDGET: u64 = 256;
-/// While objects have memory to spare, a value gets pages when it exceeds one part in this many of
-/// the budget, or this many bytes.
+/// While objects have memory to spare, a value gets pages when it exceeds the budget divided by
+/// `RESIDENT_PART`, or `MAX_RESIDENT` bytes.
 const RESIDENT_PART: u64 = 32;
 const MAX_RESIDENT: u64 = 8 << 20;
 
-/// What an open store knows of its pages.
+/// The state of an open store's pages.
 #[derive(Default)]
 pub(crate) struct Pages {
-    /// Locked for a moment, possibly while shards are locked.
+    /// Locked briefly, possibly while shards are locked.
     pub registry: Mutex<Registry>,
-    /// Whether the registry covers the whole key space. It does not after opening, nor once another
-    /// node has written to that.
+    /// Whether the registry covers the whole page key space. It does not after opening, nor once
+    /// another node has written to that key space.
     pub is_complete: AtomicBool,
     /// Snapshots of roots that are being read without a lock. Their pages stay.
     pub readers: Mutex<Vec<Arc<dyn Object>>>,
@@ -62,7 +63,7 @@ pub(crate) struct Pages {
     /// dealt with.
     dropped: AtomicU64,
     collected: AtomicU64,
-    /// Somebody waits for that.
+    /// A caller is waiting for the collector.
     is_urgent: AtomicBool,
     /// How many of the bytes that roots have released the collector has dealt with.
     collected_bytes: AtomicU64,
@@ -75,7 +76,7 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Notes that there may be any amount of garbage.
+    /// Records that an unknown amount of garbage may exist.
     pub(crate) fn note_dropped(&self) {
         self.dropped.fetch_add(1, Ordering::AcqRel);
     }
@@ -87,19 +88,19 @@ impl Pages {
 }
 
 impl Core {
-    /// Bytes of pages that roots have stopped naming, since the store was opened.
+    /// Bytes of pages that roots have stopped referencing, since the store was opened.
     fn released_bytes(&self) -> u64 {
         self.sizes.iter().map(|size| size.released()).sum()
     }
 
-    /// About how many bytes of pages wait for the collector.
+    /// The estimated bytes of pages that await collection.
     pub(crate) fn garbage_bytes(&self) -> u64 {
         let collected = self.pages.collected_bytes.load(Ordering::Acquire);
         self.released_bytes().saturating_sub(collected)
     }
 
-    /// Whether the size of the data includes an unknown amount of garbage. If so, that is collected
-    /// at once, since the caller cannot tell how much else has to go until then.
+    /// Whether the size of the data includes an unknown amount of garbage. If so, collection starts
+    /// at once, since the caller cannot tell how much to evict until then.
     pub(crate) fn awaits_collection(&self) -> bool {
         let pages = &self.pages;
         let awaits =
@@ -121,8 +122,8 @@ impl Core {
         meta.flags != 0 && meta.flags & self.codec.paged_flag(meta.kind) != 0
     }
 
-    /// Whether the store's values can have pages at all. Without knowing them, as in the offline
-    /// tools, nobody can tell which pages are needed.
+    /// Whether the codec supports pages. Without that, as in the offline tools, the store cannot
+    /// tell which pages are needed.
     pub(crate) fn knows_pages(&self) -> bool {
         (0..16).any(|kind| self.codec.paged_flag(kind) != 0)
     }

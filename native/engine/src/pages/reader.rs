@@ -18,21 +18,21 @@ use crate::record::in_memory::RecordRef;
 use crate::record::{HEADER, Header, Kind, MAX_VALUE, View};
 use crate::spaces::PAGES;
 
-/// Pages that a reader which may not block reads at most. They must be in memory at the same time.
+/// Maximum pages for a non-blocking reader. They must be in memory at the same time.
 const MAX_PAGES: u32 = 8;
-/// Pages that are read ahead at most, and the part of a shard's memory that they may take.
+/// Maximum pages read ahead, and the divisor of a shard's memory that limits their size.
 const MAX_AHEAD: usize = 8;
 const AHEAD_PART: u64 = 32;
-/// How often a page is looked for again because compaction or the cache has just moved it.
+/// Maximum lookups of a page that compaction or the cache keeps moving.
 const MAX_MOVES: u32 = 16;
 
-/// A page that was read from disk, past the cache.
+/// A page that was read from disk, bypassing the cache.
 pub(crate) struct LoadedPage {
     id: PageId,
     bytes: Vec<u8>,
 }
 
-/// Reads the pages of a root that stays as it is meanwhile.
+/// Reads the pages of a root that does not change meanwhile.
 pub struct PageReader<'e> {
     core: &'e Core,
     /// Keeps the memory of `current`. Taken at the first use: most values have no pages.
@@ -70,7 +70,7 @@ impl<'e> PageReader<'e> {
         }
     }
 
-    /// The store's memory budget in bytes, for whoever would copy a whole value.
+    /// The store's memory budget in bytes, for callers that would copy a whole value.
     pub fn memory_budget(&self) -> u64 {
         self.core.memory.max()
     }
@@ -93,7 +93,7 @@ impl<'e> PageReader<'e> {
         Place::Memory(record)
     }
 
-    /// Notes the page as missing if it is on disk only.
+    /// Records the page as missing if it is on disk only.
     pub(crate) fn look_for(&mut self, id: PageId) {
         if let Place::Disk(shard, cold) = self.find(&keys::of_page(id), true) {
             self.miss(shard, cold);
@@ -150,7 +150,7 @@ impl<'e> PageReader<'e> {
         }
         let suspects = self.core.pages.suspects.lock();
         if cold.iter().any(|slot| suspects.contains(&slot.address())) {
-            // Fetching it again might never end. A reader that blocks finds out what is wrong.
+            // Fetching it again might never end. A blocking reader diagnoses the problem.
             return PageError::Long;
         }
         self.missing.extend(cold.into_iter().map(|slot| (shard, slot)));

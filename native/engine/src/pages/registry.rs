@@ -1,7 +1,7 @@
 //! The contents of the page key space by family, so that the collector reads it only once.
 //!
-//! It takes 8 bytes for a page and about 200 for a family. It may list what does not exist, such as
-//! the holder of a transaction that was rolled back: deleting that does nothing.
+//! It takes 8 bytes for a page and about 200 for a family. It may list keys that do not exist, such
+//! as the holder of a transaction that was rolled back: deleting those does nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -44,7 +44,7 @@ impl Registry {
         (family.version, family.clean_at) = (self.versions, None);
     }
 
-    /// Notes a key that was found in the page key space.
+    /// Adds a key that was found in the page key space.
     pub(super) fn add_key(&mut self, key: &[u8]) {
         match keys::parse(key) {
             Some(keys::Parsed::Page(id)) => self.add_page(id),

@@ -1,5 +1,5 @@
-//! Spills and merges for values that nobody is changing: those of an earlier format, those that
-//! were restored in one piece, and those that fitted while there was more memory.
+//! Spills pages and merges slices for values that are not being changed: those of an earlier
+//! format, those that were restored whole, and those that fitted while there was more memory.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +7,13 @@ use super::worker::{Retry, with_retries};
 use crate::chains::Chain;
 use crate::core::Core;
 
-/// Chains that are looked at in a round, and under one hold of a shard's lock.
+/// Chains examined per round, and per hold of a shard's lock.
 const LOOKS: usize = 2048;
 const LOOKS_A_HOLD: usize = 256;
 /// Time that a round spends on writing pages, so that collecting is not held up.
 const WRITING: Duration = Duration::from_millis(200);
-/// Bytes that are spilled under one hold of a shard's lock, and that may wait for the disk.
+/// Bytes spilled per hold of a shard's lock, and the unsynced bytes above which a step waits for
+/// the disk.
 const STEP: usize = 256 << 10;
 const MAX_UNDURABLE: u64 = 2 << 20;
 
@@ -25,7 +26,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Goes on for one round, or with `all` through everything. True if work is left.
+    /// Continues for one round, or with `all` through every chain. True if work is left.
     pub(super) fn advance(&mut self, core: &Core, all: bool) -> bool {
         let (spaces, began) = (usize::from(core.reserved_space()), Instant::now());
         if all {

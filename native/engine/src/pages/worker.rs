@@ -12,25 +12,25 @@ use crate::access::Access;
 use crate::core::Core;
 use crate::error::WriteError;
 
-/// Time between two rounds: at least, and after one that spent long on marking.
+/// The minimum and maximum pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause is this many times as long as marking took, which bounds its share of a processor.
 const PAUSE_FACTOR: u32 = 30;
-/// Families that are looked at in an ordinary round.
+/// Families examined in an ordinary round.
 const FAMILIES: usize = 1024;
 /// How long a shard's lock is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a step waits for the disk or a lock.
 const MAX_ATTEMPTS: u32 = 32;
-/// Passes in a row that may fail before their garbage counts as data, so that a damaged root does
+/// Passes in a row that may fail before their garbage counts as data, so that a corrupt root does
 /// not suspend the limit on the size of the data.
 const MAX_FAILED_PASSES: u32 = 8;
 
 /// The work could not be done now. Nothing depends on it, and a later round tries again.
 pub(super) struct Retry;
 
-/// Runs a step until it finds what it needs in memory, and the log takes what it writes.
+/// Retries a step until the data that it needs is in memory and the log accepts its writes.
 pub(super) fn with_retries<R>(
     core: &Core,
     mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
@@ -65,7 +65,7 @@ pub(crate) struct Worker {
 
 #[derive(Default)]
 struct Progress {
-    /// The family that was looked at last.
+    /// The last family examined.
     family: u64,
     /// The counts of unknown and of known garbage when this pass through the families began.
     dropped: u64,
@@ -102,7 +102,7 @@ impl Worker {
         }
     }
 
-    /// Does a bounded amount of work, or `all` that there is. Returns how long to pause after it.
+    /// Does a bounded amount of work, or with `all` everything. Returns how long to pause after it.
     pub(crate) fn round(&self, all: bool) -> Duration {
         let (core, pages) = (&*self.core, &self.core.pages);
         let progress = &mut *self.progress.lock();
@@ -130,7 +130,7 @@ impl Worker {
             (progress.family, progress.has_failed) = (0, works);
         }
         if follows && !pages.registry.lock().is_empty() {
-            // It may become the leader before the present one has collected.
+            // This node may become the leader before the current one has collected.
             pages.note_dropped();
         }
         if progress.family == 0 {

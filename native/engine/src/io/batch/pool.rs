@@ -11,11 +11,11 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{BatchReader, MAX_DEPTH, Read, Waker};
 
-/// Most threads of a reader. Each has one read in flight; a device is kept busy by fewer than it
-/// can queue, and every thread costs a stack.
+/// Maximum threads per reader. Each has one read in flight. A device is saturated by fewer reads
+/// than it can queue, and every thread costs a stack.
 const MAX_THREADS: usize = 16;
 
-/// Stack of such a thread, which calls nothing deep.
+/// Stack size of a pool thread, which makes no deep calls.
 const STACK_BYTES: usize = 128 << 10;
 
 /// Buffers up to this size, in bytes, are kept for the next read.
@@ -29,7 +29,7 @@ pub(in crate::io) struct PoolReader {
     events: Receiver<Event>,
     /// The other end of `events`, for wakers.
     sender: Sender<Event>,
-    /// True while a [`Event::Woken`] is on its way, so that there is one at most.
+    /// True while an [`Event::Woken`] is queued, so that there is at most one.
     woken: Arc<AtomicBool>,
     spare: Vec<Vec<u8>>,
     threads: Vec<JoinHandle<()>>,
@@ -143,13 +143,13 @@ impl Drop for PoolReader {
         }
         self.shared.changed.notify_all();
         for thread in self.threads.drain(..) {
-            // One that panicked has reported it and holds nothing.
+            // A thread that panicked has reported it and holds nothing.
             drop(thread.join());
         }
     }
 }
 
-/// What each thread does until the reader is dropped.
+/// The loop of a pool thread, until the reader is dropped.
 fn work(shared: &Shared, events: &Sender<Event>) {
     while let Some((read, mut bytes)) = next_job(shared) {
         let outcome = read.file.read_exact_at(&mut bytes, read.offset);

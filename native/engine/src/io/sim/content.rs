@@ -16,7 +16,7 @@ const ZERO_PAGE: Page = [0; PAGE as usize];
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     len: u64,
-    /// Pages that are not all zero, by number. What is missing, and what is past `len`, is zero.
+    /// Pages that are not all zero, by number. Missing pages and bytes past `len` are zero.
     pages: Arc<BTreeMap<u64, Arc<Page>>>,
     /// Ranges that a write past the end has skipped. They take no space until they are written to.
     holes: Vec<Range<u64>>,
@@ -27,7 +27,7 @@ impl Content {
         self.len
     }
 
-    /// The space that it takes.
+    /// The disk space used, in bytes.
     pub(super) fn stored(&self) -> u64 {
         self.len - self.holes.iter().map(|hole| hole.end - hole.start).sum::<u64>()
     }
@@ -110,7 +110,7 @@ impl Content {
         if Arc::ptr_eq(&self.pages, &base.pages) {
             return;
         }
-        // Both are in the order of the numbers, so one walk along the two compares them.
+        // Both maps are sorted by page number, so one pass compares them.
         let mut old = base.pages.iter().peekable();
         for (number, page) in self.pages.iter() {
             while let Some((gone, _)) = old.next_if(|(other, _)| *other < number) {
@@ -138,8 +138,8 @@ impl Content {
     }
 }
 
-/// Cuts the bytes `offset..offset + len` at page borders: page number, range within the page, and
-/// range within the whole.
+/// Splits the bytes `offset..offset + len` at page boundaries: page number, range within the page,
+/// and range within the whole.
 fn split(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {

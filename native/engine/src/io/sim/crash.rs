@@ -10,7 +10,7 @@ use super::names::{InodeId, NameMap};
 use super::plan::{Fate, Plan, Planner};
 use super::rng::Rng;
 
-/// After so many random images in a row that are known already, there are hardly any new ones.
+/// The search stops after this many duplicate random images in a row.
 const FRUITLESS_DRAWS: u32 = 32;
 
 /// Up to `max` different disks, each a possible state after a power cut now. The same disk, seed
@@ -25,7 +25,8 @@ pub(super) fn images(disk: &Disk, seed: u64, max: usize) -> Vec<Disk> {
     let mut images = Images { disk, unsynced: &unsynced, max, seen: HashSet::new(), disks: vec![] };
 
     let mut plans = planner.systematic(max);
-    // The first two are a must; of the others a random choice, and some room for random plans.
+    // The first two are always used, then a random choice of the others, leaving space for random
+    // plans.
     let room = (max - max / 4).saturating_sub(2);
     if plans.len() > 2 {
         planner.rng.choose(&mut plans[2..], room);
@@ -54,7 +55,7 @@ struct Images<'a> {
 }
 
 impl Images<'_> {
-    /// Adds the image that `plan` leads to; false if it is known already or there are enough.
+    /// Adds the image that `plan` produces; false if it is a duplicate or there are enough.
     fn add(&mut self, plan: &Plan) -> bool {
         if self.disks.len() >= self.max {
             return false;
@@ -84,7 +85,7 @@ impl Images<'_> {
     }
 }
 
-/// Lets `op` meet its fate. What a sync has covered survives whatever the plan says.
+/// Applies `op` according to `fate`. A synced change survives regardless of the plan.
 fn settle(op: &FileOp, fate: &Fate, content: &mut Content) {
     if op.progress == Progress::Synced {
         return op.change.apply(content);

@@ -10,7 +10,7 @@ use super::inode::{Change, Inode};
 use super::limits::Limits;
 use super::names::{InodeId, NameMap, Names};
 
-/// Capacity of a disk that nobody limited: 1 TiB.
+/// Capacity of a disk without a limit: 1 TiB.
 const DEFAULT_CAPACITY: u64 = 1 << 40;
 
 /// Names, files, locks, and the numbering of calls.
@@ -77,7 +77,7 @@ impl Disk {
         handles + self.locked.len() as u64
     }
 
-    /// The error for what does not fit: of the disk, or of the quota.
+    /// The error for a write that exceeds the capacity or the quota.
     fn no_room(&self) -> Error {
         match self.limits.quota {
             Some(quota) if quota < self.capacity => Error::from_raw_os_error(libc::EDQUOT),
@@ -153,7 +153,7 @@ impl Disk {
         if n < wanted { Err(self.no_room()) } else { Ok(()) }
     }
 
-    /// Puts `len` zeros at the start and cuts off what is behind.
+    /// Writes `len` zeros at the start and truncates the rest.
     pub(super) fn fill_zero(&mut self, id: InodeId, len: u64, fault: Option<Fault>) -> Result<()> {
         let n = self.admitted(id, 0, len, fault);
         if n > 0 {
@@ -218,7 +218,7 @@ impl Disk {
         wanted.min(if self.limits.copy_on_write { free } else { inside.saturating_add(free) })
     }
 
-    /// Forgets the files that nothing leads to any more.
+    /// Drops the files that have neither a name nor an open handle.
     fn reap(&mut self) {
         let reachable = self.names.reachable();
         self.inodes.retain(|id, inode| inode.handles > 0 || reachable.contains(id));

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Error;
 
-/// A failure to inject into a call. A fault that makes no sense for the call it meets (a short
-/// write on a rename) does not fire.
+/// A failure to inject into a call. A fault that does not apply to the call (a short write on a
+/// rename) does not fire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// EIO without any effect. Fits every call.
@@ -13,13 +13,13 @@ pub enum Fault {
     Enospc,
     /// The first half of the bytes is written, then ENOSPC. Fits writes and zero fills.
     ShortWrite,
-    /// EIO from a sync, after which what was unsynced *may or may not* be on disk, and no later
-    /// sync tells, as with Linux, which marks the pages clean. Syncing that directory again fails
+    /// EIO from a sync. The unsynced data then *may or may not* be on disk, and no later sync
+    /// resolves that, as on Linux, which marks the pages clean. Syncing that directory again fails
     /// again, as with a file system whose journal has aborted. Fits syncs of files and directories.
     FailedSync,
 }
 
-/// What a call is, as far as faults are concerned.
+/// The class of a call, which decides the faults that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
     /// Leaves the disk as it is.

@@ -75,7 +75,7 @@ impl File for SimFile {
         self.change(|disk, inode, fault| disk.allocate(inode, len, fault))
     }
 
-    /// A bad block is found by who touches it: here at once.
+    /// A real mapping fails when a bad block is touched. This one panics at once.
     fn map(&self, len: u64) -> Result<Mapping> {
         self.io.call(CallKind::Query, |disk, _| {
             if disk.limits.unmapped {

@@ -38,7 +38,7 @@ impl Change {
         }
     }
 
-    /// Makes the part of the change that lies in `range`, which must be within the extent.
+    /// Applies the part of the change in `range`, which must be within the extent.
     pub(super) fn apply_part(&self, range: Range<u64>, content: &mut Content) {
         match self {
             Self::Write { offset, bytes } => {
@@ -50,7 +50,7 @@ impl Change {
         }
     }
 
-    /// Makes the change of the length alone: what grew holds zeros.
+    /// Applies only the change of length. The added bytes are zeros.
     pub(super) fn apply_length(&self, content: &mut Content) {
         match self {
             Self::Truncate { len } => content.truncate(*len),
@@ -61,7 +61,7 @@ impl Change {
     }
 }
 
-/// How far a change has come.
+/// The durability state of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// A later sync makes it durable.
@@ -109,7 +109,7 @@ impl Inode {
         &self.ops
     }
 
-    /// Makes a change that a power cut may take back until it is synced.
+    /// Makes a change that a power cut may undo until it is synced.
     pub(super) fn change(&mut self, order: u64, change: Change) {
         change.apply(&mut self.current);
         self.ops.push(FileOp { order, change, progress: Progress::Unsynced });
@@ -134,7 +134,7 @@ impl Inode {
         }
     }
 
-    /// Leaves it open for good which of the unsynced changes are on disk.
+    /// Makes it permanently unspecified which of the unsynced changes are on disk.
     pub(super) fn fail_sync(&mut self) {
         for op in &mut self.ops {
             if op.progress == Progress::Unsynced {

@@ -1,21 +1,21 @@
-//! What disks and systems refuse although nothing is broken, and what they lose.
+//! Resource limits and lost blocks of a simulated disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
 
 use super::names::InodeId;
 
-/// What is lost at once.
+/// The unit of data loss, in bytes.
 const BLOCK: u64 = 4096;
 
-/// Limits that hold until they are set anew, and blocks that cannot be read.
+/// Limits that hold until they are changed, and blocks that cannot be read.
 #[derive(Default)]
 pub(super) struct Limits {
-    /// Bytes of files that the user may have; what is free does not show it.
+    /// The user's quota in bytes. The reported free space ignores it.
     pub(super) quota: Option<u64>,
     /// Files and directories that may be open at a time.
     pub(super) descriptors: Option<u64>,
-    /// Whether files can be mapped.
+    /// Whether mapping files is refused.
     pub(super) unmapped: bool,
     /// Whether overwriting needs free space.
     pub(super) copy_on_write: bool,
@@ -39,7 +39,7 @@ impl Limits {
         }
     }
 
-    /// The device has other places for blocks that are written anew as a whole.
+    /// The device remaps lost blocks that are completely rewritten.
     pub(super) fn written(&mut self, id: InodeId, offset: u64, len: u64) {
         if let Some(lost) = self.lost.get_mut(&id) {
             let whole = offset.div_ceil(BLOCK)..(offset + len) / BLOCK;

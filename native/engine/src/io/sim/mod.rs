@@ -1,10 +1,10 @@
-//! A disk in memory that keeps apart what reads see from what a power cut leaves, and that can
-//! fail any call: the tool for testing what is promised about crashes and errors.
+//! An in-memory disk for testing crashes and I/O errors. It tracks visible and durable state
+//! separately, and can fail any call.
 //!
-//! A write reaches the disk when its file is synced, a change of names when its directory is.
-//! Until then a crash image may contain it, lack it, or contain some of its sectors. Not
-//! simulated: reordering of *overlapping* unsynced writes (the page cache settles those), renames
-//! between directories, and directories that vanish.
+//! A write reaches the disk when its file is synced, a change of names when its directory is. Until
+//! then a crash image may contain it, lack it, or contain some of its sectors. Not simulated:
+//! reordering of *overlapping* unsynced writes (the page cache orders those), renames between
+//! directories, and directories that vanish.
 
 use std::cell::Cell;
 use std::io::Result;
@@ -53,7 +53,7 @@ struct Shared {
     /// The birth time and the device of all files.
     identity: FileIdentity,
     /// Held while the hook runs, so that calls of other threads wait for it. Reentrant, as the hook
-    /// may use the disk; empty meanwhile, so that it is not called for what it does itself.
+    /// may use the disk. Empty meanwhile, so that the hook is not called for its own calls.
     hook: ReentrantMutex<Cell<Option<Hook>>>,
 }
 
@@ -69,7 +69,7 @@ impl Default for SimIo {
 }
 
 impl SimIo {
-    /// An empty disk without a limit worth mentioning.
+    /// An empty disk of practically unlimited capacity.
     #[must_use]
     pub fn new() -> Self {
         let disk = Disk::new(Default::default(), Default::default(), Default::default());
@@ -95,7 +95,7 @@ impl SimIo {
         self.0.disk.lock().faults.fail_at(number, fault);
     }
 
-    /// Makes call `number` and all later ones fail that change something and that `fault` fits.
+    /// From call `number` on, fails every mutating call that `fault` fits.
     pub fn fail_from(&self, number: u64, fault: Fault) {
         self.0.disk.lock().faults.fail_from(number, fault);
     }
@@ -112,8 +112,8 @@ impl SimIo {
         self.0.disk.lock().capacity = bytes;
     }
 
-    /// Limits what the user may have to `bytes` of files, which [`Io::free_space`] does not show. A write that would go
-    /// beyond writes what fits and fails with EDQUOT.
+    /// Sets a user quota of `bytes`, which [`Io::free_space`] does not show. A write that would
+    /// exceed it writes what fits and fails with EDQUOT.
     pub fn set_quota(&self, bytes: u64) {
         self.0.disk.lock().limits.quota = Some(bytes);
     }
@@ -141,13 +141,13 @@ impl SimIo {
         self.0.disk.lock().open_files()
     }
 
-    /// Has no mappings from now on: ENODEV.
+    /// Makes mappings fail with ENODEV from now on.
     pub fn refuse_mappings(&self) {
         self.0.disk.lock().limits.unmapped = true;
     }
 
-    /// The device loses the block of 4 KiB that `offset` is in: reading it is EIO, and touching it in a mapping a panic,
-    /// until all of it is written again.
+    /// The device loses the block of 4 KiB that `offset` is in: reading it is EIO, and touching it
+    /// in a mapping a panic, until all of it is written again.
     ///
     /// # Errors
     /// `NotFound` without such a file.
@@ -158,19 +158,18 @@ impl SimIo {
         Ok(())
     }
 
-    /// Calls `hook` before each call that changes something, until another hook is set. It may use
-    /// the disk as it likes; calls it makes itself are numbered but do not call it. Other threads'
-    /// changes wait for it.
+    /// Calls `hook` before each mutating call, until another hook is set. The hook may use the
+    /// disk; its own calls are numbered but do not invoke it. Other threads' changes wait for it.
     pub fn on_call(&self, hook: Hook) {
         self.0.hook.lock().set(Some(hook));
     }
 
-    /// Different disks, at most `max`, each a possible state after a power cut now, freshly powered
-    /// on: nothing is unsynced, locked, limited or bound to fail. They share unchanged pages.
+    /// Up to `max` distinct disks, each a possible state after a power cut now, freshly powered on:
+    /// no unsynced data, locks, limits or pending faults. They share unchanged pages.
     ///
     /// The first has nothing that was not synced, the second everything. Then: each unsynced write
     /// alone, each prefix of them, the last one torn at 512-byte sectors, lengths without their
-    /// data, each prefix of a directory's changes, and, from `seed`, random mixtures. If they are
+    /// data, each prefix of a directory's changes, and, from `seed`, random mixtures. If there are
     /// more than `max`, `seed` chooses.
     #[must_use]
     pub fn crash_images(&self, seed: u64, max: usize) -> Vec<SimIo> {
@@ -214,8 +213,8 @@ impl SimIo {
         self.0.disk.lock().names.current().keys().cloned().collect()
     }
 
-    /// Numbers a call, tells the hook, and then lets it fail or run. The lock is not held while the
-    /// hook runs.
+    /// Numbers a call, runs the hook, and then fails or executes the call. The disk's lock is not
+    /// held while the hook runs.
     fn call<T>(
         &self,
         kind: CallKind,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::fault::eio;
 
-/// What a name stands for.
+/// Identifies a file independently of its names.
 pub(super) type InodeId = u64;
 
 /// Names of files, by path.
@@ -46,7 +46,7 @@ pub(super) struct Names {
     current: NameMap,
     durable: NameMap,
     pending: BTreeMap<PathBuf, Vec<NameOp>>,
-    /// Directories a sync of which has failed.
+    /// Directories whose sync has failed.
     broken: BTreeSet<PathBuf>,
 }
 
@@ -111,7 +111,7 @@ impl Names {
         if self.dirs.contains(to) {
             return Err(ErrorKind::IsADirectory.into());
         }
-        // One file under two names stays so: rename(2).
+        // Renaming one hard link to another of the same file does nothing: see rename(2).
         if self.current.get(from) != self.current.get(to) {
             self.change(dir, NameOp::Rename(from.to_path_buf(), to.to_path_buf()));
         }
@@ -125,8 +125,8 @@ impl Names {
         Ok(())
     }
 
-    /// A directory that has gone is gone for good: what a power cut could bring back of it is what it
-    /// contained, and that was removed before.
+    /// Removing a directory is durable at once: a power cut could only restore its contents, and
+    /// those were removed before.
     pub(super) fn remove_dir(&mut self, dir: &Path) -> Result<()> {
         self.check_dir(dir)?;
         let is_inside = |path: &Path| path != dir && path.starts_with(dir);
@@ -151,7 +151,7 @@ impl Names {
         Ok(())
     }
 
-    /// What a failed sync does: from now on this directory cannot be synced.
+    /// Records a failed sync: this directory can never be synced again.
     pub(super) fn break_dir(&mut self, dir: &Path) {
         self.broken.insert(dir.to_path_buf());
     }
@@ -171,7 +171,7 @@ impl Names {
         names
     }
 
-    /// The files that some name leads to, now or after some power cut.
+    /// The files that have a name now, or could have one after a power cut.
     pub(super) fn reachable(&self) -> BTreeSet<InodeId> {
         let created = self.pending.values().flatten().filter_map(|op| match op {
             NameOp::Create(_, inode) => Some(*inode),

@@ -5,16 +5,16 @@ use std::ops::Range;
 use super::inode::{Change, FileOp};
 use super::rng::Rng;
 
-/// What a disk writes in one piece.
+/// The unit of atomic writes, in bytes.
 const SECTOR: u64 = 512;
 
-/// Up to so many sectors a tear is tried at each border, or each sector is drawn by itself.
+/// Up to this many sectors, a tear is tried at every boundary, or each sector is drawn separately.
 const FEW_SECTORS: u64 = 16;
 
 /// Tears drawn at random for the last write, beside those at borders.
 const RANDOM_TEARS: usize = 8;
 
-/// What becomes of one change of a file.
+/// The outcome of one file change in a crash.
 #[derive(Clone, Debug)]
 pub(super) enum Fate {
     Lost,
@@ -35,7 +35,7 @@ impl Fate {
     }
 }
 
-/// What becomes of everything that is not durable.
+/// The outcome of all unsynced changes in a crash.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// The fate of each change of a file, in the order of the changes.
@@ -52,9 +52,9 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The plans that are worth trying in every case, the most telling ones first: nothing
-    /// survives, everything does. Their number is bounded by a small multiple of `max`, which
-    /// decides how many of the single changes and prefixes are tried.
+    /// The plans that are always worth trying, most important first: nothing survives, then
+    /// everything does. Their number is bounded by a small multiple of `max`, which decides how
+    /// many of the single changes and prefixes are tried.
     pub(super) fn systematic(&mut self, max: usize) -> Vec<Plan> {
         let n = self.ops.len();
         let (nothing, everything) = (vec![Fate::Lost; n], vec![Fate::Whole; n]);

@@ -1,4 +1,4 @@
-//! What the simulated disk promises about power cuts and faults.
+//! Tests of the simulated disk's power cuts and faults.
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Result};
@@ -215,7 +215,7 @@ fn the_hook_sees_the_disk_before_every_change() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let log = seen.clone();
     io.on_call(Box::new(move |io, number| {
-        // Changes of its own are calls, but the hook is not called for them.
+        // The hook's own changes are numbered calls, but do not invoke the hook.
         io.open(&path("by-hook"), OpenMode::Write)
             .or_else(|_| io.open(&path("by-hook"), OpenMode::Create))
             .unwrap();

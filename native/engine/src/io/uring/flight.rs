@@ -1,4 +1,4 @@
-//! One read on its way through a ring, which may take several operations.
+//! One in-flight read on a ring, which may take several operations.
 
 use std::io::{Error, ErrorKind, Result};
 use std::os::fd::{AsRawFd, RawFd};
@@ -27,15 +27,15 @@ pub(super) enum Way {
     Buffered,
 }
 
-/// A read and the memory it goes to.
+/// A read and its buffer.
 pub(super) struct Flight {
     pub(super) read: Read,
     pub(super) memory: MmapMut,
     /// The registered file that the operation in flight names.
     pub(super) slot: Option<u32>,
-    /// Where in the file the memory's first byte belongs.
+    /// The file offset of the buffer's first byte.
     start: u64,
-    /// Bytes in front of those that are wanted.
+    /// Bytes in the buffer before the requested range.
     skip: usize,
     /// Bytes of the memory that have been read.
     filled: usize,
@@ -43,19 +43,19 @@ pub(super) struct Flight {
     attempts: u32,
 }
 
-/// What an operation's result means for the read.
+/// The state of a read after an operation.
 #[derive(Debug)]
 pub(super) enum Progress {
     Done,
     Failed(Error),
     /// Another operation is needed.
     More,
-    /// The ring does not get it done, which says nothing about the file: use a system call.
+    /// The ring cannot complete the read, though the file may be fine: use a system call.
     Abandoned,
 }
 
 impl Flight {
-    /// Prepares `read` with memory for it, or gives it back with the reason.
+    /// Allocates a buffer for `read`, or returns the read with the error.
     pub(super) fn new(
         read: Read,
         way: Way,
@@ -71,7 +71,7 @@ impl Flight {
     }
 
     fn place(read: &Read, way: Way, memory: &mut Memory) -> Result<(u64, MmapMut)> {
-        // A block more on either side.
+        // Allows one extra block on either side.
         check_range(read.len.saturating_add(2 * DIRECT_ALIGNMENT as usize), read.offset)?;
         let start = match way {
             Way::Direct => read.offset - read.offset % DIRECT_ALIGNMENT,
@@ -91,7 +91,7 @@ impl Flight {
         self.skip + self.read.len
     }
 
-    /// The next operation. `register` may know the file by a number. `None` if the file has no
+    /// The next operation. `register` may supply a registered file index. `None` if the file has no
     /// descriptor.
     pub(super) fn entry(
         &mut self,
@@ -100,7 +100,7 @@ impl Flight {
         let descriptors = self.read.file.descriptors()?;
         let (fd, registrable) = match (self.way, descriptors.direct) {
             (Way::Direct, Some(direct)) => (direct.as_raw_fd(), true),
-            // Of each file only one descriptor is registered, the one that is mostly used.
+            // Only the more frequently used descriptor of each file is registered.
             (_, direct) => (descriptors.buffered.as_raw_fd(), direct.is_none()),
         };
         let end = match self.way {
@@ -119,7 +119,7 @@ impl Flight {
         })
     }
 
-    /// Takes in an operation's result: a count of bytes, or a negated error number.
+    /// Handles an operation's result: a count of bytes, or a negated error number.
     pub(super) fn progress(&mut self, result: i32) -> Progress {
         let Ok(count) = usize::try_from(result) else {
             return self.after_error(result.wrapping_neg());
@@ -132,7 +132,7 @@ impl Flight {
             let reason = "read past the end of the file";
             return Progress::Failed(Error::new(ErrorKind::UnexpectedEof, reason));
         }
-        // What is left need not begin at a block any more.
+        // The remainder may no longer be block-aligned.
         self.way = Way::Buffered;
         Progress::More
     }

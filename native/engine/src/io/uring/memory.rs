@@ -1,17 +1,17 @@
-//! Memory that direct reads may go to.
+//! Aligned buffers for direct reads.
 
 use std::io::Result;
 
 use memmap2::MmapMut;
 
-/// Least size of a buffer: a record of some kilobytes with the blocks it lies in.
+/// Minimum buffer size: fits a record of a few kilobytes, rounded out to whole blocks.
 const MIN_BYTES: usize = 16 << 10;
 
-/// Bytes that are kept for later reads.
+/// Maximum bytes of buffers kept for later reads.
 const MAX_SPARE_BYTES: usize = 16 << 20;
 
-/// Buffers to be used again. Each is a mapping of its own, so it begins at a page, as direct reads
-/// want it, and a large one goes back to the system at once.
+/// A pool of buffers. Each is a separate mapping, so it is page-aligned as direct reads require,
+/// and a large one is returned to the system at once.
 #[derive(Default)]
 pub(super) struct Memory {
     spare: Vec<MmapMut>,
@@ -19,7 +19,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// A buffer of at least `len` bytes, with anything in it.
+    /// A buffer of at least `len` bytes, with arbitrary contents.
     pub(super) fn take(&mut self, len: usize) -> Result<MmapMut> {
         if let Some(at) = self.spare.iter().rposition(|buffer| buffer.len() >= len) {
             let buffer = self.spare.swap_remove(at);

@@ -16,7 +16,7 @@ use super::memory::Memory;
 use super::registered::Registered;
 use super::ring::failed;
 
-/// The completion that is no read but the waker's.
+/// The `user_data` of the waker's completion.
 const WAKE: u64 = u64::MAX;
 
 /// How often registered files that have been dropped are released. Until then a removed segment
@@ -30,21 +30,21 @@ const ENTER_ATTEMPTS: u32 = 1000;
 /// A ring that only reads. If it ever stops working, its reads are done by ordinary system calls
 /// instead, those in flight included.
 pub(super) struct UringReader {
-    /// `None` once the kernel would not go on with it.
+    /// `None` once the ring has failed.
     ring: Option<IoUring>,
     depth: usize,
-    /// Reads given to the ring, by the number their completion will have.
+    /// Reads submitted to the ring, indexed by their `user_data`.
     flights: Vec<Option<Flight>>,
     vacant: Vec<usize>,
-    /// Completions taken off the ring and not looked at yet: number and result.
+    /// Unprocessed completions: `user_data` and result.
     completions: Vec<(u64, i32)>,
     registered: Registered,
     memory: Memory,
     released_at: Instant,
     wake: Wake,
-    /// Outcomes that are known without reading.
+    /// Reads that failed before they were submitted.
     refused: Vec<(u64, Error)>,
-    /// Does what the ring cannot.
+    /// The fallback for reads that the ring cannot do.
     plain: ImmediateReader,
 }
 
@@ -73,8 +73,8 @@ impl Wake {
         Ok(Self { pipe, pending, armed: false, waker })
     }
 
-    /// Takes the byte out. Only then may the next caller put one in; one who comes in between is
-    /// served by the return of this wait.
+    /// Drains the pipe. Only then may the next waker call write a byte; a call in between is served
+    /// by the return of this wait.
     fn settle(&mut self) {
         self.armed = false;
         drop(self.pipe.read(&mut [0]));
@@ -90,7 +90,7 @@ impl UringReader {
     pub(super) fn open(depth: usize) -> Result<Self> {
         let depth = depth.clamp(1, MAX_DEPTH);
         let entries = depth as u32 + 1;
-        // Without it the kernel interrupts this thread for every completion.
+        // Without cooperative task running, the kernel interrupts this thread for every completion.
         let ring = IoUring::builder()
             .setup_coop_taskrun()
             .build(entries)
@@ -121,7 +121,8 @@ impl UringReader {
         self.depth - self.vacant.len()
     }
 
-    /// Puts the next operation of flight `number` into the queue. False if the ring is full or gone.
+    /// Puts the next operation of flight `number` into the queue. False if the ring is full or
+    /// gone.
     fn push(&mut self, number: usize) -> bool {
         let Some(ring) = &mut self.ring else { return false };
         let Some(flight) = &mut self.flights[number] else { return false };
@@ -135,13 +136,14 @@ impl UringReader {
         unsafe { ring.submission().push(&entry.user_data(number as u64)) }.is_ok()
     }
 
-    /// Submits what is in the queue and, if `block`, waits for a completion; then takes all
-    /// completions off the ring. An error is for good.
+    /// Submits the queued entries and, if `block`, waits for a completion; then takes all
+    /// completions off the ring. An error is permanent.
     fn enter(&mut self, block: bool) -> Result<()> {
         let Some(ring) = &mut self.ring else { return Ok(()) };
         if block && !self.wake.armed {
             let poll = poll_entry(self.wake.pipe.as_raw_fd());
-            // SAFETY: the operation names no memory, and polling holds on to the pipe by itself.
+            // SAFETY: the operation refers to no memory, and the poll holds its own reference to
+            // the pipe.
             if unsafe { ring.submission().push(&poll) }.is_ok() {
                 self.wake.armed = true;
             }
@@ -161,7 +163,7 @@ impl UringReader {
                 Err(e) => match e.raw_os_error() {
                     Some(libc::ETIME) => self.registered.release_dropped(&ring.submitter()),
                     Some(libc::EINTR) => {}
-                    // It has no memory for more, or wants completions taken first.
+                    // The kernel is out of memory, or needs completions to be reaped first.
                     Some(libc::EAGAIN | libc::EBUSY) if attempts < ENTER_ATTEMPTS => {
                         attempts += 1;
                         if !ring.completion().is_empty() {
@@ -177,8 +179,8 @@ impl UringReader {
         Ok(())
     }
 
-    /// Looks at the completions that have come. Returns how many reads finished, and whether the
-    /// waker was called.
+    /// Processes the completions. Returns how many reads finished, and whether the waker was
+    /// called.
     fn handle(&mut self, done: &mut dyn FnMut(u64, Result<&[u8]>)) -> (usize, bool) {
         let (mut count, mut woken) = (0, false);
         while let Some((number, result)) = self.completions.pop() {
@@ -195,7 +197,7 @@ impl UringReader {
         (count, woken)
     }
 
-    /// Goes on with a flight whose operation has ended; true if that was its last.
+    /// Continues a flight whose operation has ended; true if the read is finished.
     fn advance(
         &mut self,
         number: usize,
@@ -224,7 +226,7 @@ impl UringReader {
         true
     }
 
-    /// Does a read that the kernel has no part in any more by a system call.
+    /// Falls back to a system call for a read that the kernel no longer holds.
     fn land_plainly(&mut self, number: usize) {
         let Some(flight) = self.flights[number].take() else { return };
         self.vacant.push(number);
@@ -239,8 +241,8 @@ impl UringReader {
         }
     }
 
-    /// Gives the ring up. The kernel may still write to the memory of what is in flight, for as long
-    /// as it likes, so that memory is never used again.
+    /// Abandons the ring. The kernel may still write to the buffers of in-flight reads at any time,
+    /// so they are leaked.
     fn retire(&mut self) {
         self.ring = None;
         self.registered = Registered::default();
@@ -264,7 +266,7 @@ impl UringReader {
         }
     }
 
-    /// A flight for `read`, or why there is none.
+    /// Creates a flight for `read`, or says why it cannot use the ring.
     fn prepare(&mut self, mut read: Read) -> std::result::Result<Flight, Refusal> {
         match read.file.opened() {
             Ok(opened) => read.file = opened.unwrap_or(read.file),
@@ -282,9 +284,9 @@ impl UringReader {
 
 /// Why a read does not go through the ring.
 enum Refusal {
-    /// It has to be done in another way.
+    /// It needs a system call.
     Plain(Read),
-    /// Its outcome is known.
+    /// It has already failed.
     Known(u64, Error),
 }
 
@@ -347,7 +349,7 @@ impl BatchReader for UringReader {
 
 impl Drop for UringReader {
     fn drop(&mut self) {
-        // The kernel writes to the flights' memory until they have landed.
+        // The kernel writes to the flights' buffers until they complete.
         while self.flying() > 0 {
             self.wait(&mut |_, _| {});
         }
@@ -445,7 +447,7 @@ mod tests {
                 return ferric_test_support::skip("io-uring", "no registered files");
             }
             drop(file);
-            // It takes a period of waiting, which this thread may begin late.
+            // Releasing takes a full period of waiting, which this thread may start late.
             let is_let_go = [300, 3000, 10_000].into_iter().any(|ms| {
                 let waker = reader.waker();
                 let late = thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Files that a ring knows by number, which spares it counting references for every read.
+//! Registered files, which save the kernel from counting references on every read.
 
 use std::collections::HashMap;
 use std::os::fd::RawFd;
@@ -13,13 +13,13 @@ const SLOTS: u32 = 512;
 
 /// A ring's table of files, filled on first use.
 ///
-/// The ring keeps a registered file open, even one whose name is gone, so whoever owns the ring has
-/// to call [`Registered::release_dropped`] now and then.
+/// The ring keeps a registered file open even after it is removed, so the ring's owner must call
+/// [`Registered::release_dropped`] periodically.
 #[derive(Default)]
 pub(super) struct Registered {
     slots: Vec<Option<Slot>>,
-    /// Slot numbers by the address of the file's `Arc`. It stays the file's own for as long as the
-    /// slot has its `Weak`, which keeps the allocation.
+    /// Slot numbers by the address of the file's `Arc`. The address is not reused while the slot
+    /// has its `Weak`, which keeps the allocation.
     index: HashMap<usize, u32>,
     hand: usize,
 }
@@ -27,10 +27,10 @@ pub(super) struct Registered {
 struct Slot {
     file: Weak<dyn File>,
     key: usize,
-    /// Used since the hand last passed.
+    /// Used since the clock hand last passed.
     recent: bool,
-    /// Reads that name this slot and have not finished. The kernel looks a number up when it takes
-    /// the read, so it must not change its meaning before.
+    /// Unfinished reads that use this slot. The kernel resolves the number when it takes the read,
+    /// so the slot must not be reassigned before then.
     users: u32,
 }
 
@@ -39,15 +39,15 @@ fn key_of(file: &Arc<dyn File>) -> usize {
 }
 
 impl Registered {
-    /// An empty table of this ring; one without slots where the kernel has none (before Linux 5.19,
-    /// or beyond a limit), so that every file goes by its descriptor.
+    /// An empty table for this ring. It has no slots if the kernel refuses them (before Linux 5.19,
+    /// or beyond a limit); every file is then read by its descriptor.
     pub(super) fn new(submitter: &Submitter<'_>) -> Self {
         let count = submitter.register_files_sparse(SLOTS).map_or(0, |()| SLOTS);
         Self { slots: (0..count).map(|_| None).collect(), ..Self::default() }
     }
 
-    /// The number of `file`, open as `fd`, to be given back by [`Registered::release`]; `None` if
-    /// it has none and there is no room.
+    /// The slot number of `file`, open as `fd`, to be returned with [`Registered::release`]; `None`
+    /// if the file has no slot and none is free.
     pub(super) fn acquire(
         &mut self,
         submitter: &Submitter<'_>,
@@ -73,7 +73,7 @@ impl Registered {
         Some(number)
     }
 
-    /// Says that a read which named this slot has finished.
+    /// Records that a read which used this slot has finished.
     pub(super) fn release(&mut self, number: u32) {
         if let Some(slot) = self.slots.get_mut(number as usize).and_then(Option::as_mut) {
             slot.users -= 1;
@@ -85,7 +85,7 @@ impl Registered {
         !self.index.is_empty()
     }
 
-    /// Lets go of the files that nobody else has any more.
+    /// Unregisters the files that have been dropped.
     pub(super) fn release_dropped(&mut self, submitter: &Submitter<'_>) {
         for (number, entry) in self.slots.iter_mut().enumerate() {
             let Some(slot) = entry else { continue };
@@ -99,10 +99,10 @@ impl Registered {
         }
     }
 
-    /// A slot that may be filled. A step of the clock algorithm (second chance) at each call: the
-    /// hand takes the slot it stands at unless that was used since it last came by. One step and
-    /// not a search, so that more files than slots do not replace each other at every read; what
-    /// found no room is read by its descriptor meanwhile.
+    /// Finds a free slot with one step of the clock algorithm (second chance): takes the slot at
+    /// the hand unless it was used since the hand last passed. It is one step and not a search, so
+    /// that files do not evict each other on every read when they outnumber the slots. A file
+    /// without a slot is read by its descriptor meanwhile.
     fn make_room(&mut self) -> Option<u32> {
         if self.slots.is_empty() {
             return None;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 /// Submission queue entries. One is in use at a time; the kernel rounds up to a power of two.
 const ENTRIES: u32 = 8;
 
-/// Most bytes of one transfer: what Linux transfers at most in one call, a page short of 2 GiB.
+/// The most that Linux transfers in one call: a page short of 2 GiB.
 pub(super) const MAX_TRANSFER: usize = 0x7fff_f000;
 
 /// How long to wait before io_uring_enter is called again after it has failed.
@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(1);
 /// How often a submission that the kernel has no resources for is tried again.
 const SUBMIT_ATTEMPTS: u32 = 100;
 
-/// A ring shared by threads; an operation is given to it only when nobody else uses it.
+/// A ring shared by threads. It accepts an operation only when no other thread is using it.
 pub(super) struct Ring {
     /// `None` once the ring has been retired because the kernel would not take an operation.
     ring: Mutex<Option<IoUring>>,
@@ -31,8 +31,7 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// Creates a ring and proves that it works: the operations needed are there, and one that does
-    /// nothing comes back.
+    /// Creates a ring and checks that it supports the needed operations and completes a no-op.
     ///
     /// # Errors
     /// The step that failed, with the kernel's error kind.
@@ -61,7 +60,7 @@ impl Ring {
     }
 
     /// Writes from `buf` at `offset`, with `flags` as for pwritev2, and returns how many bytes were
-    /// written. `None`: nothing was written, the caller has to do it in another way.
+    /// written. `None` means that nothing was written, and the caller must use a system call.
     pub(super) fn write(
         &self,
         file: &File,
@@ -80,7 +79,7 @@ impl Ring {
         Some(result.map(|written| written as usize))
     }
 
-    /// fdatasync. `None`: it was not done, the caller has to do it in another way.
+    /// fdatasync. `None` means that it did not run, and the caller must use a system call.
     pub(super) fn sync_data(&self, file: &File) -> Option<Result<()>> {
         let entry = opcode::Fsync::new(types::Fd(file.as_raw_fd()))
             .flags(types::FsyncFlags::DATASYNC)
@@ -90,8 +89,8 @@ impl Ring {
         Some(result.map(|_| ()))
     }
 
-    /// Runs one operation. `None` if it has to be repeated with a system call: the ring is in use or
-    /// retired, or the operation was interrupted or cancelled.
+    /// Runs one operation. `None` if it has to be repeated with a system call: the ring is in use
+    /// or retired, or the operation was interrupted or cancelled.
     ///
     /// # Safety
     /// The memory and the descriptor that `entry` names must stay valid until this returns.
@@ -149,7 +148,8 @@ unsafe fn run(ring: &mut IoUring, entry: &Entry) -> std::result::Result<i32, Not
                 return Err(NotStarted(error));
             }
         }
-        // Once taken there is no way back: the kernel reads the caller's memory until it completes.
+        // A submitted entry cannot be withdrawn: the kernel reads the caller's memory until it
+        // completes.
         thread::sleep(RETRY_PAUSE);
     }
 }
@@ -177,13 +177,13 @@ impl Ring {
         self.operations.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Runs `f` as a thread that meets another one's operation.
+    /// Runs `f` while the ring appears to be in use by another thread.
     pub(super) fn while_busy(&self, f: impl FnOnce()) {
         let _busy = self.ring.lock();
         f();
     }
 
-    /// Does what a refused submission does.
+    /// Simulates a refused submission.
     pub(super) fn retire(&self) {
         *self.ring.lock() = None;
     }

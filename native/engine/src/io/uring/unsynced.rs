@@ -42,8 +42,8 @@ impl Unsynced {
         self.0.lock().files.get(&file).copied()
     }
 
-    /// Takes back the mark `seen` after a successful sync; a write that returned since keeps the
-    /// file unsynced.
+    /// Clears the mark `seen` after a successful sync; a write that returned since keeps the file
+    /// unsynced.
     pub(super) fn settle(&self, file: FileId, seen: Option<u64>) {
         let mut marks = self.0.lock();
         if seen.is_some() && marks.files.get(&file).copied() == seen {

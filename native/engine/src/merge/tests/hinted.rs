@@ -1,4 +1,4 @@
-//! Segments with a hint: of their data only what is copied is read.
+//! Tests that compaction reads only the copied records of a segment with a hint.
 
 use super::*;
 
@@ -18,7 +18,7 @@ impl Store {
         self.core.log.counters.merge_read.load(Ordering::Relaxed)
     }
 
-    /// Merges the first segment only; returns the bytes that were read for it.
+    /// Compacts the first segment only; returns the bytes that were read for it.
     fn merge_first(&mut self) -> Result<u64, MergeError> {
         let before = self.bytes_read();
         let others = self.core.log.segments.states().into_iter().map(|state| state.number);
@@ -46,7 +46,7 @@ fn a_segment_of_which_nothing_is_needed_is_not_read() {
     }
     store.seal();
     store.put(b"k", b"last");
-    // Nobody would find out that its data are damaged.
+    // The corruption goes unnoticed, because the data is not read.
     store.damage_first(first_value(1) + 200);
     let read = store.merge_first().expect("its data are not looked at");
     assert!(read < 4_096, "{read} bytes: more than its hint");
@@ -153,7 +153,7 @@ fn the_table_of_key_spaces_survives_its_segment() {
     store.check();
 }
 
-/// A hint that is damaged, or another segment's, is not believed.
+/// A hint that is corrupt, or belongs to another segment, is ignored.
 #[test]
 fn without_an_intact_hint_the_data_are_read() {
     // In its header, and in its entries.
