@@ -1,8 +1,8 @@
-//! Damaged files: a store opens with the right data or says which file is damaged and where. Never
-//! wrong data, a panic, or memory out of proportion.
+//! With corrupt files, a store either opens with the right data or reports the file and offset. It
+//! never returns wrong data, panics or uses disproportionate memory.
 //!
-//! A store without a checkpoint is read as a whole when it is opened, so damage is reported then. With
-//! one, damage to what is not read is met when a key is read.
+//! A store without a checkpoint is read in full when it is opened, so corruption is reported then.
+//! With a checkpoint, corruption in the unread part is found when a key is read.
 #![allow(missing_docs)]
 
 mod common;
@@ -21,14 +21,14 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, OpenError, ReadError};
 use proptest::prelude::*;
 
-/// Remembers the largest block of memory that was ever asked for.
+/// Records the size of the largest allocation.
 struct Meter(AtomicUsize);
 
 // SAFETY: every call is passed on unchanged to the system's allocator.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.0.fetch_max(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's promises are those of `System`.
+        // SAFETY: the caller upholds the same contract that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -54,13 +54,13 @@ const LARGEST_BLOCK: usize = 16 << 20;
 struct Sample {
     io: SimIo,
     full: Model,
-    /// Without its last group.
+    /// The contents without the last frame.
     shorter: Model,
 }
 
 impl Sample {
-    /// Several segments, one of several sizes; closed, or left as after a power cut. Without a
-    /// checkpoint.
+    /// A store without a checkpoint that has several segments, one of which spans several segment
+    /// sizes. It is closed, or left as after a power cut.
     fn new(closed: bool) -> Sample {
         let sample = Sample::with_checkpoint(closed);
         strip(&sample.io);
@@ -99,8 +99,8 @@ impl Sample {
         Sample { io: if closed { io.snapshot() } else { image }, full, shorter }
     }
 
-    /// Opens a copy of the disk that `damage` has been done to. What comes of it must be the whole
-    /// contents, the contents `or`, or a report; returns whether it was a report.
+    /// Opens a copy of the disk after applying `damage`. The result must be the full contents, the
+    /// contents `or`, or a corruption report. Returns whether it was a report.
     fn outcome(&self, what: &str, or: Option<&Model>, damage: impl FnOnce(&SimIo)) -> bool {
         let io = self.io.snapshot();
         damage(&io);
@@ -108,7 +108,7 @@ impl Sample {
             Ok(engine) => engine,
             Err(OpenError::Corrupt { file, what: reason, .. }) => {
                 assert!(file.starts_with("/store") && !reason.is_empty());
-                // The lock is free, and the files were left as they are: the report repeats.
+                // The lock is free and the files are unchanged, so the report repeats.
                 let again = Engine::open(quiet(Arc::new(io)));
                 assert!(matches!(again, Err(OpenError::Corrupt { .. })), "{what}");
                 return true;
@@ -141,7 +141,7 @@ impl Sample {
         }
     }
 
-    /// [`Sample::outcome`] where only a report will do.
+    /// [`Sample::outcome`], but requires a report.
     fn reported(&self, what: &str, damage: impl FnOnce(&SimIo)) {
         assert!(self.outcome(what, None, damage), "{what} passed unnoticed");
     }
@@ -150,7 +150,8 @@ impl Sample {
         disk::frames(&self.io).into_iter().rfind(|frame| frame.records > 0).expect("frames")
     }
 
-    /// What damage to `file` at `offset` may lead to beside the full contents and a report.
+    /// The result that corruption of `file` at `offset` may have besides the full contents or a
+    /// report.
     fn alternative(&self, closed: bool, file: &Path, offset: usize) -> Option<&Model> {
         let last = self.last_frame();
         let hit = last.file == file && (last.offset..last.offset + last.len).contains(&offset);
@@ -158,7 +159,7 @@ impl Sample {
     }
 }
 
-/// Removes what checkpoints have left: the store is as if it had never had one.
+/// Removes checkpoints, hints and the segment list, as if the store had never had a checkpoint.
 fn strip(io: &SimIo) {
     let extra = |path: &PathBuf| {
         let name = path.to_string_lossy();
@@ -176,7 +177,7 @@ fn strip(io: &SimIo) {
     }
 }
 
-/// What the store contains; `None` if some of it is reported as damaged.
+/// The store's contents; `None` if some keys are reported as damaged.
 fn read_all(engine: &Engine) -> Option<Model> {
     let mut model = Model::default();
     for (space, content) in model.0.iter_mut().enumerate() {
@@ -311,7 +312,7 @@ fn frames_in_the_wrong_place_are_reported() {
             disk::overwrite(io, &other.file, other.offset, &a);
         });
     }
-    // Behind the end it means nothing.
+    // A frame after the end of the log is ignored.
     let end = disk::frames(&sample.io).pop().expect("the frame that closes the log");
     sample.outcome("a frame repeated behind the end", None, |io| {
         disk::overwrite(io, &end.file, end.offset + BLOCK, &read(&frames[0]));
@@ -350,8 +351,8 @@ fn a_missing_or_foreign_segment_is_reported() {
     });
 }
 
-/// A backup was put back, went its own way, and then somebody mixed the files: the same store, the
-/// same addresses, intact frames, but other groups before them.
+/// A restored backup diverged from its store, and then their files were mixed: the same store, the
+/// same addresses and intact frames, but different frames before them.
 #[test]
 fn a_segment_of_another_history_is_reported() {
     let io = SimIo::new();
@@ -366,7 +367,7 @@ fn a_segment_of_another_history_is_reported() {
         image
     };
     let backup = write(&io, &[(b"k", 10)]);
-    // Two blocks each, but one group and two.
+    // Both histories add two blocks, one as a single frame and the other as two.
     let end = [(&b"l"[..], 50_000), (b"y", 10), (b"z", 10)];
     let (one, other) = (backup.snapshot(), backup.snapshot());
     write(&one, &[&[(&b"a"[..], 5_000)][..], &end].concat());
@@ -376,7 +377,7 @@ fn a_segment_of_another_history_is_reported() {
     mix(&one, &other);
 }
 
-/// Puts the second segment of `other` into `one`, which is reported.
+/// Puts the second segment of `other` into `one`, and expects a report.
 fn mix(one: &SimIo, other: &SimIo) {
     let segment = disk::segments(one).swap_remove(1);
     assert_eq!(segment, disk::segments(other)[1]);
@@ -420,7 +421,7 @@ fn bring_up_to_date(version: u8) {
     let crc = crc32c::crc32c(&bytes[12..48]);
     bytes[8..12].copy_from_slice(&crc.to_le_bytes());
     disk::replace(&io, &disk::manifest(), &bytes);
-    // Whatever a crash leaves of that, it is a store of one version or the other.
+    // After a crash during the upgrade, the store has one version or the other.
     let images = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let hook = Arc::clone(&images);
     io.on_call(Box::new(move |io, number| hook.lock().extend(io.crash_images(number, 3))));
@@ -436,7 +437,7 @@ fn bring_up_to_date(version: u8) {
     }
 }
 
-/// Found by fuzzing: recovery made a table of as many entries as a header said, 32 GiB of them.
+/// Found by fuzzing: recovery sized a table by a header field and allocated 32 GiB.
 #[test]
 fn a_segment_header_does_not_decide_how_much_memory_is_used() {
     let sample = Sample::new(true);
@@ -468,7 +469,7 @@ fn a_lost_or_damaged_manifest_is_reported() {
     memory_stayed_in_proportion();
 }
 
-/// However much room the last segment has left, closing says so on disk.
+/// Closing is recorded on disk, however little space the last segment has left.
 #[test]
 fn after_closing_damage_to_the_last_write_is_reported() {
     for len in (0..64).map(|n| 56_000 + n * 128).chain([100, 62_000, 64_000, 120_000, 126_900]) {
@@ -487,8 +488,8 @@ fn after_closing_damage_to_the_last_write_is_reported() {
     }
 }
 
-/// Damage to `frame`, which has the value of the key `k`, is reported: when the store is opened, if
-/// the frame is in the segment where the log ends, else when the key is read.
+/// Expects a report of corruption in `frame`, which holds the value of `k`: on opening if the frame
+/// is in the log's last segment, otherwise when the key is read.
 fn expect_report(io: &SimIo, frame: &FramePlace, what: &str) {
     let in_last = disk::segments(io).last() == Some(&frame.file);
     match Engine::open(quiet(Arc::new(io.snapshot()))) {
@@ -528,7 +529,7 @@ fn after_closing_a_recovered_store_damage_is_reported() {
     }
 }
 
-/// A change of a file's bytes, of no particular sense.
+/// An arbitrary change to a file's bytes.
 #[derive(Clone, Debug)]
 enum Mutation {
     Bytes {

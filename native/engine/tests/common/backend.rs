@@ -9,12 +9,12 @@ use ferric_engine::io::{Backend, BatchReader, File, Io, LockGuard, OpenMode, ope
 
 use super::TempDir;
 
-/// An empty disk: a simulated one, or by `FERRIC_TEST_IO` = `uring`, `posix` or `auto` a directory
-/// of its own on that back end. A test that needs the simulated disk's own powers (power cuts,
-/// faults, delays) makes a [`SimIo`] instead.
+/// An empty disk: a simulated one or, with `FERRIC_TEST_IO` = `uring`, `posix` or `auto`, a
+/// temporary directory on that back end. A test that needs power cuts, faults or delays creates a
+/// [`SimIo`] instead.
 ///
 /// # Panics
-/// The back end is unknown or does not work here: whoever asks for it wants to know.
+/// The requested back end is unknown or does not work here.
 pub fn disk() -> Arc<dyn Io> {
     match std::env::var("FERRIC_TEST_IO").as_deref() {
         Err(_) | Ok("" | "sim") => Arc::new(SimIo::new()),

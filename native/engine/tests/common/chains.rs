@@ -14,7 +14,7 @@ use super::{NOW, key, run, wait_room};
 /// Keys that the random steps use.
 const KEYS: u64 = 6;
 
-/// A change of one list: the string at a place becomes another one, or is appended.
+/// A change to one list: replaces the string at an index, or appends one.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub key: u64,
@@ -30,17 +30,17 @@ pub enum Step {
         list: Vec<Vec<u8>>,
         expiry_ms: u64,
     },
-    /// Changes of several lists, and the end of others, all or none.
+    /// Atomically changes some lists and deletes others.
     Write {
         changes: Vec<Change>,
         deletes: Vec<u64>,
     },
-    /// Nothing but the expiry.
+    /// Changes only the expiry.
     Expire {
         key: u64,
         expiry_ms: u64,
     },
-    /// A list gets another key, or a second one.
+    /// Renames or copies a list.
     Give {
         from: u64,
         to: u64,
@@ -50,12 +50,12 @@ pub enum Step {
 }
 
 thread_local! {
-/// How many lists got another key without being written again.
+/// How many lists were renamed or copied without being rewritten.
 pub static SHARED: Cell<u64> = const { Cell::new(0) };
 }
 
 impl std::fmt::Debug for Step {
-    /// Strings by their length.
+    /// Shows only the lengths of strings.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Step::Put { key, list, expiry_ms } => {
@@ -118,17 +118,17 @@ impl Lists {
         }
     }
 
-    /// What the store shows.
+    /// The store's contents.
     pub fn read(engine: &Engine) -> Result<Lists, String> {
         Lists::read_at(engine, NOW)
     }
 
-    /// What the store shows at the time `now`.
+    /// The store's contents at the time `now`.
     pub fn read_at(engine: &Engine, now: u64) -> Result<Lists, String> {
         Lists::collect(|n| get_at(engine, n, now).map_err(|error| format!("list {n}: {error}")))
     }
 
-    /// What a transaction shows.
+    /// The contents as a transaction sees them.
     pub fn read_in(engine: &Engine, access: &mut Access<'_>) -> Result<Lists, ReadError> {
         Lists::collect(|n| get_in(engine, access, n))
     }
@@ -170,8 +170,8 @@ fn get_in(engine: &Engine, access: &mut Access<'_>, n: u64) -> Result<Found, Rea
     access.read(&key, true, read)
 }
 
-/// Does one step, waiting for room as often as it takes; returns what its acknowledgement has to wait
-/// for.
+/// Executes one step, waiting for space as often as needed. Returns the position that its
+/// acknowledgement must wait for.
 pub fn execute(engine: &Engine, step: &Step) -> Result<u64, WriteError> {
     loop {
         match run(engine, NOW, |access| execute_in(engine, access, step)) {
@@ -181,7 +181,7 @@ pub fn execute(engine: &Engine, step: &Step) -> Result<u64, WriteError> {
     }
 }
 
-/// Does one step, once.
+/// Executes one step, without retrying.
 pub fn execute_in(engine: &Engine, access: &mut Access<'_>, step: &Step) -> Result<(), WriteError> {
     match step {
         Step::Put { key: n, list, expiry_ms } => {
@@ -230,7 +230,7 @@ fn give(
     }
 }
 
-/// What becomes of one list.
+/// The write to perform on one list.
 enum Outcome {
     Patch(Meta, Vec<u8>),
     Put(Meta, Vec<u8>),
@@ -272,7 +272,7 @@ fn string(rng: &mut Rng, number: u64, len: u64) -> Vec<u8> {
     (0..len).map(|at| (number ^ salt ^ (at << 3)) as u8).collect()
 }
 
-/// Packed, of one record, of several parts.
+/// A random list: packed, an object in one record, or an object in several parts.
 fn list(rng: &mut Rng, number: u64) -> Vec<Vec<u8>> {
     let (count, len) = match rng.below(8) {
         0 => (rng.below(5), PACKED as u64 / 8),
@@ -297,7 +297,7 @@ pub fn random_step(rng: &mut Rng, model: &Lists, number: u64) -> Step {
             Step::Expire { key: pick(rng), expiry_ms }
         }
         8..=11 if !present.is_empty() => {
-            // Mostly the longest: only such are not written again.
+            // Prefer the longest list: only long ones are shared instead of rewritten.
             let longest = |key: &u64| model.0[key].0.iter().map(Vec::len).sum::<usize>();
             let from = match rng.one_in(4) {
                 true => pick(rng),

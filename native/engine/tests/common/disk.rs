@@ -1,4 +1,4 @@
-//! Looking at and tampering with the files of a simulated store.
+//! Inspects and corrupts the files of a simulated store.
 
 use std::path::{Path, PathBuf};
 
@@ -40,7 +40,7 @@ pub fn overwrite(io: &SimIo, path: &Path, offset: usize, bytes: &[u8]) {
     file.write_durable(bytes, offset as u64).expect("write");
 }
 
-/// Gives the file other bytes and another length.
+/// Replaces the file's contents and length.
 pub fn replace(io: &SimIo, path: &Path, bytes: &[u8]) {
     io.remove(path).expect("remove");
     let file = io.open(path, OpenMode::Create).expect("create");

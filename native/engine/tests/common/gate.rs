@@ -1,4 +1,4 @@
-//! A disk that stands still while a test looks at what is in flight.
+//! Stalls a disk while a test inspects the operations in flight.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ struct State {
 }
 
 impl Gate {
-    /// An open gate before `io`.
+    /// Installs an open gate on `io`.
     pub fn before(io: &SimIo) -> Arc<Gate> {
         let gate = Arc::new(Gate { state: Mutex::default(), changed: Condvar::new() });
         let hook = Arc::clone(&gate);
@@ -46,7 +46,7 @@ impl Gate {
         self.changed.notify_all();
     }
 
-    /// Returns when somebody stands before the closed gate.
+    /// Returns when a call is waiting at the closed gate.
     pub fn await_arrival(&self) {
         let mut state = self.state.lock();
         while state.waiting == 0 {

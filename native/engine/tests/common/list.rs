@@ -1,7 +1,8 @@
-//! A value that is an object: a list of byte strings.
+//! An object type for tests: a list of byte strings.
 //!
-//! The image is each string behind its length in 4 bytes; a delta is the places of strings in 4 bytes,
-//! each with the string as in an image, which is set there or, at the end, appended.
+//! The image is the strings, each prefixed with a 4-byte length. A delta is a sequence of 4-byte
+//! indexes, each followed by a string encoded as in the image. The string is set at that index, or
+//! appended if the index is the list's length.
 
 use std::any::Any;
 use std::cmp::Ordering;
@@ -14,7 +15,7 @@ pub const KIND: u8 = 1;
 /// Lists with a longer image are objects.
 pub const PACKED: usize = 200;
 
-/// The list. Strings are shared with what is frozen of it.
+/// The list. Its strings are shared with frozen copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List(pub Vec<Arc<[u8]>>);
 
@@ -46,7 +47,7 @@ impl List {
     }
 }
 
-/// What an entry holds, whatever it is kept as.
+/// The strings of an entry, whether it is packed or an object.
 pub fn strings(entry: &Entry<'_>) -> Vec<Vec<u8>> {
     assert_eq!(entry.meta.kind, KIND);
     match entry.object {
@@ -114,7 +115,7 @@ impl Image for Frozen {
     }
 }
 
-/// Makes lists of values of their kind.
+/// The codec that decodes values of the list kind.
 pub struct Lists;
 
 impl Codec for Lists {

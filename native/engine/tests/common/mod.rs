@@ -1,4 +1,4 @@
-//! A small client of the engine, and what the tests of its promises share.
+//! A small client of the engine, and helpers that the integration tests share.
 #![allow(dead_code, missing_docs, unused_imports, reason = "each program uses a part")]
 
 pub mod backend;
@@ -41,9 +41,8 @@ pub fn options(io: Arc<dyn Io>) -> Options {
     options
 }
 
-/// [`options`] for a store whose background threads leave the disk alone, but for a checkpoint when
-/// it is asked for or the store is closed, so that the calls of a test have the same numbers each
-/// time.
+/// [`options`] for a store whose background threads do no I/O, except for a checkpoint on request
+/// or at close. A test's I/O calls then have the same numbers in every run.
 pub fn quiet(io: Arc<dyn Io>) -> Options {
     let mut options = options(io);
     options.spare_segments = false;
@@ -65,7 +64,7 @@ pub fn key<'k>(engine: &Engine, access: &Access<'_>, space: u16, bytes: &'k [u8]
     access.key(space, route(bytes, engine.shards() as u16), bytes)
 }
 
-/// An error that may say that something has to be fetched first.
+/// An error that may mean that data has to be fetched first.
 pub trait MayBeCold {
     fn is_cold(&self) -> bool;
 }
@@ -82,8 +81,8 @@ impl MayBeCold for WriteError {
     }
 }
 
-/// Runs a command as the executor does: again and again until what it needs is in memory. Returns
-/// what it returned, and what that depends on.
+/// Runs a command as the executor does, retrying until its data is in memory. Returns its result
+/// and the position that the result depends on.
 pub fn run<T, E: MayBeCold>(
     engine: &Engine,
     now: u64,
@@ -111,7 +110,7 @@ pub fn run<T, E: MayBeCold>(
     unreachable!("attempts do not end")
 }
 
-/// Puts or deletes several keys at once; returns what to wait for.
+/// Puts or deletes several keys atomically. Returns the position to wait for.
 pub fn write(
     engine: &Engine,
     space: u16,
@@ -147,7 +146,7 @@ pub fn put(engine: &Engine, bytes: &[u8], value: &[u8]) -> Result<u64, WriteErro
     run(engine, NOW, put).map(|(_, lsn)| lsn)
 }
 
-/// The value, and what the answer depends on.
+/// The value, and the position that the reply depends on.
 pub fn get_at(engine: &Engine, space: u16, bytes: &[u8]) -> (Option<Vec<u8>>, u64) {
     let get = |access: &mut Access<'_>| {
         let key = key(engine, access, space, bytes);
@@ -187,7 +186,7 @@ pub fn wait_room(engine: &Engine) {
     }
 }
 
-/// Waits for a state that the engine's threads bring about.
+/// Waits until the engine's threads have reached a state.
 #[track_caller]
 pub fn await_state(engine: &Engine, mut is_reached: impl FnMut(&Engine) -> bool) {
     wait_until!(is_reached(engine), (engine.stats(), engine.damaged(10)));

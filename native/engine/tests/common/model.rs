@@ -1,4 +1,4 @@
-//! What a store must contain: the same steps done to ordinary maps.
+//! The expected contents of a store: the same steps applied to ordinary maps.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,7 @@ pub enum Step {
 }
 
 impl fmt::Debug for Step {
-    /// Values by their length.
+    /// Shows only the lengths of values.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Put { space, key, value, expiry_ms } => {
@@ -79,7 +79,7 @@ impl Model {
         }
     }
 
-    /// What the store shows at the time `now`.
+    /// The store's contents at the time `now`.
     pub fn read_at(engine: &Engine, now: u64) -> Model {
         let mut model = Model::default();
         for (space, content) in model.0.iter_mut().enumerate() {
@@ -90,7 +90,7 @@ impl Model {
         model
     }
 
-    /// What a transaction shows, if all of it is in memory.
+    /// The contents as a transaction sees them, if they are all in memory.
     pub fn read_in(access: &mut Access<'_>) -> Result<Model, ReadError> {
         let mut model = Model::default();
         for (space, content) in model.0.iter_mut().enumerate() {
@@ -119,12 +119,12 @@ impl Model {
     }
 }
 
-/// Does one step; returns what its acknowledgement has to wait for.
+/// Executes one step. Returns the position that its acknowledgement must wait for.
 pub fn execute_at(engine: &Engine, step: &Step, now: u64) -> Result<u64, WriteError> {
     run(engine, now, |access| execute_in(engine, access, step)).map(|(_, lsn)| lsn)
 }
 
-/// Does one step, once.
+/// Executes one step, without retrying.
 pub fn execute_in(engine: &Engine, access: &mut Access<'_>, step: &Step) -> Result<(), WriteError> {
     match step {
         Step::Put { space, key: bytes, value, expiry_ms } => {
@@ -150,7 +150,7 @@ pub fn execute_in(engine: &Engine, access: &mut Access<'_>, step: &Step) -> Resu
     }
 }
 
-/// [`execute_at`] at the usual time, waiting for room as often as it takes.
+/// [`execute_at`] at the default time, waiting for space as often as needed.
 pub fn execute(engine: &Engine, step: &Step) -> Result<u64, WriteError> {
     loop {
         match execute_at(engine, step, NOW) {

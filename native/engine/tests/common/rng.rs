@@ -1,4 +1,4 @@
-//! Dice that repeat.
+//! A deterministic random number generator.
 
 /// splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
 pub struct Rng(pub u64);

@@ -1,4 +1,4 @@
-//! What a workload on lists and its crash images know of each other.
+//! Checks the crash images of a workload on lists against its history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,11 +13,11 @@ use super::chains::Lists as Model;
 use super::list::Lists;
 use super::quiet;
 
-/// Images taken at one I/O call, and the one image of so many that is merged and opened again. No common
-/// factor: the kinds of images come in one order, and each is to have its turn.
+/// Images taken per I/O call; one in `THOROUGH_ONE_IN` is also compacted and reopened. The two are
+/// coprime, because the kinds of images come in a fixed order and each must be covered.
 const IMAGES_A_CALL: usize = 2;
 const THOROUGH_ONE_IN: u64 = 11;
-/// Memory for the log and next to no objects.
+/// A memory budget that fits the log and almost no objects.
 pub const LITTLE: u64 = (4 << 20) + (128 << 10);
 
 pub fn with_lists(options: Options) -> Options {
@@ -41,7 +41,7 @@ pub fn merge(engine: &Engine) -> Result<(), String> {
     receiver.receive("the compaction")
 }
 
-/// What the workload and the hook know of each other.
+/// State shared between the workload and the I/O hook.
 #[derive(Default)]
 pub struct Watch {
     /// Digests of the state after 0, 1, 2 … steps.
@@ -56,12 +56,12 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// A step begins, after which the state will have this digest; the first is that of the empty store.
+    /// Records the state's digest after the step that begins now. The first is the empty store's.
     pub fn begin(&self, digest: u64) {
         self.history.lock().push(digest);
     }
 
-    /// Looks at images before each of the disk's I/O calls, or one of so many.
+    /// Checks crash images before one in `one_in` of the disk's I/O calls.
     pub fn watch(self: &Arc<Watch>, io: &SimIo, seed: u64, one_in: u64) {
         let watch = Arc::clone(self);
         io.on_call(Box::new(move |io, number| {
@@ -71,7 +71,7 @@ impl Watch {
         }));
     }
 
-    /// Looks at images of the disk as it is before an I/O call.
+    /// Checks crash images of the disk as it is before an I/O call.
     pub fn look(&self, io: &SimIo, seed: u64) {
         let from = self.acked.load(Ordering::SeqCst);
         let images = io.crash_images(seed, IMAGES_A_CALL);
@@ -84,8 +84,8 @@ impl Watch {
         }
     }
 
-    /// The image opens, and shows the state after some of the steps; so it does after all garbage has
-    /// been removed from it, and when its index is made anew.
+    /// The image must open with the state after one of the steps in the range, and keep that state
+    /// after compaction and after an index rebuild.
     fn check(&self, image: &SimIo, (from, to): (usize, usize)) -> Result<(), String> {
         let count = self.images.fetch_add(1, Ordering::Relaxed);
         // With another number of shards no checkpoint can be used.
@@ -123,7 +123,7 @@ impl Watch {
     }
 }
 
-/// Fails if an image was not as it has to be.
+/// Fails if any image failed its check.
 pub fn assert_none(watch: &Watch, when: &str) {
     let failures = watch.failures.lock();
     assert!(failures.is_empty(), "{when}: {}", failures.join("\n"));

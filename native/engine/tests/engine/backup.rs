@@ -1,7 +1,7 @@
 //! Backups of a store that is in use.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine backup` replays other, and more,
-//! workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine backup` replays other, and
+//! more, workloads.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl History {
             let step = random_step(&mut rng, number);
             model.apply(&step);
             let digest = model.digest();
-            // Known before it can be seen.
+            // Record the digest before the state becomes visible.
             self.digests.lock().push(digest);
             let lsn = execute(engine, &step).expect("write");
             if number % 4 == 0 {
@@ -76,7 +76,7 @@ impl History {
         self.digests.lock().len() - 1
     }
 
-    /// How many steps, `from` or more, lead to the state.
+    /// Asserts that `model` is the state after `from` to `to` steps.
     fn expect(&self, model: &Model, from: usize, to: usize) {
         let digests = self.digests.lock();
         let found = digests.iter().position(|digest| *digest == model.digest());
@@ -234,7 +234,7 @@ fn a_backup_that_fails_leaves_nothing_and_the_store_as_it_was() {
             image.fail_at(image.calls() + call, fault);
             let outcome = backup(&engine, Path::new("/backup"));
             if image.faults_fired() == 0 {
-                // The numbers depend on what the store does in the background.
+                // Call numbers depend on the store's background work.
                 drop(engine);
                 continue;
             }
@@ -261,7 +261,7 @@ fn a_backup_that_fails_leaves_nothing_and_the_store_as_it_was() {
     assert!(failed > 20, "{failed} of {calls}");
 }
 
-/// On real files: links are links, and whoever writes to the one does not change the other.
+/// On real files: segments are hard links, yet writes to either store do not change the other.
 #[test]
 fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
     let temp = TempDir::new();

@@ -1,5 +1,5 @@
-//! Values of several records of which one is damaged: reported, never served; and what the tools make
-//! of such values.
+//! Multi-record values with a corrupt record are reported and never served. Also tests how the
+//! tools handle such values.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -61,8 +61,8 @@ fn put(engine: &Engine, model: &mut Model, key: u64, count: usize, len: usize) {
     apply(engine, model, Step::Put { key, list, expiry_ms: 0 });
 }
 
-/// A closed store: list 0 is an image and deltas, list 1 has an image in parts, with deltas that it
-/// carries or not, list 2 is packed, list 3 was deleted.
+/// A closed store: list 0 is an image and deltas, list 1 has an image in parts and deltas that may
+/// be carried, list 2 is packed, and list 3 was deleted.
 fn sample() -> (SimIo, Model) {
     let (io, mut model) = (SimIo::new(), Model::default());
     let engine = open(&io);
@@ -81,8 +81,7 @@ fn sample() -> (SimIo, Model) {
     for place in 0..3 {
         patch(&engine, &mut model, 1, place, 100);
     }
-    // Other segments follow: a checkpoint spares those of the lists from being read when the store is
-    // opened.
+    // With later segments and a checkpoint, opening the store does not read the lists' segments.
     for n in 0..4u8 {
         crate::common::put(&engine, &[b'f', n], &[n; 60_000]).expect("put");
     }
@@ -90,13 +89,13 @@ fn sample() -> (SimIo, Model) {
     (io, model)
 }
 
-/// The newest record of each kind of a list.
+/// A list's newest record of this kind.
 fn of_kind(io: &SimIo, key: u64, kind: u8) -> RecordPlace {
     let is_it = |record: &RecordPlace| record.key == name(key) && record.kind == kind;
     records(io).into_iter().rfind(is_it).unwrap_or_else(|| panic!("no record of kind {kind}"))
 }
 
-/// Reads every list but the damaged one, and that one as an error.
+/// Expects an error for the corrupt list, and the right value for all others.
 fn expect_damaged(engine: &Engine, model: &Model, damaged: u64, when: &str) {
     assert_eq!(get(engine, damaged).err(), Some(ReadError::Damaged), "{when}");
     for other in (0..4).filter(|other| *other != damaged) {
@@ -150,7 +149,7 @@ fn a_damaged_value_can_be_deleted_and_written_again() {
     assert!(Model::read(&open(&io)) == Ok(model));
 }
 
-/// Whichever record it is: the value is followed through all of them again.
+/// Whichever record was corrupt, the whole chain is followed again.
 #[test]
 fn a_value_whose_records_can_be_read_after_all_is_whole_again() {
     let (io, model) = sample();
@@ -181,7 +180,7 @@ fn a_value_whose_records_can_be_read_after_all_is_whole_again() {
     }
 }
 
-/// What leads to the rest of a value cannot be read for a while: the rest stays.
+/// While a record that links to the rest of a value is unreadable, the rest is kept.
 #[test]
 fn merging_waits_for_records_that_may_be_read_again() {
     let (io, mut model) = sample();
@@ -198,7 +197,7 @@ fn merging_waits_for_records_that_may_be_read_again() {
         for n in 0..40 {
             crate::common::put(&engine, b"garbage", &[n; 60_000]).expect("put");
         }
-        // The thread that merges looks for something to merge before each checkpoint.
+        // The maintenance thread looks for segments to compact before each checkpoint.
         for _ in 0..8 {
             let (sender, receiver) = channel();
             engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
@@ -247,7 +246,7 @@ fn tools_know_values_of_several_records() {
 #[test]
 fn salvaging_keeps_a_value_as_it_was_before_the_damaged_change() {
     let (io, mut model) = sample();
-    // Not the newest delta: without that, the value before would be a whole one.
+    // Not the newest delta: without that one, the previous value would be a complete chain.
     let deltas = records(&io).into_iter().filter(|it| it.kind == DELTA && it.key == name(0));
     let deltas: Vec<RecordPlace> = deltas.collect();
     let record = &deltas[deltas.len() - 5];
@@ -333,7 +332,7 @@ fn an_expired_value_does_not_return_when_its_base_has_been_merged() {
     let engine = Engine::open(options()).expect("open");
     put(&engine, &mut model, 0, 20, 300);
     patch(&engine, &mut model, 0, 3, 30);
-    // The base and the delta are in sealed segments, what makes it expire is not.
+    // The base and the delta are in sealed segments; the record that sets the expiry is not.
     put(&engine, &mut model, 1, 40, 4_000);
     put(&engine, &mut model, 1, 40, 4_001);
     apply(&engine, &mut model, Step::Expire { key: 0, expiry_ms: NOW + 1_000 });
@@ -344,7 +343,7 @@ fn an_expired_value_does_not_return_when_its_base_has_been_merged() {
     assert_ne!(records(&io)[0].key, name(0), "the base has been merged");
     assert_eq!(of_kind(&io, 0, DELTA).key, name(0), "the expiry has not");
     model.0.remove(&0);
-    // Neither by a checkpoint nor without one; nor is what is left of it damage.
+    // The value stays gone with or without a checkpoint, and its remains are not corruption.
     for shards in [3, 2] {
         let engine = Engine::open(Options { shards, ..options() }).expect("open");
         assert!(Model::read_at(&engine, NOW + 2_000).as_ref() == Ok(&model));

@@ -1,7 +1,7 @@
-//! Values of several records: whatever a crash, a failing call or damage leaves of them, they are as
-//! they were after some number of whole commands, or an error says that they are not.
+//! After a crash, a failed call or corruption, multi-record values either have their state after
+//! some number of whole commands, or are reported as errors.
 //!
-//! `FERRIC_TEST_SEED` and `FERRIC_TEST_ROUNDS` are those of `tests/crash.rs`.
+//! `FERRIC_TEST_SEED` and `FERRIC_TEST_ROUNDS` work as in `crash.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -84,7 +84,7 @@ fn what_was_acknowledged_survives_a_crash_at_every_call() {
     panic!("only {images} images, {folds} bases, {loads} loads and {} shared lists", SHARED.get());
 }
 
-/// A store that is changed, merged and closed, one call of which fails.
+/// Changes, compacts and closes a store, with one I/O call failing.
 fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
     let (io, mut rng, mut model) = (SimIo::new(), Rng(seed), Model::default());
     let mut history = vec![model.digest()];
@@ -100,7 +100,7 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
         if number % 5 == 0 && wait(&engine, lsn) {
             acked = history.len() - 1;
         }
-        // What fails here is tried again later.
+        // Work that fails here is retried later.
         match number {
             15 | 30 => drop(merge(&engine)),
             20 => drop(checkpoint(&engine)),
@@ -137,7 +137,7 @@ fn every_call_fails_in_turn() {
             let more = fail_nth_call(3, *n, fault);
             more.unwrap_or_else(|error| panic!("{fault:?} at {n}: {error}"))
         };
-        // Some calls, each fault others.
+        // A sample of the calls, different for each fault.
         let first = 1 + first_seed() * 3 + fault as u64 * 2;
         let runs = (first % 20..).step_by(20).take_while(one).count();
         assert!(runs > 5, "{runs}");
@@ -204,7 +204,7 @@ fn merging_gives_back_the_room_of_what_values_had_changed() {
     merge(&engine).expect("merge");
     let after = engine.stats();
     assert!(after.folds >= 6 && after.segments <= 3, "{after:?}");
-    // What was written instead of the changes is garbage no more than once.
+    // A second compaction does not rewrite the new bases again.
     merge(&engine).expect("merge");
     let again = engine.stats();
     assert!(again.folds == after.folds && again.dead_bytes < 100_000, "{again:?}");
@@ -216,7 +216,7 @@ fn merging_gives_back_the_room_of_what_values_had_changed() {
     engine.close().expect("close");
 }
 
-/// Merging on request failed when the log had no room for a base at that moment.
+/// A requested compaction must not fail when the log temporarily has no space for a base.
 #[test]
 fn merging_waits_for_room_in_the_log() {
     let io = SimIo::new();

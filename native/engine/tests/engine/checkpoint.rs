@@ -1,5 +1,5 @@
-//! Checkpoints, hints and the list of segments: a store opens quickly with them, and as well without
-//! them, whatever has become of them.
+//! Checkpoints, hints and the segment list: a store opens quickly with them, and correctly when
+//! they are missing or corrupt.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ fn put_durably(engine: &Engine, key: &[u8], value: &[u8]) {
     assert!(wait(engine, lsn));
 }
 
-/// Puts the keys `from..to`, each with a value that says which.
+/// Puts the keys `from..to`, each with a value derived from its number.
 fn fill(engine: &Engine, from: u64, to: u64) {
     for number in from..to {
         let lsn = put(engine, format!("k{number}").as_bytes(), &value(number, 200)).expect("put");
@@ -145,8 +145,7 @@ fn another_number_of_shards_means_a_rebuild() {
     }
 }
 
-/// A store with two checkpoints, a closed end, and hints in all segments but the last; and what it
-/// contains.
+/// A closed store with two checkpoints and hints in all segments but the last, and its contents.
 struct Sample {
     io: SimIo,
     model: Model,
@@ -174,8 +173,8 @@ impl Sample {
         sample
     }
 
-    /// Opens a copy of the disk to which `damage` was done: it must have the whole contents, and be
-    /// opened in one of these ways.
+    /// Opens a copy of the disk after applying `damage`. It must have the full contents, and have
+    /// been recovered in one of these `ways`.
     fn opens(&self, what: &str, ways: &[&str], damage: impl FnOnce(&SimIo)) {
         let io = self.io.snapshot();
         damage(&io);
@@ -242,13 +241,13 @@ fn a_flipped_bit_of_the_list_is_reported() {
             Err(OpenError::Corrupt { file, .. }) => assert_eq!(file, list()),
             other => panic!("byte {offset}: {:?}", other.err()),
         }
-        // Nothing was changed: with the list mended, it is the old store.
+        // Opening changed nothing: with the list restored, the store is intact.
         disk::replace(&io, list(), &disk::bytes(&sample.io, list()));
         assert!(Model::read(&open(&io)) == sample.model, "byte {offset}");
     }
 }
 
-/// Where hints are: files that go on behind their segment's address range.
+/// Locates the hints: in files that extend past their segment's address range.
 fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
     let hint = |path: PathBuf| {
         let bytes = disk::bytes(io, &path);
@@ -296,7 +295,7 @@ fn damaged_hints_are_not_used() {
     });
 }
 
-/// Hints are worth having: with them, a rebuild does not look at the records.
+/// With hints, a rebuild does not read the records.
 #[test]
 fn a_rebuild_reads_hints_instead_of_records() {
     let sample = Sample::new();
@@ -307,7 +306,7 @@ fn a_rebuild_reads_hints_instead_of_records() {
     let engine = open(&io);
     assert_eq!(engine.stats().recovery, "rebuild");
     drop(engine.close());
-    // Without the hint the damage is met.
+    // Without the hint, the rebuild finds the corruption.
     let io = sample.io.snapshot();
     checkpoints(&io).iter().for_each(|file| io.remove(file).expect("remove"));
     flip(&io, &path, disk::BLOCK + 70);
@@ -377,7 +376,7 @@ fn a_rebuild_needs_no_more_memory_than_it_is_given() {
     engine.close().expect("close");
     checkpoints(&io).iter().for_each(|file| io.remove(file).expect("remove"));
     let mut options = quiet(Arc::new(io));
-    // So little that only a part of the keys is entered at a time.
+    // So little memory that each pass indexes only some of the keys.
     options.rebuild_memory = 0;
     let engine = Engine::open(options).expect("open");
     assert_eq!((engine.stats().recovery, engine.stats().keys), ("rebuild", 4_000));
@@ -401,7 +400,8 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
     assert!(matches!(Engine::open(options), Err(OpenError::Config(_))));
 }
 
-/// Whatever I/O call of a checkpoint fails, the store goes on, says so, and the next one is fine.
+/// If any I/O call of a checkpoint fails, the store reports that and keeps working, and the next
+/// checkpoint succeeds.
 #[test]
 fn every_call_of_a_checkpoint_fails_in_turn() {
     let mut fired = 0;
@@ -414,7 +414,7 @@ fn every_call_of_a_checkpoint_fails_in_turn() {
     assert!(fired > 100, "{fired}");
 }
 
-/// False when a checkpoint does not make so many calls.
+/// False if a checkpoint makes fewer than `n` calls.
 fn fail_in_checkpoint(fault: Fault, lasting: bool, n: u64) -> bool {
     let what = format!("{fault:?} at {n}, lasting {lasting}");
     let io = SimIo::new();
@@ -495,7 +495,8 @@ fn keep_images(io: &SimIo, a_call: usize) -> Arc<Mutex<Vec<SimIo>>> {
     kept
 }
 
-/// Opens an image and, if it is `thorough`, does it again for the images of what follows; how many.
+/// Opens an image and, if `thorough`, also the crash images of its further use. Returns their
+/// number.
 fn second_crash(image: &SimIo, model: &Model, thorough: bool) -> usize {
     if !thorough {
         assert!(Model::read(&open(image)) == *model);
@@ -557,7 +558,7 @@ fn checkpoints_taken_while_writing_lose_nothing() {
     assert!(dump(&engine, 0) == expected);
 }
 
-/// Writes keys of its own until it is stopped; what they are in the end.
+/// Writes its own keys until stopped, and returns their final values.
 fn churn(engine: &Engine, writer: u64, stop: &AtomicBool) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut rng = Rng(writer);
     let mut mine = BTreeMap::new();
@@ -579,7 +580,7 @@ fn churn(engine: &Engine, writer: u64, stop: &AtomicBool) -> BTreeMap<Vec<u8>, V
     mine
 }
 
-/// In the background, without being asked: by the bytes that were logged.
+/// Checkpoints are triggered in the background by the number of bytes logged.
 #[test]
 fn a_checkpoint_is_taken_when_enough_was_logged() {
     let io = SimIo::new();
@@ -604,7 +605,7 @@ fn a_segment_in_memory_gets_its_hint_without_being_read() {
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 900);
-    // Of the first one, the header may have left memory before there was a record.
+    // The first segment's header may have left memory before there was a record.
     let second = disk::segments(&io).swap_remove(1);
     let len = || io.open(&second, OpenMode::Read).and_then(|file| file.len()).expect("there");
     let without_hint = len();

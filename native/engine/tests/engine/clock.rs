@@ -1,4 +1,4 @@
-//! A key that has expired stays gone whatever the clock says when the store is opened again.
+//! An expired key stays gone when the store is reopened, regardless of the clock.
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -17,8 +17,7 @@ fn open(io: &SimIo, clock: &Arc<ManualClock>, shards: u16) -> Arc<Engine> {
     Engine::open(Options { clock, shards, ..quiet(Arc::new(io.clone())) }).expect("it opens")
 }
 
-/// Opens what a crash leaves of `io`, at `NOW`. With another number of shards than 3, no checkpoint
-/// can be used.
+/// Opens a crash image of `io` at `NOW`. A checkpoint is usable only with 3 shards.
 fn after_crash(io: &SimIo, shards: u16) -> Arc<Engine> {
     open(&io.snapshot(), &Arc::new(ManualClock::new(NOW)), shards)
 }
@@ -59,7 +58,7 @@ fn an_expired_key_stays_gone_when_the_clock_is_behind() {
         for checkpoint_at in ["never", "before", "after"] {
             let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
             let engine = open(&io, &clock, 3);
-            // The index does not tell these two expiries apart.
+            // The index does not distinguish these two expiry times.
             put_until(&engine, "token", NOW + 500);
             put_until(&engine, "later", NOW + 1_500);
             if checkpoint_at == "before" {

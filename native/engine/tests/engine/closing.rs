@@ -1,4 +1,4 @@
-//! Closing a store while its threads are at work: it ends soon, and loses nothing.
+//! Closing a store while its threads are busy is quick and loses nothing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,15 +32,15 @@ fn fill(engine: &Engine) -> Content {
     (0..KEYS).map(|n| (name(n), value(n + (1 - n % 2), 1_000))).collect()
 }
 
-/// Starts `work`, and holds the `nth` of its calls that change the disk until the result is dropped,
-/// unless it ends first. With a `fault`, the call then fails.
+/// Starts `work`, and holds the `nth` of its calls that change the disk until the result is
+/// dropped, unless it ends first. With a `fault`, the call then fails.
 fn hold(io: &SimIo, nth: u64, fault: Option<Fault>, work: impl FnOnce(Sender<()>)) -> Sender<()> {
     let ((arrived, arrival), (release, released)) = (channel(), channel::<()>());
     let (ended, mut calls) = (arrived.clone(), 0);
     io.on_call(Box::new(move |io, number| {
         calls += 1;
         if calls == nth && arrived.send(()).is_ok() {
-            // The other end is dropped when it may go on.
+            // Dropping the sender releases the call.
             let _ = released.recv();
             fault.into_iter().for_each(|fault| io.fail_at(number, fault));
         }
@@ -50,8 +50,8 @@ fn hold(io: &SimIo, nth: u64, fault: Option<Fault>, work: impl FnOnce(Sender<()>
     release
 }
 
-/// Closes the store while another call to the disk is held, lets that go on once no writes are taken any more, and
-/// returns when it is closed.
+/// Closes the store while a disk call is held, releases that call once writes are refused, and
+/// returns when the store is closed.
 fn close_meanwhile(engine: &Arc<Engine>, release: Sender<()>) {
     let (closed, closing) = (sync_channel(1), Arc::clone(engine));
     let thread = std::thread::spawn(move || closed.0.send(closing.close()).expect("awaited"));
@@ -94,7 +94,7 @@ fn a_store_that_is_closed_at_work_loses_nothing() {
                 io.on_call(Box::new(|_, _| {}));
                 let when = format!("{what}, call {nth}, {fault:?}");
                 assert!(read_again(options()) == expected, "{when}");
-                // What there is of a backup is one, or is refused.
+                // A backup that has its manifest must be complete.
                 let copy = Options { dir: PathBuf::from("/copy"), ..options() };
                 if io.file_names().contains(&PathBuf::from("/copy/STORE")) {
                     assert!(read_again(copy) == expected, "{when}");
@@ -104,7 +104,7 @@ fn a_store_that_is_closed_at_work_loses_nothing() {
     }
 }
 
-/// Each block that is written takes its time: what nobody needs is left undone.
+/// With slow writes, closing must skip the work that is optional.
 #[test]
 fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() {
     let io = SimIo::new();
@@ -112,7 +112,7 @@ fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() 
     let engine = Engine::open(options()).expect("open");
     let mut expected = fill(&engine);
     for n in 0..250 {
-        // One fills a segment.
+        // Each value fills a segment.
         put(&engine, &[b'l', n], &value(u64::from(n), 60_000)).expect("put");
         assert!(wait(&engine, engine.written()));
         expected.insert(vec![b'l', n], value(u64::from(n), 60_000));
@@ -132,7 +132,8 @@ fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() 
     assert!(read_again(options()) == expected);
 }
 
-/// Segments are brought into memory, chains followed, hints written and spare files made as soon as a store is open.
+/// As soon as a store is open, it loads segments, resolves chains, writes hints and prepares spare
+/// files.
 #[test]
 fn a_store_that_has_just_been_opened_closes_at_once() {
     let io = SimIo::new();

@@ -25,9 +25,9 @@ use crate::common::list::Lists;
 use crate::common::rng::Rng;
 use crate::common::{NOW, eventually, key, options, run, wait, wait_room, write};
 
-/// A limit that no store keeps, so that every sealed segment leaves.
+/// A limit that no store can meet, so that every sealed segment is uploaded.
 const TINY: u64 = 1;
-/// Beyond the delete delay, and the time between two listings.
+/// Longer than the delete delay and the time between two listings.
 const LONG_MS: u64 = 2 * 3_600_000;
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -50,7 +50,8 @@ impl Node {
 
     fn cloud(&self, local_limit: u64) -> CloudOptions {
         let options = CloudOptions::new(self.bucket.clone(), Arc::new(self.io.clone()), "/store");
-        // Long, so that a busy machine is no outage. The delay sets how often claims are checked.
+        // A long timeout, so that a busy machine causes no outage. The delay sets how often claims
+        // are checked.
         let (timeout, delete_delay) = (Duration::from_secs(100), Duration::from_secs(1));
         CloudOptions { local_limit, timeout, delete_delay, ..options }
     }
@@ -84,7 +85,7 @@ impl Node {
         self.bucket.names().into_iter().filter(|name| name.contains("/segments/")).collect()
     }
 
-    /// Lets time pass until the bucket has so many objects.
+    /// Advances the clock until the bucket has `count` objects.
     fn await_objects(&self, count: impl Fn() -> u64) {
         eventually("unused objects are deleted", || {
             self.clock.set(self.clock.now_ms() + LONG_MS);
@@ -97,7 +98,7 @@ fn name(number: u64) -> Vec<u8> {
     format!("key{number}").into_bytes()
 }
 
-/// Does not compress.
+/// An incompressible value.
 fn value(number: u64, version: u64) -> Vec<u8> {
     let mut rng = Rng(number * 1_000_003 + version + 1);
     (0..500).flat_map(|_| rng.below(u64::MAX).to_le_bytes()).collect()
@@ -165,7 +166,7 @@ fn names(engine: &Engine) -> Vec<Vec<u8>> {
     }
 }
 
-/// Waits out what is left of an outage, but accepts no wrong answer.
+/// Checks all values against the model. Waits for an outage to end, but accepts no wrong answer.
 fn verify(engine: &Engine, model: &Model) {
     assert!(names(engine).iter().eq(model.keys()));
     for (name, value) in model {
@@ -208,7 +209,7 @@ fn the_limit_holds_on_a_large_disk_and_the_disk_cache_saves_requests() {
     eventually("the cache is used", || {
         let (before, hot) = (cloud(&engine), (0..20).map(name));
         hot.for_each(|name| assert_eq!(read(&engine, &name), Ok(model.get(&name).cloned())));
-        // Local keys push those out of memory.
+        // Reading local keys evicts the hot ones from memory.
         (1600..2000).for_each(|number| assert!(read(&engine, &name(number)).is_ok()));
         let after = cloud(&engine);
         after.cache_hits > before.cache_hits

@@ -16,7 +16,7 @@ fn name(writer: u64, n: u64) -> Vec<u8> {
     format!("{writer}:{n}").into_bytes()
 }
 
-/// Writes without waking the engine's thread; returns what to wait for.
+/// Writes without waking the engine's thread. Returns the position to wait for.
 fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
     let put = |access: &mut Access<'_>| {
         access.set_commits(true);
@@ -37,12 +37,12 @@ fn what_writers_have_synced_themselves_survives_a_power_cut() {
                 for n in 0..EACH {
                     let position = put_quietly(engine, &name(writer, n), &value(n, 100));
                     engine.commit();
-                    // Somebody else may have been at it.
+                    // Another thread may have been syncing.
                     assert!(engine.is_durable(position) || wait(engine, position));
                 }
             });
         }
-        // Whose writes the engine's thread syncs.
+        // These writes are synced by the engine's thread.
         (0..EACH)
             .for_each(|n| assert!(wait(&engine, put(&engine, &name(9, n), b"x").expect("put"))));
     });
@@ -58,7 +58,8 @@ fn what_writers_have_synced_themselves_survives_a_power_cut() {
     }
 }
 
-/// Has this thread write what there is; the engine's own thread may be looking whether it has work just then.
+/// Syncs up to `position` on this thread. Retries, because the engine's thread may be checking for
+/// work at that moment.
 fn commit_all(engine: &Engine, position: u64) {
     let deadline = Deadline::start();
     while !engine.is_durable(position) && engine.failure().is_none() {
@@ -77,7 +78,7 @@ fn a_sync_that_fails_there_ends_the_log() {
     let position = put_quietly(&engine, b"b", b"2");
     commit_all(&engine, position);
     assert!(!engine.is_durable(position) && engine.failure().is_some());
-    // Nothing is written any more, by whomever, though it would succeed again.
+    // No thread writes any more, although writes would succeed again.
     let segments = || segments(&io).iter().map(|file| bytes(&io, file)).collect::<Vec<_>>();
     let written = segments();
     io.fail_from(u64::MAX, Fault::Eio);

@@ -1,5 +1,5 @@
-//! Several threads at once: what each of them sees fits together, and a crash takes nothing back
-//! that one of them was allowed to show.
+//! Concurrent threads see consistent states, and a crash undoes nothing that one of them was
+//! allowed to report.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Durability, Engine, Key, Options, ReadError, WriteError};
 use ferric_test_support::{wait_for, wait_until};
 
-/// Threads that run until told to stop.
+/// Threads that run until they are stopped.
 struct Crew {
     stop: Arc<AtomicBool>,
     /// Each with the number of rounds that it has completed.
@@ -25,7 +25,7 @@ impl Crew {
         Crew { stop: Arc::default(), threads: Vec::new() }
     }
 
-    /// Calls `work` with 0, 1, 2 … until the end.
+    /// Starts a thread that calls `work` with 0, 1, 2 … until it is stopped.
     fn hire(&mut self, mut work: impl FnMut(u64) + Send + 'static) {
         let (stop, completed) = (Arc::clone(&self.stop), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&completed);
@@ -68,8 +68,8 @@ fn persist(engine: &Engine, space: u16, changes: &[(&[u8], Option<&[u8]>)]) -> u
     }
 }
 
-/// Batches write the same number to two keys of different shards; who reads one after the other,
-/// without locks, never finds the second older than the first.
+/// Batches write the same number to keys of different shards. A lock-free reader that reads one
+/// after the other never finds a later one older.
 #[test]
 fn readers_without_a_lock_see_no_part_of_a_batch() {
     let io = SimIo::new();
@@ -164,7 +164,7 @@ fn keys_written_together_are_seen_together() {
     engine.close().expect("close");
 }
 
-/// The number that `name` holds; 0 without one.
+/// The number that `name` holds, or 0 without one, and the position that the read depends on.
 fn number_at(engine: &Engine, name: &[u8]) -> (u64, u64) {
     let (value, depends) = get_at(engine, 0, name);
     (value.map_or(0, |v| u64::from_le_bytes(v[..8].try_into().expect("eight"))), depends)
@@ -192,7 +192,8 @@ fn what_a_reader_may_show_survives_a_crash() {
         crew.hire(move |round| {
             let name = format!("n{}", round % 8);
             let (number, depends) = number_at(&engine, name.as_bytes());
-            // One reader waits for what it has read, the other goes on where it need not wait.
+            // One reader waits until its read is durable; the other skips reads that would have to
+            // wait.
             if depends != 0 && (reader == 0 || !wait(&engine, depends)) {
                 return;
             }
@@ -268,7 +269,7 @@ fn in_async_mode_a_waiter_does_not_wait_for_the_interval() {
 fn an_engine_that_is_dropped_writes_everything_and_lets_go() {
     let io = disk();
     for round in 0..20u64 {
-        // The threads of the engine before may still be at work.
+        // The previous engine's threads may still be running.
         let engine = wait_for("the directory is free", || Engine::open(options(io.clone())).ok());
         assert_eq!(number_at(&engine, b"k").0, round);
         put(&engine, b"k", &(round + 1).to_le_bytes()).expect("put");

@@ -1,8 +1,8 @@
-//! Power cuts: whatever a crash at any I/O call leaves of the disk, everything acknowledged is
-//! there, and the store is as it was after some number of whole commands.
+//! Power cuts: after a crash at any I/O call, every acknowledged write is present, and the store
+//! has its state after some number of whole commands.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine crash` replays other, and more,
-//! workloads. How commands fall into groups depends on the scheduler, so a seed repeats the
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine crash` replays other, and
+//! more, workloads. How commands fall into groups depends on the scheduler, so a seed repeats the
 //! commands and the choice of images, not every interleaving.
 
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use ferric_engine::{Durability, Engine, Options};
 use ferric_test_support::Receive;
 use parking_lot::Mutex;
 
-/// Images taken at one I/O call, and the one image of so many that is examined thoroughly. No common
-/// factor: the kinds of images come in one order, and each is to have its turn. Nearly all of the time goes
-/// into opening stores, most of them after a second crash.
+/// Images taken per I/O call; one in `THOROUGH_ONE_IN` is examined thoroughly. The two are coprime,
+/// because the kinds of images come in a fixed order and each must be covered. Nearly all of the
+/// time goes into opening stores, most of them after a second crash.
 const IMAGES_A_CALL: usize = 10;
 const THOROUGH_ONE_IN: u64 = 37;
 
-/// What the workload and the hook know of each other.
+/// State shared between the workload and the I/O hook.
 #[derive(Default)]
 struct Watch {
     /// Digests of the state after 0, 1, 2 … steps.
@@ -31,19 +31,19 @@ struct Watch {
     /// Steps that are known to be durable, and steps begun.
     acked: AtomicUsize,
     issued: AtomicUsize,
-    /// Shards of the store at the moment: an image is opened with as many, so that its checkpoints
-    /// can be used, or now and then with another number, so that they cannot.
+    /// The store's current number of shards. Images are opened with the same number, so that their
+    /// checkpoints are usable, or sometimes with another, so that they are not.
     shards: AtomicU16,
     images: AtomicU64,
     nested_images: AtomicU64,
-    /// Images that were opened, and of these, by a checkpoint.
+    /// Images that were opened, and how many of them from a checkpoint.
     opened: AtomicU64,
     by_checkpoint: AtomicU64,
     failures: Mutex<Vec<String>>,
 }
 
 impl Watch {
-    /// Looks at images of the disk as it is before an I/O call.
+    /// Checks crash images of the disk as it is before an I/O call.
     fn look(&self, io: &SimIo, seed: u64, steps: Range) {
         let images = io.crash_images(seed, IMAGES_A_CALL);
         let steps = Range { to: self.issued.load(Ordering::SeqCst), ..steps };
@@ -134,14 +134,14 @@ impl Watch {
     }
 }
 
-/// Asks for a checkpoint and waits until it is there.
+/// Requests a checkpoint and waits for it.
 fn checkpoint(engine: &Engine) {
     let (sender, receiver) = std::sync::mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the checkpoint").expect("a checkpoint");
 }
 
-/// Numbers of steps that a state may be made of.
+/// The range of step counts that a recovered state may reflect.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     from: usize,

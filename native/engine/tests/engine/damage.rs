@@ -1,4 +1,4 @@
-//! Values that cannot be read: each is named, and everything else goes on.
+//! Unreadable values are reported by key, and everything else keeps working.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ fn name(n: u64) -> Vec<u8> {
 /// A closed store with `k0`, `k1`, … in some segments.
 fn filled() -> SimIo {
     let io = SimIo::new();
-    // A frame for each value would leave so much room behind them that segments are merged.
+    // A frame per value would leave so much padding that segments would be compacted.
     let options = Options { durability: LATER, ..options(Arc::new(io.clone())) };
     let engine = Engine::open(options).expect("open");
     for n in 0..KEYS {
@@ -88,7 +88,7 @@ fn named(engine: &Engine) -> Vec<Option<Vec<u8>>> {
     engine.damaged(1_000).into_iter().map(|it| it.key).collect()
 }
 
-/// Waits until operators have been told something bad, and returns it.
+/// Waits until a problem has been logged, and returns the lines.
 fn told(engine: &Engine) -> Vec<String> {
     let mut told = Vec::new();
     await_state(engine, |_| {
@@ -121,7 +121,7 @@ fn a_damaged_value_is_named_and_everything_else_goes_on() {
     assert_eq!(what, "record checksum mismatch");
     assert_eq!(engine.stats().damaged_keys, 1);
 
-    // A damaged key is a key: who copies all of them hears of it.
+    // A damaged key is still listed, so that a tool that copies all keys gets an error for it.
     assert_eq!(keys(&engine), all_but(&[]));
     assert_eq!(engine.enter(NOW).len(0), KEYS);
     for n in (0..KEYS).filter(|n| *n != 7) {
@@ -135,7 +135,7 @@ fn a_damaged_value_is_named_and_everything_else_goes_on() {
     merge(&engine).expect("merging");
     engine.close().expect("close");
 
-    // Found again, by who reads it, and told again.
+    // After a restart, a read finds the corruption again and it is logged again.
     let engine = open(&io, LITTLE);
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
     assert_eq!(told(&engine).len(), 1);
@@ -154,7 +154,7 @@ fn merge(engine: &Engine) -> Result<(), String> {
     receiver.receive("the compaction")
 }
 
-/// Before its name has been found out, too.
+/// This also works before the key's name has been identified.
 #[test]
 fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
     let io = filled();
@@ -210,7 +210,7 @@ fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
     }
 }
 
-/// The value is in memory as soon as the store is open, or would be: nobody has to ask for it.
+/// Preloading the segments finds the corruption without any read by a client.
 #[test]
 fn damage_is_found_where_all_has_room_in_memory() {
     let io = filled();
@@ -253,7 +253,7 @@ fn what_can_be_read_after_all_is_no_damage_any_more() {
     engine.close().expect("close");
 }
 
-/// Overwrites everything behind the header of the segment with the key, as far as its frames go; with its hint if asked.
+/// Overwrites all frames of the segment that holds the key, and its hint if `hint`.
 fn wreck(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
     let file = place(io, key).file;
     let len = bytes(io, &file).len();
@@ -284,7 +284,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
         }
         assert_eq!(engine.stats().damaged_keys, lost.len() as u64);
         if hint {
-            // Nothing says what they were called.
+            // The names of these keys are lost.
             assert_eq!(keys(&engine), all_but(&lost));
         } else {
             await_state(&engine, |_| named(&engine).iter().flatten().count() == lost.len());
@@ -294,7 +294,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
         assert!(lines <= 101, "{lines}");
         checkpoint(&engine).expect("a checkpoint");
         merge(&engine).expect("merging");
-        // One is mended, whatever is known of it.
+        // Overwriting repairs a key, whether or not its name is known.
         put(&engine, b"k100", b"new").expect("put");
         assert_eq!(read(&engine, b"k100"), Ok(Some(b"new".to_vec())));
         assert_eq!(engine.stats().damaged_keys, lost.len() as u64 - 1);
@@ -316,7 +316,8 @@ fn damaged_keys_expire_and_can_be_given_up_for_others() {
         ..options(Arc::new(io.clone()))
     };
     let engine = Engine::open(options()).expect("open");
-    // Merged records are elsewhere, and may be compressed: they could not be found to be damaged.
+    // Compaction would move and perhaps compress the records, so the test could not locate and
+    // corrupt them.
     engine.merge_pause(true);
     for n in 0..KEYS {
         let (name, value) = (name(n), value(n, 1_000));
@@ -338,7 +339,7 @@ fn damaged_keys_expire_and_can_be_given_up_for_others() {
     clock.set(NOW + 10_000);
     await_state(&engine, |_| engine.stats().keys == KEYS - 100);
     await_state(&engine, |_| engine.stats().damaged_keys == 1);
-    // All go, in any order, the damaged one by its name.
+    // All keys are evicted, in any order, including the damaged one by its name.
     let mut gone = BTreeSet::new();
     while engine.stats().keys > 0 {
         let give_up = |access: &mut Access<'_>| {

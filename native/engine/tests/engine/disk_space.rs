@@ -1,5 +1,5 @@
-//! A disk with a capacity: writes go on while live data leaves space, a client can always delete its
-//! way out of a full disk, and nobody waits without a limit.
+//! A disk with a capacity: writes continue while live data leaves space, a client can always delete
+//! its way out of a full disk, and every wait is bounded.
 //!
 //! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=50 cargo test --test engine disk_space` runs other, and
 //! more, workloads.
@@ -29,7 +29,7 @@ const CAPACITY: u64 = 96 * SEGMENT;
 /// A smaller disk, for tests that only fill it.
 const SMALL: u64 = 24 * SEGMENT;
 
-/// A value by what it is made of.
+/// The parameters from which a value is generated.
 #[derive(Clone, Copy, Debug)]
 struct Stored {
     seed: u64,
@@ -45,7 +45,7 @@ struct Store {
     clock: Arc<ManualClock>,
     rng: Rng,
     model: BTreeMap<u64, Stored>,
-    /// What the model's values take on disk.
+    /// Bytes that the model's values take on disk.
     live: u64,
     /// The lengths of new values are between these.
     lens: (u64, u64),
@@ -53,7 +53,7 @@ struct Store {
     lists: Lists,
     list_count: u64,
     turn: u64,
-    /// Whether a write that is told to wait does so.
+    /// Whether a write that is refused as busy waits and retries.
     waits: bool,
 }
 
@@ -69,7 +69,7 @@ fn size_on_disk(number: u64, stored: &Stored) -> u64 {
     ((32 + key + stored.len).next_multiple_of(8) + key + 12) as u64
 }
 
-/// Lists are numbered from here on: one of those before has a very long key.
+/// Number of the first list. An earlier number would have a very long key.
 const FIRST_LIST: u64 = 10;
 
 /// A list as one record, and its entry in the hint.
@@ -82,7 +82,7 @@ fn open(io: &SimIo, clock: &Arc<ManualClock>, segment_size: u64) -> Arc<Engine> 
         segment_size,
         clock: Arc::clone(clock) as _,
         checkpoint_bytes: 8 * segment_size,
-        // Time jumps here, and a write that is refused is to mean that there is no space.
+        // The clock jumps in these tests, and a refused write must mean that there is no space.
         space_timeout: Duration::MAX,
         ..with_lists(options(Arc::new(io.clone())))
     };
@@ -115,7 +115,7 @@ impl Store {
         }
     }
 
-    /// Runs a command as the executor does, waiting as often as it is told to.
+    /// Runs a command as the executor does, waiting as long as it is refused as busy.
     fn command(
         &self,
         mut command: impl FnMut(&mut Access<'_>) -> Result<(), WriteError>,
@@ -278,7 +278,7 @@ impl Store {
         self.sync();
     }
 
-    /// Waits for the four files of the reserve, and the one for writes that are on their way.
+    /// Waits for the four files of the reserve, and the one for writes in flight.
     fn await_reserve(&self) {
         let is_reserve = |path: &&std::path::PathBuf| path.to_string_lossy().contains("reserve-");
         eventually("the reserve is held", || {
@@ -287,13 +287,13 @@ impl Store {
         self.engine.sweep_now();
     }
 
-    /// Another program takes all that is free, without a call that a [`Gate`] would stop.
+    /// Simulates another program taking all free space, without a call that a [`Gate`] would stop.
     fn take_free_space(&mut self) {
         self.capacity = self.io.used();
         self.io.disk_full_after(self.capacity);
     }
 
-    /// Another program takes all that is free.
+    /// Simulates another program that fills the disk with a file.
     fn fill_from_outside(&self) {
         let other = self.io.open(Path::new("/other"), OpenMode::Create).expect("create");
         eventually("the disk is full", || {
@@ -316,7 +316,7 @@ impl Store {
         eventually("expired keys go", || self.engine.stats().keys == keys);
     }
 
-    /// A power cut in the middle of whatever the background is doing.
+    /// Cuts the power during background work, then reopens and checks the store.
     fn crash(&mut self) {
         self.sync();
         let mut images = self.io.crash_images(self.rng.next(), 4);
@@ -418,7 +418,7 @@ impl Store {
     }
 }
 
-/// Small values, those of some KiB, and both.
+/// Ranges of value lengths: small, several KiB, and mixed.
 const LENS: [(u64, u64); 3] = [(60, 300), (2_000, 12_000), (0, 4_000)];
 
 #[test]
@@ -606,7 +606,7 @@ fn a_quota_is_budgeted_like_a_disk() {
     let is_reserve = |path: &std::path::PathBuf| path.ends_with("reserve-2");
     while store.add(0).is_ok() {
         store.sync();
-        // Nothing warns of a quota, so the reserve has to be there before it is reached.
+        // A quota gives no warning, so the reserve must exist before it is reached.
         if (SMALL..SMALL + SEGMENT).contains(&store.live) {
             eventually("the reserve is held", || store.io.file_names().iter().any(is_reserve));
         }
@@ -752,7 +752,7 @@ fn a_flush_frees_space_after_another_program_has_taken_the_reserve_again_and_aga
     store.grow_to(SMALL / 2);
     store.await_reserve();
     let io = store.io.clone();
-    // Whatever the store releases is taken before it can use it.
+    // The other program takes all space that the store releases before the store can use it.
     let is_given_up = |path: &std::path::PathBuf| {
         let name = path.to_string_lossy();
         name.contains("reserve-") && !name.ends_with("reserve-last")

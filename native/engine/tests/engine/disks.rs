@@ -1,5 +1,6 @@
-//! Disks, file systems and limits as users have them: blocks that cannot be read, quotas, no mappings, too few
-//! descriptors; each while a store is opened, written, sealed, kept in memory, merged, given a checkpoint, and backed up.
+//! Real-world disks, file systems and limits: unreadable blocks, quotas, no mappings and too few
+//! descriptors. Each is tested while a store is opened, written, sealed, loaded into memory,
+//! compacted, checkpointed and backed up.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ fn backup(engine: &Engine, to: &str) -> Outcome {
     told(done)
 }
 
-/// Sealing, merging, a checkpoint and a backup.
+/// Sealing, compaction, a checkpoint and a backup.
 fn maintain(engine: &Engine, to: &str) -> Outcome {
     told(|done| engine.checkpoint(done))?;
     told(|done| engine.merge_now(done))?;
@@ -55,11 +56,12 @@ fn has_all(engine: &Engine, from: u64, to: u64) -> bool {
     (from..to).all(|n| get(engine, &name(n)) == Some(value(n, 3_000)))
 }
 
-/// What a process leaves that is killed with some segments written, the last one in part; on a clean disk.
+/// The disk that a killed process leaves: several segments, the last one partly written, and no
+/// faults.
 fn killed() -> SimIo {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
-    // Each in a frame of its own, whose size does not depend on how the threads take turns.
+    // One frame per value, so that frame sizes do not depend on scheduling.
     (0..50).for_each(|n| fill(&engine, n, n + 1));
     let left = io.snapshot();
     engine.close().expect("close");
@@ -85,7 +87,7 @@ fn a_lost_block_is_named_when_a_store_is_opened_unless_nothing_is_in_it() {
             }
             Err(error) => panic!("{}, {at}: {error}", file.display()),
             Ok(engine) => {
-                // Writing goes on where the disk is good, and the store can be opened again.
+                // Writing continues on good blocks, and the store can be opened again.
                 fill(&engine, 50, 80);
                 assert!(has_all(&engine, 0, 80), "{}, {at}", file.display());
                 engine.close().expect("close");
@@ -128,7 +130,8 @@ fn a_store_that_is_open_goes_on_beside_a_lost_block() {
     let lost: Vec<u64> = (0..100).filter(damaged).collect();
     assert!((1..=3).contains(&lost.len()), "{lost:?}");
     eventually("the other segments come into memory", || engine.stats().cold_segments <= 1);
-    // Writing, deleting, checkpoints and merging go on; a backup says what it could not read, or has links.
+    // Writes, deletions, checkpoints and compaction continue. A backup reports what it could not
+    // read, or uses links.
     fill(&engine, 100, 200);
     write(&engine, 0, &[(&name(150), None)]).expect("delete");
     told(|done| engine.checkpoint(done)).expect("a checkpoint");
@@ -156,7 +159,7 @@ fn a_quota_pauses_writing_as_a_full_disk_does() {
         "what is free does not tell"
     );
     assert!(has_all(&engine, 0, 20) && engine.failure().is_none() && engine.paused().is_some());
-    // What was acknowledged is there, whatever else fails for want of room.
+    // Acknowledged writes survive, even if maintenance fails for lack of space.
     drop(maintain(&engine, "/backup"));
     let image = Engine::open(quiet(Arc::new(io.snapshot()))).expect("open");
     assert!(has_all(&image, 0, 20));
@@ -188,7 +191,7 @@ fn a_store_lives_where_no_file_can_be_mapped() {
         assert!(has_all(&engine, 0, round * 100));
         fill(&engine, round * 100, round * 100 + 100);
         eventually("all is in memory", || engine.stats().cold_segments == 0);
-        // Killed, closed, killed with checkpoints.
+        // The store is killed, then closed, then killed with checkpoints.
         let left = io.snapshot();
         maintain(&engine, &format!("/backup{round}")).expect("maintenance");
         engine.close().expect("close");
@@ -209,7 +212,7 @@ fn a_store_has_more_segments_than_descriptors() {
     fill(&engine, 0, KEYS);
     eventually("most is on disk only", || engine.stats().cold_segments > 10 * DESCRIPTORS);
     assert!(has_all(&engine, 0, KEYS));
-    // Somebody else has all descriptors: writing waits, and nothing fails for good.
+    // With no descriptors available, writes wait and nothing fails permanently.
     io.limit_descriptors(0);
     for n in KEYS..KEYS + 50 {
         put(&engine, &name(n), &value(n, 3_000)).expect("put");
@@ -259,7 +262,7 @@ fn files_stay_open_for_an_eighth_of_the_descriptors_at_most() {
         }
         eventually("most is on disk only", || engine.stats().cold_segments > 150);
         assert!(has_all(&engine, 0, KEYS));
-        // Beside them: the lock, the segment that is written to, one that is being made.
+        // The margin covers the lock, the active segment and one that is being created.
         let (open, limit) = descriptors(temp.path());
         assert!(open <= (limit / 8).max(32) + 8, "{open} of {limit}");
         engine.close().expect("close");
@@ -273,7 +276,8 @@ fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
     let engine = engine.expect("open");
     put(&engine, b"garbage", &value(1, 200_000)).expect("put");
     assert!(wait(&engine, engine.written()));
-    // Once the value is deleted, writing leaves the large segment; the next one gets its file before it has a frame.
+    // Once the value is deleted, writing leaves the large segment; the next one gets its file
+    // before it has a frame.
     let (sender, receiver) = channel();
     let writer = Arc::clone(&engine);
     io.on_call(Box::new(move |io, _| {

@@ -10,11 +10,11 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Engine, Meta, Order};
 
-/// The files of a store with a checkpoint of version 1, each as the lengths of its name and its bytes (4 bytes each),
-/// then both; compressed. Written with the options that [`quiet`] gives.
+/// The files of a store with a checkpoint of version 1, each as the lengths of its name and its
+/// bytes (4 bytes each), then both; compressed. Written with the options that [`quiet`] gives.
 const CHECKPOINT_1: &[u8] = include_bytes!("../data/checkpoint-1.lz4");
-/// The same of a store of format 3 whose process was killed after it had been opened three times, with values of several
-/// records, merged segments, and records behind its checkpoint.
+/// In the same encoding, a store of format 3 whose process was killed after it had been opened
+/// three times. It has multi-record values, merged segments, and records after its checkpoint.
 const FORMAT_3: &[u8] = include_bytes!("../data/format-3.lz4");
 
 fn unpack(store: &[u8]) -> Arc<SimIo> {
@@ -57,7 +57,7 @@ fn a_checkpoint_that_does_not_say_whose_an_expiry_is_leads_to_the_records() {
                 access.about(&key).expect("in memory").expect("there").meta;
             assert_eq!((expiry_ms, contents_expiry_ms, kind, flags), expected, "{opened}");
         }
-        // It would be the first to go if it had been given its expiry.
+        // The hash whose fields expire would be the first victim if that counted as its own expiry.
         for _ in 0..20 {
             let Ok(Some(victim)) = access.victim(Order::Due, true, 100) else { continue };
             let name = access.name_of(&victim).expect("in memory").expect("there");

@@ -1,4 +1,4 @@
-//! Expired keys go by themselves, in the background.
+//! Expired keys are removed in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -73,7 +73,7 @@ fn keys_go_after_their_second_and_not_when_told_not_to() {
         assert_eq!(engine.stats().keys, 100 - second);
     }
     engine.set_sweeping(false);
-    // One that had begun before might still remove keys.
+    // A round that had already begun might still remove keys.
     engine.sweep_now();
     put(&engine, 1000, NOW + 150_000);
     clock.set(NOW + 1_000_000);

@@ -1,5 +1,5 @@
-//! The disk fails: nothing acknowledged is lost, nothing more is acknowledged, and who waits is
-//! told. Each I/O call of a workload fails in turn, alone and with all that follow.
+//! When the disk fails, nothing acknowledged is lost, nothing more is acknowledged, and waiters are
+//! notified. Each I/O call of a workload fails in turn, alone and with all that follow.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ const FAULTS: [Fault; 4] = [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault:
 /// More calls than any workload here makes.
 const NEVER: u64 = u64::MAX;
 
-/// Whether a call that failed is what a store was not opened for: bytes that cannot be read are damage.
+/// Whether opening failed because of a failed I/O call. Unreadable bytes count as corruption.
 fn is_refusal(error: &OpenError) -> bool {
     match error {
         OpenError::Io { .. } => true,
@@ -43,7 +43,7 @@ impl Run {
         self.states.last().expect("at least the empty state")
     }
 
-    /// Opens, does the steps, closes; notes what happens, and that it happens as promised.
+    /// Opens, runs the steps and closes. Records the outcome and checks the engine's guarantees.
     fn go(&mut self, steps: &[Step]) {
         let engine = match Engine::open(quiet(Arc::new(self.io.clone()))) {
             Ok(engine) => engine,
@@ -87,7 +87,8 @@ impl Run {
         }
     }
 
-    /// The log has failed, or waits for room: no write, no acknowledgement, but reads.
+    /// The log has failed or is waiting for space: reads work, but writes and acknowledgements do
+    /// not.
     fn check_failed(&self, engine: &Engine) {
         assert!(Model::read(engine) == *self.last(), "reads go on");
         if engine.failure().is_none() {
@@ -103,7 +104,7 @@ impl Run {
         assert!(lsn == 0 || !wait(engine, lsn), "what is not durable is not acknowledged");
     }
 
-    /// The state of the store on `io` is one of those that may be.
+    /// Checks that the store on `io` has one of the permitted states.
     fn check_disk(&self, io: &SimIo, what: &str) -> Result<Model, String> {
         let engine = Engine::open(quiet(Arc::new(io.clone())))
             .map_err(|error| format!("{what}: {error}"))?;
@@ -116,14 +117,14 @@ impl Run {
         Err(format!("{what}: {} acknowledged, found the state after {found:?}", self.acked))
     }
 
-    /// Power cuts now, in every way: acknowledged steps are there.
+    /// Checks that acknowledged steps survive every kind of power cut now.
     fn check_power_cuts(&self, seed: u64, what: &str) -> Result<(), String> {
         let images = self.io.crash_images(seed, 8);
         images.iter().try_for_each(|image| self.check_disk(image, what).map(drop))
     }
 
-    /// The process starts again on a disk that works, without a power cut: what the kernel had in
-    /// memory is still visible though it may not be on disk. Then it writes, and the power fails.
+    /// Restarts the process on a working disk, without a power cut, so the page cache may show data
+    /// that is not on disk. Then it writes, and the power fails.
     fn check_restart(&mut self, seed: u64, steps: &[Step]) -> Result<(), String> {
         self.io.fail_from(NEVER, Fault::Eio);
         let model = match self.check_disk(&self.io, "restart") {
@@ -141,7 +142,7 @@ impl Run {
     }
 }
 
-/// Updates in place, several segments, one larger than usual, flush and swap.
+/// Covers updates in place, several segments, an oversized one, flush and swap.
 fn workload(seed: u64) -> Vec<Step> {
     let mut rng = Rng(seed);
     let mut steps: Vec<Step> = (0..18).map(|number| random_step(&mut rng, number)).collect();
@@ -206,7 +207,7 @@ fn every_call_fails_in_turn_and_all_after_it() {
     fail_each_call(true);
 }
 
-/// A disk with some segments, closed cleanly, and what is on it.
+/// A cleanly closed store with some segments, and its contents.
 fn populated() -> (SimIo, Model) {
     let mut run = Run::new(SimIo::new());
     run.go(&workload(5));
@@ -257,8 +258,8 @@ fn numbered_put(number: u64) -> Step {
     Step::Put { space: 0, key, value: value(number, 3_000), expiry_ms: 0 }
 }
 
-/// Puts numbered keys until the disk is full; those acknowledged are in the model, and those that
-/// wait for the disk are returned with what they wait for.
+/// Puts numbered keys until the disk is full. Adds the acknowledged ones to the model, and returns
+/// the pending ones with their positions.
 fn fill(engine: &Engine, acked: &mut Model, first: u64) -> Vec<(Step, u64)> {
     let mut waiting = Vec::new();
     for number in first.. {
@@ -295,7 +296,7 @@ fn a_full_disk_pauses_writing_and_loses_nothing() {
         io.disk_full_after(capacity);
         let waiting = fill(&engine, &mut acked, 8);
         assert_eq!(get(&engine, b"k3"), Some(value(3, 3_000)), "reads go on");
-        // A power cut now loses nothing, even if there is never more room.
+        // A power cut now loses nothing, even if space never returns.
         for io in io.crash_images(capacity, 10) {
             let engine = Engine::open(quiet(Arc::new(io))).expect("open");
             let mut found = Model::read(&engine);
@@ -303,7 +304,7 @@ fn a_full_disk_pauses_writing_and_loses_nothing() {
             assert!(found == acked, "capacity {capacity}");
             drop(engine.close());
         }
-        // With room again, what waited becomes durable, and writing goes on by itself.
+        // Once there is space, pending writes become durable and writing resumes automatically.
         io.disk_full_after(1 << 30);
         for (step, lsn) in waiting {
             assert!(wait(&engine, lsn));
@@ -324,7 +325,7 @@ fn a_store_that_is_closed_on_a_full_disk_keeps_what_was_acknowledged() {
     io.disk_full_after(200_000);
     let mut acked = Model::default();
     let waiting = fill(&engine, &mut acked, 0);
-    // What was waiting is durable by now, or lost, and said so.
+    // Pending writes are durable by now, or closing reports that they are lost.
     if engine.close().is_ok() {
         waiting.iter().for_each(|(step, _)| acked.apply(step));
     }

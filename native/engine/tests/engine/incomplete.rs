@@ -1,4 +1,4 @@
-//! A store that lacks files, or parts of them, says so.
+//! Missing and truncated files are detected.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The engine through its public interface, a subject a module. They are one program, because each program has to be
-//! built with all that they share.
+//! Tests of the engine's public interface, one module per subject. They form one binary, because
+//! each binary would have to compile all the shared code.
 
 #[path = "../common/mod.rs"]
 mod common;

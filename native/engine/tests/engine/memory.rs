@@ -9,7 +9,7 @@ use ferric_test_support::Receive;
 
 use crate::common::{NOW, get, get_at, key, quiet, run, wait, wait_room, write};
 
-/// What a key of eight bytes costs beside its value: header, key and index entry.
+/// Bytes that an eight-byte key costs besides its value: header, key and index entry.
 const OVERHEAD: u64 = 32 + 8 + 21;
 
 fn name(n: u64) -> [u8; 8] {

@@ -1,9 +1,8 @@
-//! Merging as users of the store see it: what was deleted stays deleted, what was written stays, and
-//! the files do not grow without bound; whatever fails or crashes, and whatever the index is made
-//! from when the store is opened again.
+//! Compaction as users see it: deleted keys stay deleted, written ones stay, and the files do not
+//! grow without bound. That holds under failures and crashes, and however the index is recovered.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine merge` replays other, and more,
-//! workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine merge` replays other, and
+//! more, workloads.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +28,7 @@ fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(options_on(io)).expect("open")
 }
 
-/// Merges everything that can be, and waits for the checkpoint without it.
+/// Compacts everything possible, and waits for the checkpoint that drops the old segments.
 fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, receiver) = channel();
     engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
@@ -46,7 +45,7 @@ fn settle(engine: &Engine) {
     assert!(wait(engine, engine.written()));
 }
 
-/// Ends the segment that is written to.
+/// Fills up the active segment.
 fn fill(engine: &Engine) {
     put(engine, b"filler", &value(1, 40_000)).expect("put");
     settle(engine);
@@ -72,8 +71,7 @@ fn damage_checkpoints(io: &SimIo, number: usize) {
     newest.for_each(|path| io.corrupt(&path, 40, 0xff).expect("corrupt"));
 }
 
-/// What a store shows that is opened from its checkpoint, from the one before, and from its
-/// segments alone.
+/// The store opened from its newest checkpoint, from the previous one, and from its segments alone.
 fn reopened(io: &SimIo) -> Vec<(&'static str, Arc<Engine>)> {
     (0..3)
         .map(|damaged| {
@@ -147,7 +145,7 @@ fn an_index_offset_is_not_stale_after_a_merge() {
     close(&engine);
 }
 
-/// The version that expired is merged and dropped; the one below it must not come to light.
+/// Compaction drops the expired version; the older one must not reappear.
 #[test]
 fn an_expired_key_does_not_return_after_a_merge_and_the_loss_of_the_checkpoints() {
     let io = SimIo::new();
@@ -156,7 +154,7 @@ fn an_expired_key_does_not_return_after_a_merge_and_the_loss_of_the_checkpoints(
     options.clock = Arc::clone(&clock) as _;
     let engine = Engine::open(options.clone()).expect("open");
     put(&engine, b"k", b"lasting").expect("put");
-    // This segment stays: nothing else of it is ever unneeded.
+    // This segment is never compacted, because it has no other garbage.
     put(&engine, b"bulk", &value(1, 60_000)).expect("put");
     settle(&engine);
     let brief = Meta { expiry_ms: NOW + 10, ..Meta::default() };
@@ -255,14 +253,14 @@ fn closing_does_not_wait_for_a_slow_merge() {
     close(&engine);
 }
 
-/// A workload with merges and checkpoints in it.
+/// A workload that includes compactions and checkpoints.
 struct Work {
     rng: Rng,
     seed: u64,
     steps: u64,
 }
 
-/// What is known of a store while it works: its states, and which of them may be found.
+/// The states that a running store has had, and which of them recovery may find.
 #[derive(Default)]
 struct History {
     digests: Mutex<Vec<u64>>,
@@ -278,7 +276,7 @@ impl History {
         self.acked.store(self.digests.lock().len() - 1, Ordering::SeqCst);
     }
 
-    /// The state of the store on `io` is one of those that may be.
+    /// Checks that the store on `io` has one of the permitted states.
     fn check(&self, io: &SimIo, acked: usize) -> Result<(), String> {
         let engine = Engine::open(options_on(io)).map_err(|error| format!("open: {error}"))?;
         let digest = Model::read(&engine).digest();
@@ -298,7 +296,7 @@ impl Work {
         Work { rng: Rng(seed), seed, steps: 0 }
     }
 
-    /// A random step, done.
+    /// Executes a random step.
     fn step(&mut self, engine: &Engine, model: &mut Model, history: &History) {
         self.steps += 1;
         let step = random_step(&mut self.rng, self.seed << 20 | self.steps);
@@ -308,8 +306,8 @@ impl Work {
     }
 }
 
-/// A power cut before any call while writes, merges and checkpoints go on: everything acknowledged
-/// is there, whether the checkpoints are or not.
+/// After a power cut before any call of writes, compactions and checkpoints, every acknowledged
+/// write is present, with or without the checkpoints.
 #[test]
 fn what_was_acknowledged_survives_a_crash_during_merges() {
     let (mut images, seeds) = (0, first_seed()..first_seed() + rounds(3));
@@ -361,8 +359,8 @@ fn what_was_acknowledged_survives_a_crash_during_merges() {
     println!("{images} images");
 }
 
-/// Each call of a merge fails, alone and with all that follow. What fails is the merge or, if it is a
-/// call of the log's, the log; nothing is lost, also not when the power fails then.
+/// Each call of a compaction fails, alone and with all that follow. That fails the compaction, or
+/// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
 fn every_call_of_a_merge_fails_in_turn() {
     for (fault, lasting) in
@@ -402,7 +400,7 @@ fn every_call_of_a_merge_fails_in_turn() {
                 history.check(&image, history.acked.load(Ordering::SeqCst)).expect(&what);
             }
             io.fail_from(u64::MAX, fault);
-            // Queries that fail do not stop the log; another try finds everything in order.
+            // Failed queries do not stop the log, and a second attempt succeeds.
             if engine.failure().is_none() && fault != Fault::FailedSync && !beyond {
                 merge(&engine).unwrap_or_else(|error| panic!("{what}, again: {error}"));
             }
@@ -420,7 +418,7 @@ fn every_call_of_a_merge_fails_in_turn() {
     }
 }
 
-/// The store is a map, whatever is merged when, and whatever its index is made from.
+/// The store behaves as a map, whenever it is compacted and however its index is recovered.
 #[test]
 fn the_store_is_a_map_while_segments_are_merged() {
     for seed in first_seed()..first_seed() + rounds(12) {

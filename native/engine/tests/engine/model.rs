@@ -1,4 +1,4 @@
-//! Any sequence of commands, reopenings and leaps of time has the outcome that ordinary maps have.
+//! Any sequence of commands, reopenings and clock jumps has the same outcome as on ordinary maps.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use ferric_engine::{Access, Durability, Engine, Entry, ManualClock, ReadError, W
 use ferric_test_support::wait_for;
 use proptest::prelude::*;
 
-/// What is done to the store.
+/// An action on the store.
 #[derive(Clone, Debug)]
 enum Action {
     Write(Step),
@@ -33,7 +33,7 @@ enum Action {
     Reopen {
         shards: u16,
     },
-    /// Dropped, and opened when its threads have let go.
+    /// Dropped without closing, and reopened once its threads have exited.
     Drop,
 }
 
@@ -101,7 +101,7 @@ impl Pair {
         });
     }
 
-    /// What a space has that has not expired.
+    /// The unexpired contents of a keyspace.
     fn live(&self, space: u16) -> Content {
         let is_live = |expiry: u64| expiry == 0 || self.now <= expiry;
         let all = self.model.0[usize::from(space)].iter();

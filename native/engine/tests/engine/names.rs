@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 const KEYS: u64 = 300;
 const VALUE: usize = 10_000;
-/// The most that one name may cost: a block of a hint, and its share of verifying the hint.
+/// Maximum bytes read per name: a block of a hint, and its share of verifying the hint.
 const NAME_BYTES: u64 = 400;
 
 fn name(n: u64) -> Vec<u8> {
@@ -32,7 +32,7 @@ fn meta(n: u64) -> Meta {
     Meta { expiry_ms: NOW + 10_000 + n % 1_000, kind: (n % 2) as u8, ..Meta::default() }
 }
 
-/// No hint is written before a checkpoint is asked for.
+/// No hint is written until a checkpoint is requested.
 fn options(io: &SimIo) -> Options {
     let durability = Durability::Async { interval: Duration::from_secs(60) };
     Options { max_memory: BUDGET, durability, merge_rate: 0, ..quiet(Arc::new(io.clone())) }
@@ -227,7 +227,7 @@ fn a_batch_gets_more_names_than_are_usually_kept() {
     await_stats(&engine, |stats| stats.index_bytes < bound);
 }
 
-/// Notes how many expired keys it is told of at a time.
+/// Records the size of each batch of expired keys.
 #[derive(Default)]
 struct Batches(Mutex<Vec<usize>>);
 
@@ -270,7 +270,7 @@ fn a_transaction_that_waits_for_the_disk_stays_isolated() {
     let rounds = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&rounds);
     engine.set_chore(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
-    // The fetching thread stands still in this waiter.
+    // This waiter stalls the fetch thread.
     let (resume, stalled) = mpsc::channel::<()>();
     let (stands, standing) = mpsc::channel();
     engine.fetch(Missing::default(), Box::new(move || _ = (stands.send(()), stalled.recv())));

@@ -75,7 +75,7 @@ fn get(engine: &Engine, bytes: &[u8]) -> Option<Strings> {
     get_at(engine, NOW, 0, bytes)
 }
 
-/// Sets or appends a string of a list that is an object; returns what to wait for.
+/// Sets or appends a string of a list that is an object. Returns the position to wait for.
 fn try_patch(
     engine: &Engine,
     bytes: &[u8],
@@ -136,7 +136,7 @@ fn an_object_is_read_by_several_at_once_and_changed_by_nobody_meanwhile() {
             assert!(other().acquire(&key).is_err(), "a writer has not waited");
             let again =
                 other().read(&key, true, |entry| entry.map(|it| crate::common::list::strings(&it)));
-            // Somebody in the background may wait to write, whom readers let pass.
+            // A background thread may be waiting to write, and new readers queue behind it.
             again.is_ok_and(|again| again == entry.map(|it| crate::common::list::strings(&it)))
         });
         read.expect("in memory")
@@ -186,7 +186,7 @@ fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() 
         let key = key(&engine, &access, 0, &bytes);
         matches!(access.read(&key, false, |_| ()), Err(ReadError::Cold))
     };
-    // One that is an ordinary record on disk by now has to be fetched whatever is done to it.
+    // A value that has become an ordinary record on disk must be fetched for any operation.
     let is_known = |n: u64| {
         let mut access = engine.enter(NOW);
         let bytes = name(n);
@@ -208,7 +208,7 @@ fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() 
         let access = engine.enter(NOW);
         op(key(&engine, &access, 0, &bytes), META)
     };
-    // No deletion, overwriting or other expiry needs the object.
+    // Deleting, overwriting and changing the expiry do not need the object.
     for &n in &cold[..2] {
         write(n, &|key, _| engine.enter(NOW).lock(&key).delete(&key)).expect("delete");
     }
@@ -256,7 +256,7 @@ fn a_large_object_is_written_in_parts_while_it_changes() {
     let mut strings = list(0, 3_000, 500);
     put(&engine, b"large", &strings);
     let mut rounds = 0;
-    // Half of its bytes are due to be written anew.
+    // A base rewrite is due when half of its bytes have changed.
     while engine.stats().folds < 2 {
         let (place, string) = (rounds * 7 % strings.len(), vec![rounds as u8; 2_000]);
         patch(&engine, b"large", place, &string);
@@ -265,7 +265,7 @@ fn a_large_object_is_written_in_parts_while_it_changes() {
         assert!(rounds < 100_000);
     }
     assert_eq!(get(&engine, b"large").as_ref(), Some(&strings));
-    // Once it is no longer in use it goes, and comes back from its parts and the changes since.
+    // Once unused, the object is evicted, and is later reloaded from its parts and deltas.
     clock.set(NOW + 3_600_000);
     await_state(&engine, |engine| engine.stats().objects == 0);
     let loaded = engine.stats().objects_loaded;
@@ -304,7 +304,7 @@ fn a_patch_needs_an_object() {
     engine.close().expect("close");
 }
 
-/// Until it is durable, whoever sees a change waits for it.
+/// A read that sees a change must wait until the change is durable.
 #[test]
 fn a_read_depends_on_the_newest_change() {
     let io = SimIo::new();
@@ -337,7 +337,7 @@ fn a_read_depends_on_the_newest_change() {
     engine.close().expect("close");
 }
 
-/// What the log does not take has not happened.
+/// A write that the log refuses has no effect.
 #[test]
 fn a_refused_patch_changes_nothing() {
     let io = SimIo::new();
@@ -379,7 +379,7 @@ fn a_full_disk_leaves_objects_as_they_are() {
         patched += 1;
         assert!(patched < 100_000, "the disk is full");
     }
-    // All are read, which others have to leave memory for: whatever cannot be written of them.
+    // All are readable, although that evicts objects which cannot be written.
     for (n, strings) in &model {
         let mut expected = strings.clone();
         if *n < patched {
@@ -463,7 +463,7 @@ fn get_both(engine: &Engine, pair: u64) -> (Strings, Strings) {
     run(engine, NOW, read).expect("intact").0
 }
 
-/// Chains of which little is in memory still take some of it.
+/// Chains take memory even when their objects are evicted.
 #[test]
 fn chains_without_objects_are_given_up_when_they_take_too_much() {
     const COUNT: u64 = 3_000;
@@ -476,7 +476,7 @@ fn chains_without_objects_are_given_up_when_they_take_too_much() {
         strings[3] = b"changed".to_vec();
         model.insert(n, strings);
     }
-    // A chain with its key takes some hundred bytes; all would take more than all objects may.
+    // A chain with its key takes a few hundred bytes; all of them would exceed the objects' budget.
     await_state(&engine, |engine| engine.stats().chains < 300);
     await_state(&engine, |engine| engine.stats().memory_bytes() <= BUDGET);
     for (n, strings) in &model {
@@ -485,8 +485,8 @@ fn chains_without_objects_are_given_up_when_they_take_too_much() {
     engine.close().expect("close");
 }
 
-/// Changes that nothing has been logged between share a record, whatever its length was at first, and
-/// all of them are there after a crash.
+/// Consecutive changes with nothing logged between them share a record, regardless of its initial
+/// length, and all of them survive a crash.
 #[test]
 fn changes_that_follow_each_other_share_records() {
     const COUNT: usize = 600;
@@ -497,7 +497,8 @@ fn changes_that_follow_each_other_share_records() {
     put(&engine, &bytes, &strings);
     wait(&engine, patch(&engine, &bytes, 0, b"now it is an object"));
     let before = engine.stats();
-    // What the committer takes at once it writes when all changes are made: the others wait together.
+    // The gate holds the committer's first frame until all changes are made, so the rest share the
+    // next one.
     let gate = Gate::before(&io);
     gate.close();
     let mut access = engine.enter(NOW);
@@ -526,7 +527,8 @@ fn changes_that_follow_each_other_share_records() {
     }
 }
 
-/// A value that is rewritten while nothing else is logged has one record, also if it becomes longer.
+/// A value that is rewritten while nothing else is logged has one record, also if it becomes
+/// longer.
 #[test]
 fn a_value_that_grows_at_the_end_of_the_log_keeps_its_record() {
     let io = SimIo::new();
@@ -543,7 +545,7 @@ fn a_value_that_grows_at_the_end_of_the_log_keeps_its_record() {
     drop(access);
     gate.open();
     wait(&engine, lsn);
-    // One that was taken at once, and one for all that came while it was written.
+    // One record that the committer took at once, and one for all writes made in the meantime.
     let records = engine.stats().group_records - before.group_records;
     assert!(records <= 2, "{records}");
     let value = vec![499u16 as u8; 499];
@@ -572,7 +574,7 @@ fn a_value_that_only_grows_is_not_written_again_and_again() {
     engine.close().expect("close");
 }
 
-/// What is read to make an object need not be in memory while the object is.
+/// An object's records need not be in memory while the object is.
 #[test]
 fn segments_that_only_objects_need_are_not_kept_in_memory() {
     const COUNT: u64 = 100;
@@ -594,7 +596,7 @@ fn segments_that_only_objects_need_are_not_kept_in_memory() {
     engine.close().expect("close");
 }
 
-/// A segment that is still written takes little memory when only objects were made of what is in it.
+/// The active segment takes little memory if it holds only the records of objects.
 #[test]
 fn the_durable_part_of_the_open_segment_is_given_back() {
     const SEGMENT: u64 = 4 << 20;
@@ -611,7 +613,7 @@ fn the_durable_part_of_the_open_segment_is_given_back() {
     }
     await_state(&engine, |engine| engine.stats().buffer_bytes < SEGMENT / 2);
     assert_eq!(engine.stats().segments, 1);
-    // What is read where it is stays, from now on.
+    // From now on, records that are read in place stay in memory.
     put(&engine, b"a record", &list(1, 1, 8));
     assert!(wait(&engine, engine.written()));
     (0..150).for_each(|n| assert_eq!(get(&engine, &name(n)), Some(changed(n))));
@@ -623,7 +625,7 @@ fn the_durable_part_of_the_open_segment_is_given_back() {
     engine.close().expect("close");
 }
 
-/// An expiry that is set again and again does not make a chain that takes for ever to read.
+/// Setting an expiry repeatedly must not build a chain that is slow to read.
 #[test]
 fn changes_without_the_object_are_bounded() {
     let engine = open_small(&SimIo::new());
@@ -634,7 +636,7 @@ fn changes_without_the_object_are_bounded() {
         access.read(&key, false, |_| ()) == Err(ReadError::Cold)
     };
     let n = (0..60).find(cold).expect("some are on disk only");
-    // The background work would load the others to fold them, and that is counted too.
+    // Background work would load the others to rewrite their bases, which would be counted too.
     for other in (0..60).filter(|other| *other != n).map(name) {
         let delete = |access: &mut Access<'_>| {
             let key = key(&engine, access, 0, &other);

@@ -1,4 +1,4 @@
-//! Who cannot wait for a lock is told so, and nobody waits for a reader that stands still.
+//! Lock waits time out, and a stalled reader blocks no other thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
         };
         std::thread::scope(|scope| scope.spawn(find_out).join().expect("no panic"))
     };
-    // The engine's own threads have it now and then.
+    // The engine's own threads hold the lock occasionally.
     let is_free = || is_free_within(20_000);
     access.keep_locked(true);
     drop(access.acquire(&one));
@@ -85,8 +85,8 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
     assert!(is_free(), "others get their turn");
 }
 
-/// A look at the keys of a pipeline passed over those whose shard somebody had at that moment, and each
-/// of their commands then asked for itself.
+/// Prefetching a pipeline's keys must not skip those whose shard is briefly locked. Otherwise each
+/// of their commands would fetch separately.
 #[test]
 fn a_look_waits_for_a_busy_shard_within_its_patience() {
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
@@ -120,7 +120,8 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
         impatient.set_patience(Duration::from_millis(100));
         let keys = [&cold, &other].map(|bytes| key(&engine, &impatient, 0, bytes));
         let began = Instant::now();
-        // A timeout for each key, instead of one for all, would add up to over a quarter of an hour.
+        // A timeout for each key, instead of one for all, would add up to over a quarter of an
+        // hour.
         for n in 0..10_000 {
             impatient.look(&keys[n % 2]);
             assert!(began.elapsed() < Duration::from_secs(120), "one timeout covers all keys");
@@ -134,10 +135,9 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
     engine.close().expect("close");
 }
 
-/// A record that has been fetched is there for the command that asked for it, though none of the
-/// memory that the read cache lets go of comes free: a reader of long ago may still be using it. Here
-/// and not beside the other tests of the read cache, since the reader holds up all stores of its
-/// process.
+/// A fetched record is available to the command that requested it, even if no memory that the read
+/// cache retires is freed because a stalled reader may still use it. This test is apart from the
+/// other read cache tests, since the reader holds up all stores of its process.
 #[test]
 fn a_reader_that_stands_still_keeps_nobody_from_reading() {
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
@@ -164,7 +164,7 @@ fn a_reader_that_stands_still_keeps_nobody_from_reading() {
     engine.close().expect("close");
 }
 
-/// Looks whether the key has the value; if it is on disk only, asks for it and waits for that.
+/// Checks that the key has the value. If it is on disk only, fetches it and returns false.
 fn is_there(engine: &Engine, bytes: &[u8], value: &[u8]) -> bool {
     let mut access = engine.enter(NOW);
     let key = key(engine, &access, 0, bytes);

@@ -1,7 +1,7 @@
-//! No dirty reads: an answer that a power cut could still take back says what it has to wait for.
+//! No dirty reads: a reply that a power cut could still invalidate names the position to wait for.
 //!
-//! A gate keeps the committer before its write, so that what was written is in flight: taken by
-//! the committer, not yet durable.
+//! A gate stops the committer before its write, so that the data is in flight: taken by the
+//! committer, but not yet durable.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ fn delete_step(key: &[u8]) -> Step {
 }
 
 impl Held {
-    /// What `read` depends on; 0 = nothing.
+    /// The position that `read` depends on, or 0.
     fn depends(&self, read: impl FnOnce(&mut Access<'_>)) -> u64 {
         let mut access = self.engine.enter(NOW);
         read(&mut access);

@@ -1,4 +1,4 @@
-//! What recovery promises beyond the state it finds, a scenario each.
+//! Recovery's guarantees beyond the recovered state, one scenario per test.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")
 }
 
-/// Keeps images of every moment from now on at which a change is about to happen.
+/// Collects crash images before every change to the disk from now on.
 fn keep_images(io: &SimIo) -> Arc<Mutex<Vec<SimIo>>> {
     let kept: Arc<Mutex<Vec<SimIo>>> = Arc::default();
     let push = Arc::clone(&kept);
@@ -30,9 +30,8 @@ fn write_pair(engine: &Engine, first: &[u8], len: usize, b: &[u8]) {
     assert!(wait(engine, lsn));
 }
 
-/// A group that a crash tore, and that recovery has declared lost, does not come back when the
-/// bytes it lacked are written as part of another group that is torn in its turn; nor does a part
-/// of it make that group whole.
+/// A torn frame that recovery has discarded must not come back when its missing bytes are written
+/// as part of another frame that is also torn. Nor may its remains complete that other frame.
 fn tear_twice(len: usize, second_b: &[u8]) {
     let io = SimIo::new();
     let engine = open(&io);
@@ -77,8 +76,7 @@ fn a_torn_group_lends_nothing_to_the_next() {
 fn a_segment_whose_name_was_not_synced_is_not_lost_with_it() {
     let io = SimIo::new();
     let engine = open(&io);
-    // Of the changes of the disk, whatever else looks at it: the one behind the rename, which is to
-    // sync the directory.
+    // Fail the first change to the disk after the rename, which is the directory sync.
     io.on_call(Box::new(|io, number| {
         if disk::segments(io).len() == 1 && io.faults_fired() == 0 {
             io.fail_at(number, Fault::Eio);
@@ -96,8 +94,8 @@ fn a_segment_whose_name_was_not_synced_is_not_lost_with_it() {
     }
 }
 
-/// The sync of a group fails, so the system shows it and has not written it. The next process finds
-/// it, goes on behind it, and then the power fails.
+/// A frame's sync fails, so it is in the page cache but not on disk. The next process finds it and
+/// continues after it, and then the power fails.
 #[test]
 fn a_group_found_after_a_failed_sync_is_written_again() {
     let io = SimIo::new();
@@ -148,7 +146,7 @@ fn an_empty_store_stays_empty() {
     assert!(disk::segments(&io).is_empty());
 }
 
-/// Whoever asks after the end is not left waiting, wherever the log has ended.
+/// No waiter is left waiting after the close, wherever the log has ended.
 #[test]
 fn everything_is_durable_once_closed() {
     for len in (0..64).map(|n| 56_000 + n * 128) {
@@ -160,7 +158,7 @@ fn everything_is_durable_once_closed() {
     }
 }
 
-/// A clock that cancels an opening when it has been looked at so many times.
+/// A clock that cancels opening after it has been read a given number of times.
 struct Impatient {
     looks: AtomicU64,
     cancelled: Arc<AtomicBool>,
@@ -174,7 +172,7 @@ impl Clock for Impatient {
     }
 }
 
-/// Opening is given up before the next segment, wherever it has got to, and the store is whole afterwards.
+/// Opening is cancelled before the next segment at any stage, and the store is intact afterwards.
 #[test]
 fn an_opening_can_be_cancelled_anywhere() {
     let io = SimIo::new();

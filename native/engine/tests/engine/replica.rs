@@ -1,6 +1,7 @@
-//! Two stores with one log: the frames of the one are given to the other, by hand.
+//! Two stores with one log: the tests pass the leader's frames to the follower by hand.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine replica` replays other, and more, workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine replica` replays other, and
+//! more, workloads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +25,7 @@ mod reads;
 
 const SHARDS: u16 = 2;
 
-/// What a store tells of its frames.
+/// Records what a store reports about its frames.
 #[derive(Default)]
 struct Told {
     sealed: Mutex<Vec<FrameAt>>,
@@ -87,8 +88,8 @@ impl Node {
         opened.max(self.told.written.load(Ordering::SeqCst))
     }
 
-    /// Has a key written to this store's disk alone. `Engine::commit` returns at once while the engine's own thread is
-    /// writing, so only what the store tells says when the frame is there.
+    /// Writes a key to this store's disk only. `Engine::commit` returns at once while the engine's
+    /// own thread is writing, so only the store's callbacks show when the frame is on disk.
     fn write_alone(&self, name: &[u8], value: &[u8]) {
         let lsn = put(&self.engine, name, value).expect("put");
         let has_it =
@@ -102,7 +103,7 @@ impl Node {
         }
     }
 
-    /// As after a power cut, without the frames behind `last_frame`.
+    /// Reopens after a power cut, without the frames after `last_frame`.
     fn crash(self, seed: u64, last_frame: Option<u64>) -> Node {
         let io = self.io.crash_images(seed, 3).pop().expect("an image");
         drop(self.engine);
@@ -127,7 +128,7 @@ impl Pair {
         Pair { leader, follower, frames: Vec::new() }
     }
 
-    /// Takes note of the leader's new frames.
+    /// Collects the leader's new frames.
     fn gather(&mut self) {
         for frame in std::mem::take(&mut *self.leader.told.sealed.lock()) {
             let bytes = self.leader.engine.read_frame(&frame).expect("it was just sealed");
@@ -136,7 +137,8 @@ impl Pair {
         }
     }
 
-    /// Gives the follower what it lacks, up to `most` frames at a time; then both know what they have.
+    /// Sends the follower its missing frames, up to `most` at a time, then commits them on both
+    /// stores.
     fn ship(&mut self, most: usize) {
         self.gather();
         loop {
@@ -153,7 +155,7 @@ impl Pair {
         self.follower.engine.agree(agreed);
     }
 
-    /// Has everything before `lsn` made durable by both.
+    /// Makes everything before `lsn` durable on both stores.
     fn settle(&mut self, lsn: u64, most: usize) {
         let deadline = Deadline::start();
         while !self.leader.engine.is_durable(lsn) {
@@ -189,7 +191,7 @@ impl Pair {
         }
     }
 
-    /// Work that each store does when it likes.
+    /// Random maintenance, reads and follower restarts.
     fn tend(&mut self, rng: &mut Rng, seed: u64) {
         match rng.below(12) {
             0 => self.on_both(merge),
@@ -207,15 +209,15 @@ impl Pair {
         }
     }
 
-    /// Does something that waits for the log on both, while frames go to and fro.
+    /// Runs an operation that waits for the log on each store, while frames are shipped.
     fn on_both(&mut self, act: fn(&Engine) -> Result<(), String>) {
-        // The leader first: it decides which segments may go.
+        // The leader first: it decides which segments may be removed.
         for engine in [&self.leader.engine, &self.follower.engine].map(Arc::clone) {
             self.meanwhile(|| act(&engine)).expect("done");
         }
     }
 
-    /// Runs `act` on another thread, and has frames go to and fro until it is done.
+    /// Runs `act` on another thread, and ships frames until it is done.
     fn meanwhile<T: Send>(&mut self, act: impl FnOnce() -> T + Send) -> T {
         std::thread::scope(|scope| {
             let work = scope.spawn(act);
@@ -281,7 +283,7 @@ fn a_follower_has_the_large_values_of_its_leader() {
         let end = pair.leader.engine.written();
         pair.settle(end, 4);
         pair.agree_with(&expected, seed);
-        // It goes on where the leader was.
+        // The follower takes over where the leader left off.
         let heir = pair.follower.crash(seed, None);
         heir.engine.lead(2).expect("it has all frames");
         let step = chains::random_step(&mut rng, &expected, 1000);
@@ -315,14 +317,14 @@ fn who_has_led_gives_up_what_others_lack() {
         let lsn = put(&pair.leader.engine, b"new", &[n]).expect("put");
         pair.settle(lsn, 9);
     }
-    // What is left of the old frames on its disk is not taken for a part of the log.
+    // Remains of the old frames on its disk are not mistaken for part of the log.
     let again = pair.follower.crash(2, None);
     assert_eq!((again.last(), get(&again.engine, b"lost")), (pair.leader.last(), None));
     assert_eq!(get(&again.engine, b"new"), Some(vec![2]));
     assert_eq!(get(&again.engine, b"agreed"), Some(b"1".to_vec()));
 }
 
-/// What the leader has said of its segments is on disk only by then.
+/// By the next compaction, the leader's list of retained segments is on disk only.
 #[test]
 fn a_leader_with_little_memory_merges_again_and_again() {
     let mut pair = Pair::new();
@@ -339,7 +341,7 @@ fn a_leader_with_little_memory_merges_again_and_again() {
     assert_eq!(get(&pair.follower.engine, &[7]), get(&pair.leader.engine, &[7]));
 }
 
-/// Neighbours on disk are one read if they are asked for together.
+/// Adjacent records that are requested together take one read.
 #[test]
 fn a_follower_reads_together_what_a_frame_replaces() {
     let mut pair = Pair::new();
@@ -380,7 +382,7 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
     let mut damaged = bytes(0);
     damaged[20] ^= 1;
     refused(damaged);
-    // Those in front of one that does not fit are taken.
+    // Frames before an invalid one are accepted.
     refused([bytes(0), bytes(2)].concat());
     assert_eq!(pair.follower.last(), 1);
     pair.follower.engine.receive(&bytes(1)).expect("the next one");
@@ -402,7 +404,7 @@ fn what_others_may_lack_is_not_agreed_after_a_start() {
         }
         let last = node.last();
         node = node.crash(u64::from(incarnation), None);
-        // What says so is in the frame behind it.
+        // Only a later frame records that a frame is committed.
         assert!(node.engine.log_end().agreed <= agreed);
         assert_eq!(node.last(), last);
         assert!(!node.engine.is_durable(node.engine.written()));
@@ -423,9 +425,9 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
     let lsn = put(&pair.leader.engine, b"agreed", &large).expect("put");
     pair.settle(lsn, 9);
     let agreed = pair.leader.last();
-    // Does not fit behind it.
+    // Does not fit in the same segment.
     pair.leader.write_alone(b"lost", &large);
-    // What is agreed is known after a start, too, and merging leaves that segment alone.
+    // The commit position is also known after a restart, and compaction leaves that segment alone.
     let old = pair.leader.crash(1, None);
     old.engine.agree(agreed);
     let old = old.crash(2, Some(agreed));
@@ -490,7 +492,7 @@ fn the_record_of_a_source_holds_expiry_on_a_new_leader_and_after_a_restart() {
     assert!(pair.follower.engine.enter(0).is_expiry_held());
 }
 
-/// After a failed sync the system shows the bytes from its memory, and takes them for written.
+/// After a failed sync, the page cache shows the bytes and considers them written.
 #[test]
 fn frames_whose_sync_has_failed_are_written_again() {
     let mut pair = Pair::new();
@@ -541,7 +543,7 @@ fn a_follower_leaves_its_reserve_and_goes_on_when_there_is_space() {
 fn a_backup_has_no_uncommitted_frames() {
     let leader = Node::open(SimIo::new(), None, None);
     leader.engine.lead(1).expect("an empty log");
-    // Each key with the position behind it. One round fills more than two segments.
+    // Each key with the log position after it. One round fills more than two segments.
     let mut keys = Vec::new();
     let mut round = || {
         for _ in 0..8 {
@@ -554,7 +556,7 @@ fn a_backup_has_no_uncommitted_frames() {
     let (sender, done) = std::sync::mpsc::channel();
     let told = Box::new(move |outcome| sender.send(outcome).expect("the test waits"));
     leader.engine.backup("/backup".as_ref(), Vec::new(), told);
-    // The commit index stays a round behind, whenever the backup looks.
+    // The commit index stays a round behind, whenever the backup checks it.
     let deadline = Deadline::start();
     let summary = loop {
         deadline.check("the backup has ended");
@@ -613,7 +615,7 @@ fn a_cluster_keeps_format_4_until_it_is_finalized() {
     let mut pair = Pair::new();
     let mut sent = 0;
     for (is_finalized, format) in [(false, Format::V4), (true, Format::V5)] {
-        // The follower learns of it from the frames alone.
+        // The follower learns of the finalization from the frames alone.
         pair.leader.told.is_finalized.store(is_finalized, Ordering::SeqCst);
         pair.leader.write_alone(b"key", &[u8::from(is_finalized)]);
         pair.gather();

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 const NOW: u64 = 1_000_000;
 
-/// Notes the key spaces of which it hears.
+/// Records the keyspaces of the changes that it observes.
 #[derive(Default)]
 struct Listener(Mutex<Vec<u16>>);
 
@@ -77,7 +77,7 @@ fn nobody_hears_of_its_keys_or_drives_them_out() {
     put(&engine, 1, b"heard");
     put(&engine, engine.reserved_space(), b"unheard");
     assert_eq!(*listener.0.lock(), [1]);
-    // Nor are its keys given up for others.
+    // Nor are its keys evicted.
     let mut access = engine.enter(NOW);
     let victims = (0..50).map(|_| access.victim(Order::Random, false, 5).expect("free"));
     assert!(victims.flatten().all(|victim| victim.space == 1));

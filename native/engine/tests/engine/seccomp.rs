@@ -40,7 +40,7 @@ fn statement(code: u32, k: u32) -> libc::sock_filter {
     libc::sock_filter { code: code as u16, jt: 0, jf: 0, k }
 }
 
-/// Goes on `yes` or `no` instructions further on.
+/// Skips `yes` instructions if the value equals `k`, and otherwise `no`.
 fn jump_if_equal(k: u32, yes: u8, no: u8) -> libc::sock_filter {
     let code = (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16;
     libc::sock_filter { code, jt: yes, jf: no, k }
@@ -66,7 +66,7 @@ fn program(action: Action) -> Vec<libc::sock_filter> {
     ]
 }
 
-/// Puts the filter on this thread and all that it starts, for ever.
+/// Installs the filter permanently on this thread and on all that it starts.
 fn forbid_io_uring(action: Action) {
     let mut instructions = program(action);
     let len = instructions.len() as u16;
@@ -81,7 +81,7 @@ fn forbid_io_uring(action: Action) {
     assert_eq!(outcome, 0, "{}", std::io::Error::last_os_error());
 }
 
-/// Runs `body` in a child process that runs nothing but the test `name`; gives its output.
+/// Runs `body` in a child process that runs only the test `name`, and returns its output. Returns
 /// `None` in the child itself, after `body`.
 fn in_child(name: &str, body: impl FnOnce()) -> Option<Output> {
     if std::env::var_os(CHILD).is_some() {
@@ -101,7 +101,7 @@ fn assert_passed(output: &Output) {
     assert!(output.status.success() && text.contains("1 passed"), "{text}\n{errors}");
 }
 
-/// A store's life: written, closed, opened again, read.
+/// Writes, closes, reopens and reads a store.
 fn live(io: &Arc<dyn Io>) {
     let dir = TempDir::new();
     let open = || {

@@ -1,4 +1,4 @@
-//! Values that have got another key, or a second one, without being written again.
+//! Values that are renamed or copied without being rewritten.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -58,8 +58,8 @@ impl Store {
         self.run(&Step::Write { changes: Vec::new(), deletes: vec![key] });
     }
 
-    /// The store is as it was after it has been opened again, with its checkpoints and without, and what looks after
-    /// stores finds nothing wrong.
+    /// Checks that the store is unchanged after reopening, with and without its checkpoints, and
+    /// that `check` finds nothing wrong.
     fn reopen(&mut self) {
         self.engine.close().expect("close");
         let copy = self.io.snapshot();
@@ -110,7 +110,8 @@ fn a_copy_and_its_original_change_each_for_itself() {
     store.reopen();
 }
 
-/// What the first key had must be there for as long as another one has it, and must not come back to the first.
+/// The first key's records must stay as long as another key uses them, and must not reappear under
+/// the first key.
 #[test]
 fn merging_gives_a_value_records_of_its_own_before_the_others_go() {
     let mut store = Store::new();

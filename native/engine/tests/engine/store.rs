@@ -258,7 +258,7 @@ fn keys_of_a_space_that_is_not_there_any_more_are_refused() {
     write(&engine, 2, &[(b"k", Some(b"of space 2"))]).expect("write");
     write(&engine, 0, &[(b"k", Some(b"of space 0"))]).expect("write");
     engine.close().expect("close");
-    // Else a flush would give the number of space 2's keys to another space.
+    // Otherwise a flush would give the id of space 2's keys to another space.
     assert!(matches!(with_spaces(2), Err(OpenError::Config(_))));
     let engine = with_spaces(4).expect("open");
     write(&engine, 2, &[(b"k", None)]).expect("write");

@@ -1,4 +1,4 @@
-//! Data larger than memory: what was put out is read from disk, and nothing else changes.
+//! Data larger than memory: evicted records are read from disk, and nothing else changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -234,7 +234,7 @@ fn segments_may_be_put_out_while_their_keys_are_looked_up() {
     engine.close().expect("close");
 }
 
-/// Also the last record of each merged segment, behind which the file ends.
+/// Includes the last record of each merged segment, with which the file ends.
 #[test]
 fn what_was_merged_and_compressed_is_read_from_disk() {
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {

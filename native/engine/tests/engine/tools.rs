@@ -1,4 +1,4 @@
-//! Checking, salvaging and describing stores, intact and damaged in every way.
+//! Checking, salvaging and describing stores that are intact or have any kind of corruption.
 //!
 //! `FERRIC_TEST_ROUNDS=10 cargo test --test engine tools` tries more places.
 
@@ -37,7 +37,7 @@ fn salvage_it(io: &SimIo) -> Result<SalvageReport, OpenError> {
     salvage(&store(), Path::new("/out"), &mut settings(io))
 }
 
-/// What a salvaged store contains, in its first `spaces` key spaces.
+/// The contents of a salvaged store's first `spaces` keyspaces.
 fn salvaged(io: &SimIo, spaces: u16) -> Vec<Content> {
     let mut options = quiet(Arc::new(io.clone()));
     (options.dir, options.spaces) = ("/out".into(), 30);
@@ -47,8 +47,8 @@ fn salvaged(io: &SimIo, spaces: u16) -> Vec<Content> {
     content
 }
 
-/// A store of several segments, each key written more than once and some deleted; all that each key
-/// ever was, and its content.
+/// A store of several segments, with each key written more than once and some deleted. Also returns
+/// all values that each key ever had, and the final contents.
 fn sample(seed: u64, close: bool) -> (SimIo, Ever, Content) {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
@@ -77,7 +77,7 @@ fn sample(seed: u64, close: bool) -> (SimIo, Ever, Content) {
     (image, ever, content)
 }
 
-/// Where in `report` the flipped byte is, if it is.
+/// Whether `report` has corruption in this range of `file`.
 fn covers(report: &CheckReport, file: &Path, range: std::ops::Range<u64>) -> bool {
     report.damages.iter().any(|damage| damage.file == file && range.contains(&damage.offset))
 }
@@ -135,7 +135,7 @@ fn no_store_is_said_to_be_none_and_nothing_is_made() {
     assert!(io.file_names().is_empty());
 }
 
-/// One bit of a frame that is not the last: it is found where it is, and one key at most suffers.
+/// A flipped bit in any frame but the last is located, and affects at most one key.
 #[test]
 fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
     let mut rng = Rng(first_seed());
@@ -193,7 +193,7 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
     }
 }
 
-/// Lists, checkpoints and hints can be made anew, but for the list.
+/// Checkpoints and hints can be rebuilt on opening, but the segment list cannot.
 #[test]
 fn a_flipped_bit_in_what_is_derived_from_the_records_is_found() {
     let (io, _, content) = sample(11, true);
@@ -292,7 +292,7 @@ fn merged_segments_are_checked_and_salvaged() {
                 assert!(report.damages.iter().all(|damage| damage.file == file), "{report:?}");
                 assert!(report.damages.iter().any(|damage| damage.offset <= offset));
             }
-            // What nothing was ever written to is not looked at.
+            // Bytes that were never written are not checked.
             let unused = bytes(&io, &file)[offset as usize] == 0;
             assert!(unused || !report.is_intact(), "{file:?} {offset}");
             if rng.one_in(4) {
@@ -307,7 +307,7 @@ fn merged_segments_are_checked_and_salvaged() {
     }
 }
 
-/// Without the list nothing says which segments count. All of them are taken then.
+/// Without the list it is unknown which segments belong to the store, so all are used.
 #[test]
 fn a_store_that_has_lost_its_list_is_salvaged() {
     let (io, ever, content) = merged_sample(first_seed() + 1);
@@ -414,8 +414,8 @@ fn what_is_missing_or_mixed_up_is_said_and_the_rest_is_saved() {
     }
 }
 
-/// Overwritten blocks, random bytes and zeros anywhere: never a panic, never a value that was not
-/// written, and nothing is said to be intact that the engine refuses.
+/// Overwritten blocks, random bytes and zeros anywhere cause no panic and no invented value, and no
+/// store that the engine refuses is reported as intact.
 #[test]
 fn wild_damage_is_survived() {
     let (io, ever, _) = sample(7, true);
@@ -452,7 +452,7 @@ fn wild_damage_is_survived() {
     }
 }
 
-/// Headers with intact checksums that say absurd things.
+/// Headers with valid checksums and absurd fields.
 #[test]
 fn hostile_headers_take_neither_memory_nor_time() {
     let (io, ..) = sample(8, true);
@@ -501,7 +501,7 @@ fn sectors_that_cannot_be_read_are_damage_and_cost_what_is_in_them() {
     };
     for call in 1..usual {
         let image = io.snapshot();
-        // The piece, and then the small one.
+        // Fail the full-size read and then the small retry.
         image.fail_at(image.calls() + call, Fault::Eio);
         image.fail_at(image.calls() + call + 1, Fault::Eio);
         match check(&store(), &mut settings(&image)) {
@@ -554,7 +554,7 @@ fn key_spaces_expiries_and_flushes_are_kept() {
     engine.close().expect("close");
 }
 
-/// The table of key spaces is lost: what it said of numbers is a guess, and said to be one.
+/// If the keyspace table is lost, the keyspace numbers are a guess, and the report says so.
 #[test]
 fn a_lost_table_of_key_spaces_is_said() {
     let io = SimIo::new();
@@ -586,7 +586,7 @@ fn a_lost_table_of_key_spaces_is_said() {
         found[0].contains_key(&b"middle"[..]) && found[4].contains_key(&b"new"[..]),
         "{found:?}"
     );
-    // Both are lost: the numbers are the incarnations.
+    // Both are lost: the numbers are the generations.
     break_frame(&image, flush);
     let image = {
         let fresh = io.snapshot();

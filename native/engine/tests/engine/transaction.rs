@@ -1,4 +1,5 @@
-//! Several commands as one batch: what they write is seen by themselves at once, by others together.
+//! Several commands as one batch: they see their own writes at once, and others see them
+//! atomically.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -127,7 +128,7 @@ fn an_object_is_patched_several_times_in_one_batch() {
             for (number, (place, string)) in patches.iter().enumerate() {
                 let key = key(&engine, access, 0, b"list");
                 let mut locked = access.acquire(&key).expect("locked");
-                // In every second round the object is looked at in between.
+                // In every second round the object is read between patches.
                 let looked = round % 2 == 0 || number == 0;
                 let len = if looked {
                     locked.get(&key)?.map(|entry| strings(&entry).len())
@@ -165,7 +166,8 @@ fn get_list(engine: &Engine) -> Vec<Vec<u8>> {
     run(engine, NOW, get).expect("intact").0
 }
 
-/// Random steps, flushes and swaps among them, in groups that are done or not as a whole.
+/// Random steps, including flushes and swaps, in groups that are committed or rolled back as a
+/// whole.
 #[test]
 fn groups_of_random_steps_are_done_as_a_whole() {
     for seed in crate::common::first_seed()..crate::common::first_seed() + rounds(8) {
@@ -207,8 +209,7 @@ fn groups_of_random_steps_are_done_as_a_whole() {
     }
 }
 
-/// A group of random steps on lists, each step made for what those before it leave; and what all of them
-/// leave.
+/// A group of random steps on lists, each valid after the previous ones, and the resulting state.
 fn list_steps(rng: &mut Rng, lists: &chains::Lists, number: u64) -> (Vec<Step>, chains::Lists) {
     let mut after = lists.clone();
     let count = 1 + rng.below(6);
@@ -220,8 +221,8 @@ fn list_steps(rng: &mut Rng, lists: &chains::Lists, number: u64) -> (Vec<Step>, 
     ((0..count).map(step).collect(), after)
 }
 
-/// Does the steps as one, or, if they are not `kept`, not at all; counts how often they were begun. Returns
-/// what to wait for.
+/// Runs the steps as one transaction, which is rolled back unless `kept`. Returns the number of
+/// attempts and the position to wait for.
 fn run_group(engine: &Engine, steps: &[Step], after: &chains::Lists, kept: bool) -> (u64, u64) {
     let mut begun = 0;
     let mut group = |access: &mut Access<'_>| -> Result<(), WriteError> {
@@ -243,8 +244,8 @@ fn run_group(engine: &Engine, steps: &[Step], after: &chains::Lists, kept: bool)
     }
 }
 
-/// Groups of random steps on lists, with little memory, so that most groups find something on disk only and
-/// are run again, with merging, and with crashes: after each, all of a group is there or nothing.
+/// Runs groups of random steps on lists with compaction and crashes. Memory is so small that most
+/// groups hit cold data and are retried. After each crash, a group is either complete or absent.
 fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<Watch>) {
     let (io, mut rng, mut lists) = (SimIo::new(), Rng(seed), chains::Lists::default());
     let watch = Arc::new(Watch::default());
@@ -294,11 +295,11 @@ fn all_of_a_group_on_objects_survives_a_crash_or_nothing() {
         images += watch.images.load(Ordering::Relaxed);
     }
     println!("{images} images, {again} times something was on disk only");
-    // How often depends on what else the machine does.
+    // The count depends on the machine's load.
     assert!(again > 0 && images > 100, "{again} {images}");
 }
 
-/// Notes what it hears.
+/// Records the events that it observes.
 #[derive(Default)]
 struct Listener(Mutex<Vec<String>>);
 

@@ -1,5 +1,6 @@
 //! Seeded runs with outages, lost replies, late writes, crashes and copied directories. No answer
-//! may be wrong, no outage may become damage, and no object may be deleted early or kept for good.
+//! may be wrong, no outage may be reported as corruption, and no object may be deleted early or
+//! leaked.
 
 use ferric_bucket::Faults;
 use parking_lot::Mutex;
@@ -64,7 +65,7 @@ impl Replica {
         Replica { engine: node.open(TINY), node, model }
     }
 
-    /// What a power cut leaves now.
+    /// Opens a crash image of this store.
     fn image(&self, seed: u64) -> Replica {
         assert!(wait(&self.engine, self.engine.written()));
         let mut disks = self.node.io.crash_images(seed, 4);
@@ -96,7 +97,7 @@ impl Replica {
         }
     }
 
-    /// Waits until it owns a prefix, and has a hold on every other one that it needs.
+    /// Waits until the store owns a prefix, and has a hold on every other one that it needs.
     fn await_claim(&self, is_done: impl Fn(&CloudStats) -> bool) {
         self.node.bucket.set_outage(false);
         eventually("a claim", || Some(cloud(&self.engine)).is_some_and(|it| is_done(&it)));
@@ -131,7 +132,7 @@ fn simulate(seed: u64) {
         // The original notices the copy within the delete delay: no clock advances meanwhile.
         old.await_claim(|stats| is_claimed(stats) && stats.foreign_segments == 0);
         let prefix = cloud(&old.engine).location;
-        // No crash has made it take itself for a copy.
+        // No crash has made the store mistake itself for a copy.
         let is_own = |name: &String| name.starts_with(folder(&prefix));
         assert!(old.node.objects().iter().all(is_own));
         let copy = old.image(rng.below(1000));
@@ -147,7 +148,7 @@ fn simulate(seed: u64) {
     }
     let bucket = &replicas[0].node.bucket;
     bucket.deliver_late_writes();
-    // A hold whose request arrives after its removal is the operator's to delete.
+    // A hold whose request arrives after its removal has to be deleted by the operator.
     for hold in bucket.names().iter().filter(|name| name.contains("/holds/")) {
         bucket.delete(hold).expect("deleted");
     }

@@ -45,13 +45,13 @@ struct Written {
     expiry_ms: u64,
     /// A leader's clock has been past its expiry since it was written.
     may_be_gone: bool,
-    /// A client has been told that it is gone.
+    /// A client has seen that the key is gone.
     is_gone: bool,
 }
 
 struct World {
     pair: Pair,
-    /// Those of the leader and of the follower.
+    /// The leader's and the follower's clock.
     clocks: [Arc<Wall>; 2],
     term: u32,
     keys: BTreeMap<u64, Written>,
@@ -140,7 +140,7 @@ impl World {
         found
     }
 
-    /// The follower is judged at the leader's time, whatever its own clock has done to it.
+    /// The follower is checked at the leader's time, regardless of its own clock's effects.
     fn check_replicas(&mut self) {
         self.sweep();
         let (follower, now_ms) = (Arc::clone(&self.pair.follower.engine), self.clocks[0].now_ms());

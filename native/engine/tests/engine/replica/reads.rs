@@ -33,7 +33,7 @@ impl Pair {
         pair
     }
 
-    /// Has the leader write one more frame, and returns its number and bytes.
+    /// Writes one more frame on the leader, and returns its number and bytes.
     fn next_frame(&mut self, changes: &[(&[u8], Option<&[u8]>)]) -> (u64, Vec<u8>) {
         let known = self.frames.len();
         write(&self.leader.engine, 0, changes).expect("written");
@@ -77,7 +77,7 @@ fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
         wait_until!(get(engine, first).as_deref() == Some(b"new"));
         assert_eq!(read(&pair.follower, first), None);
 
-        // Nor does a read count whose frame is completed while it runs.
+        // A read is also invalid if its frame is completed while it runs.
         let mut reader = engine.enter(NOW);
         let (begun, first) = (reader.begin_follower_read(), key(engine, &reader, 0, first));
         reader.read(&first, true, |_| ()).expect("in memory");
