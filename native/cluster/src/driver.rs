@@ -5,24 +5,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use ferric_consensus::{FrameId, Message};
-use ferric_engine::Engine;
 
 use crate::event::Event;
 use crate::follower::Follower;
 use crate::links::Link;
 use crate::machine::{Environment, Machine, Peer};
 use crate::platform::now_ms;
-use crate::shared::Shared;
-use crate::snapshot;
+use crate::shared::{Input, Shared};
+use crate::snapshot_transfer;
 use crate::status::Standing;
-
-/// An input of the node's thread.
-pub(crate) enum Input {
-    Event(Event),
-    /// The host has opened the store.
-    Attached(Arc<Engine>),
-    Stop,
-}
 
 pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
     let mut next_tick = now_ms() + machine.tick_ms();
@@ -106,7 +97,7 @@ impl Environment for Driver {
         let (peer, engine) = (peer.clone(), self.shared.engine.read().clone());
         let is_started = engine.is_some_and(|engine| {
             self.spawn("ferric-snapshot", move |shared| {
-                let is_installed = snapshot::send(shared, engine, &peer, version, last);
+                let is_installed = snapshot_transfer::send(shared, engine, &peer, version, last);
                 shared.tell(Event::SnapshotSent(id, is_installed));
             })
         });

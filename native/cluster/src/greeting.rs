@@ -1,13 +1,13 @@
 //! The hello message, in which a node describes itself during the [`crate::handshake`].
 
-use std::io::{Error, ErrorKind, Result};
+use std::io::Result;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ferric_consensus::FrameId;
 use serde_json::{Value, json};
 
 use crate::configuration::{Configuration, FIRST_VERSION};
-use crate::handshake::Handshake;
+use crate::handshake::{Handshake, refused};
 
 /// What a connection is used for. Packets flow from the dialing node to the accepting one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -137,10 +137,6 @@ impl Greeting {
         let (purpose, _) = Purpose::NAMES.iter().find(|(_, name)| *name == purpose)?;
         Some((greeting, *purpose))
     }
-}
-
-pub(crate) fn refused(why: &str) -> Error {
-    Error::new(ErrorKind::PermissionDenied, why)
 }
 
 #[cfg(test)]

@@ -10,14 +10,13 @@
 //! So a proof is worthless on any other connection, and removing the offer in transit fails the
 //! handshake instead of turning encryption off.
 
-use std::io::{Error, Read, Result, Write};
+use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use crate::greeting::refused;
 use crate::stream::Stream;
 
 const MAGIC: &[u8; 8] = b"FERNODE1";
@@ -119,6 +118,10 @@ impl Handshake {
     pub(crate) fn finish(self) -> Stream {
         self.stream
     }
+}
+
+pub(crate) fn refused(why: &str) -> Error {
+    Error::new(ErrorKind::PermissionDenied, why)
 }
 
 #[cfg(test)]

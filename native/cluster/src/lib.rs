@@ -32,6 +32,7 @@ mod roll;
 mod seed;
 mod shared;
 mod snapshot;
+mod snapshot_transfer;
 mod status;
 mod stream;
 mod tls;

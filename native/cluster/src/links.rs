@@ -12,11 +12,10 @@ use ferric_engine::replica::FrameAt;
 use parking_lot::Mutex;
 
 use crate::event::Event;
-use crate::greeting::{Greeting, Purpose, refused};
-use crate::handshake::Handshake;
+use crate::greeting::{Greeting, Purpose};
+use crate::handshake::{Handshake, refused};
 use crate::machine::Peer;
 use crate::platform;
-use crate::roll::Connected;
 use crate::shared::Shared;
 use crate::stream::Stream;
 
@@ -90,6 +89,28 @@ impl Link {
         if !matches!(listed, Some(None)) {
             // Dropping is safe: Raft tolerates lost messages.
             let _ = queue.try_send(Queued { message, _listed: listed.flatten() });
+        }
+    }
+}
+
+/// Lists a peer as connected until this is dropped.
+struct Connected<'a>(&'a Weak<Shared>, &'a str);
+
+impl<'a> Connected<'a> {
+    fn note(shared: &'a Weak<Shared>, name: &'a str) -> Connected<'a> {
+        if let Some(shared) = shared.upgrade() {
+            shared.connected.lock().push(name.to_owned());
+        }
+        Connected(shared, name)
+    }
+}
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        let Some(shared) = self.0.upgrade() else { return };
+        let mut connected = shared.connected.lock();
+        if let Some(at) = connected.iter().position(|name| name == self.1) {
+            connected.swap_remove(at);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::greeting::{Greeting, Purpose};
 use crate::handshake::Handshake;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{request, snapshot};
+use crate::{request, snapshot_transfer};
 
 /// Interval between checks whether the node has stopped.
 const LOOK: Duration = Duration::from_millis(200);
@@ -102,7 +102,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         return Ok(());
     }
     if matches!(purpose, Purpose::Copy | Purpose::Snapshot) {
-        snapshot::receive(&node, &mut stream, purpose, &name);
+        snapshot_transfer::receive(&node, &mut stream, purpose, &name);
         return Ok(());
     }
     let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);

@@ -13,16 +13,16 @@ use ferric_engine::replica::{Agreement, Identity};
 use ferric_engine::{CloudTier, Engine, OpenError};
 
 use crate::channel::Channel;
-use crate::driver::{self, Driver, Input};
+use crate::driver::{self, Driver};
 use crate::event::{Command, Event, Refusal};
 use crate::greeting::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
 use crate::roll::Roll;
-use crate::shared::Shared;
+use crate::shared::{Input, Shared};
 use crate::status::{Standing, Status};
-use crate::{Host, Settings, StartError, links, listener, request, snapshot};
+use crate::{Host, Settings, StartError, links, listener, request, snapshot_transfer};
 
 /// How long a caller waits for the node's thread.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ impl Node {
             listening.map_err(io("starting a thread"))?;
         }
         let (thread, weak) = (std::thread::Builder::new(), Arc::downgrade(&shared));
-        let clean_up = move || snapshot::clean_up_periodically(&weak);
+        let clean_up = move || snapshot_transfer::clean_up_periodically(&weak);
         thread.name("ferric-cleanup".into()).spawn(clean_up).map_err(io("starting a thread"))?;
         let tick_ms = machine.tick_ms();
         let thread = std::thread::Builder::new().name("ferric-node".into());

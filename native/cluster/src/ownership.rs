@@ -14,8 +14,11 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::replica::OWNER_FILE;
 
 use crate::StartError;
-use crate::snapshot::STORES;
 
+/// The two directories in which a node's store can be.
+pub(crate) const STORES: [&str; 2] = ["store", "store-2"];
+/// The directory of a node's first store.
+pub(crate) const FIRST_STORE: &str = STORES[0];
 /// The file that every store has.
 pub(crate) const MANIFEST: &str = "STORE";
 

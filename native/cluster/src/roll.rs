@@ -1,7 +1,5 @@
 //! The members that a node reports to clients, and which of them it can reach.
 
-use std::sync::Weak;
-
 use crate::shared::Shared;
 use crate::status::{PeerStatus, Status};
 
@@ -51,27 +49,5 @@ impl Roll {
         };
         let nodes = [own].into_iter().chain(status.peers.iter().filter_map(listed)).collect();
         Roll { cluster: status.cluster, term: status.term, nodes }
-    }
-}
-
-/// Lists a peer as connected until this is dropped.
-pub(crate) struct Connected<'a>(&'a Weak<Shared>, &'a str);
-
-impl<'a> Connected<'a> {
-    pub(crate) fn note(shared: &'a Weak<Shared>, name: &'a str) -> Connected<'a> {
-        if let Some(shared) = shared.upgrade() {
-            shared.connected.lock().push(name.to_owned());
-        }
-        Connected(shared, name)
-    }
-}
-
-impl Drop for Connected<'_> {
-    fn drop(&mut self) {
-        let Some(shared) = self.0.upgrade() else { return };
-        let mut connected = shared.connected.lock();
-        if let Some(at) = connected.iter().position(|name| name == self.1) {
-            connected.swap_remove(at);
-        }
     }
 }

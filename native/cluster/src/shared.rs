@@ -14,7 +14,6 @@ use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 
 use crate::backlog::Backlog;
-use crate::driver::Input;
 use crate::event::Event;
 use crate::greeting::Purpose;
 use crate::handshake::Plaintext;
@@ -22,6 +21,14 @@ use crate::machine::Board;
 use crate::resolver::Resolver;
 use crate::snapshot::Snapshots;
 use crate::{Host, Settings};
+
+/// An input of the node's thread.
+pub(crate) enum Input {
+    Event(Event),
+    /// The host has opened the store.
+    Attached(Arc<Engine>),
+    Stop,
+}
 
 pub(crate) struct Shared {
     pub board: Arc<Board>,

@@ -11,7 +11,7 @@ use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::greeting::Greeting;
 use crate::seed::{self, Seed};
-use crate::{Settings, StartError, Syncs, ownership, snapshot};
+use crate::{Settings, StartError, Syncs, ownership};
 
 impl<E: Environment> Machine<E> {
     /// Reads or creates the node's identity, and starts connecting to its peers.
@@ -39,7 +39,7 @@ impl<E: Environment> Machine<E> {
             Some(file) => file,
             None => {
                 ownership::check_unowned(io, dir)?;
-                let (node, store) = (env.random().max(1), snapshot::FIRST_STORE.into());
+                let (node, store) = (env.random().max(1), ownership::FIRST_STORE.into());
                 MemberFile::create(io, dir, Member { node, store, ..Member::default() })?
             }
         };

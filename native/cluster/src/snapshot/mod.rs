@@ -5,7 +5,6 @@
 
 mod error;
 mod legacy;
-mod node;
 mod offload;
 mod partial;
 mod protocol;
@@ -30,18 +29,16 @@ use parking_lot::Mutex;
 
 use crate::event::Snapshot;
 use crate::machine::Board;
+use crate::ownership::STORES;
 use crate::platform::now_ms;
 use crate::stream::Stream;
-use error::{Error, Result};
-pub(crate) use node::{clean_up_periodically, receive, send};
+pub(crate) use error::Error;
+use error::Result;
 use offload::Offload;
 use partial::Partial;
 use protocol::{Channel, Kind, decode_frame, encode_frame};
 use source::Source;
 
-pub(crate) const STORES: [&str; 2] = ["store", "store-2"];
-/// The directory of a node's first store.
-pub(crate) const FIRST_STORE: &str = STORES[0];
 /// The directory of the backup that is being sent. Nearly all its files are hard links.
 const OUTGOING: &str = "copy";
 /// A partial snapshot is removed if no transfer continues it for this long.
@@ -58,10 +55,10 @@ type Progress<'p> = &'p mut dyn FnMut(u64, u64);
 
 /// A snapshot that the receiver has installed.
 #[derive(Clone, Copy, Debug)]
-struct Sent {
-    total: u64,
+pub(crate) struct Sent {
+    pub total: u64,
     /// Less than `total` if an earlier attempt had delivered the rest.
-    transferred: u64,
+    pub transferred: u64,
 }
 
 struct Backoff {
@@ -100,7 +97,7 @@ impl Snapshots {
 
     /// Sends the current store, which contains the frame `last`. `header` is called once the backup
     /// has been taken. Call this within [`Snapshots::sending`].
-    fn send(
+    pub(crate) fn send(
         &self,
         stream: &mut Stream,
         engine: Arc<Engine>,
@@ -119,7 +116,7 @@ impl Snapshots {
     }
 
     /// As [`Snapshots::send`], to a node of the previous release.
-    fn send_legacy(
+    pub(crate) fn send_legacy(
         &self,
         stream: &mut Stream,
         engine: Arc<Engine>,
@@ -134,7 +131,7 @@ impl Snapshots {
     }
 
     /// Lets [`Snapshots::cancel_sending`] close `stream`, for as long as the result is kept.
-    fn make_cancellable(&self, stream: &Stream) -> Result<Arc<TcpStream>> {
+    pub(crate) fn make_cancellable(&self, stream: &Stream) -> Result<Arc<TcpStream>> {
         let socket = Arc::new(stream.socket().try_clone()?);
         *self.sending.lock() = Arc::downgrade(&socket);
         Ok(socket)
@@ -150,7 +147,7 @@ impl Snapshots {
 
     /// Runs `send` as the only outgoing transfer, unless the node `to` is in backoff after a
     /// failure.
-    fn sending(&self, to: &str, send: impl FnOnce() -> Result<Sent>) -> Result<Sent> {
+    pub(crate) fn sending(&self, to: &str, send: impl FnOnce() -> Result<Sent>) -> Result<Sent> {
         let mut backoffs = self.outgoing.try_lock().ok_or(Error::Busy)?;
         let now = now_ms();
         backoffs.retain(|_, backoff| now < backoff.until + MAX_BACKOFF_MS);
@@ -170,7 +167,7 @@ impl Snapshots {
 
     /// Receives a snapshot beside the store of `node`. `install` returns whether the node has
     /// switched to it.
-    fn receive(
+    pub(crate) fn receive(
         &self,
         stream: &mut Stream,
         node: &Board,
@@ -191,7 +188,7 @@ impl Snapshots {
     }
 
     /// As [`Snapshots::receive`], from a node of the previous release.
-    fn receive_legacy(
+    pub(crate) fn receive_legacy(
         &self,
         stream: &mut Stream,
         node: &Board,
@@ -261,7 +258,7 @@ impl Snapshots {
 
     /// Removes the remains of interrupted transfers: the outgoing backup, and a partial snapshot
     /// that has been abandoned or whose space is needed.
-    fn clean_up(&self, node: &Board, is_full: bool, now: u64) -> Result<()> {
+    pub(crate) fn clean_up(&self, node: &Board, is_full: bool, now: u64) -> Result<()> {
         if let Some(_idle) = self.outgoing.try_lock() {
             let dir = self.dir.join(OUTGOING);
             remove_dir(&*self.io, &dir).map_err(Error::disk(&dir))?;

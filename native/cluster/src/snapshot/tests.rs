@@ -9,6 +9,7 @@ use ferric_test_support::Receive;
 
 use super::protocol::{CHUNK, digest};
 use super::*;
+use crate::ownership::FIRST_STORE;
 use crate::stream::tests::sockets;
 
 const MIB: u64 = CHUNK as u64;

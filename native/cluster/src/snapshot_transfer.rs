@@ -1,4 +1,4 @@
-//! Connects transfers to a running node.
+//! Connects snapshot transfers to a running node.
 
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Weak};
@@ -7,7 +7,6 @@ use std::time::Duration;
 use ferric_consensus::{Disk, FrameId};
 use ferric_engine::Engine;
 
-use super::{Error, Sent};
 use crate::configuration::VERSION;
 use crate::event::{Event, Snapshot};
 use crate::greeting::Purpose;
@@ -15,6 +14,7 @@ use crate::links::connect;
 use crate::machine::Peer;
 use crate::platform::now_ms;
 use crate::shared::Shared;
+use crate::snapshot::{Error, Sent};
 use crate::stream::Stream;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
