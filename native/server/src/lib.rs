@@ -1,74 +1,62 @@
-//! The server on top of a store: command execution, sessions and clients.
+//! A Redis server over a store. One executor runs all commands, for sockets, the embedded API and
+//! tests alike. The data commands are in `ferric_commands`; the commands about the server, its
+//! clients and its users are here.
 //!
-//! One executor ([`executor`]) runs all commands, whether they come from a socket, the embedded API
-//! or a test. The data commands are in `ferric_commands`. The commands here concern the server, its
-//! clients and its users, and each lives in the module of its subject.
+//! The layers are, from the bottom: `base`, `state`, `node`, `execution`, `features`, `commands`
+//! and `startup`. Each imports only those below it. The public paths do not follow the layers.
 
-pub mod acl;
-mod administration;
-pub mod archive;
-pub mod audit;
-mod blocked;
-pub mod catalog;
-pub mod clients;
-pub mod clock;
-mod cold;
-pub mod config;
-pub mod context;
-pub mod control;
-#[cfg(test)]
-mod cursor_tests;
-pub mod discovery;
-pub mod executor;
-pub mod export;
-mod feed;
-pub mod forward;
-mod functions;
-pub mod gate;
-mod housekeeping;
-pub mod job;
-pub mod listeners;
-pub mod machine;
-mod migrate;
-mod min_replicas;
-mod nested;
-mod observer;
-#[cfg(test)]
-mod older_store_tests;
-mod once;
-pub mod opening;
-pub mod options;
-pub mod platform;
-pub mod pubsub;
-mod redaction;
-mod refusal;
-mod replay;
-pub mod replicaof;
-mod scripts;
-#[cfg(test)]
-mod security_tests;
-pub mod server;
-pub mod session;
-pub mod sidecars;
-pub mod statistics;
+mod base;
+mod commands;
+mod execution;
+mod features;
+mod node;
+mod startup;
+mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-pub mod tracking;
-mod transactions;
-mod uncommitted;
-mod versions;
 
-pub use control::Control;
-pub use executor::{Exclusive, Lent, Next, Progress};
-pub use options::ServerOptions;
-pub use pubsub::{MailNews, MailNotice};
-pub use redaction::has_secrets;
-pub use server::Server;
-pub use session::Session;
+pub use base::codec::value_codec;
+pub use base::control::Control;
+pub use base::options::ServerOptions;
+pub use base::progress::{Exclusive, Lent, Next, Progress};
+pub use base::redaction::has_secrets;
+pub use base::{clock, control, job, listeners, machine, options, platform};
+pub use features::archive;
+pub use node::server::Server;
+pub use node::session::Session;
+pub use node::{catalog, context, discovery, gate, opening, server, session};
+pub use state::pubsub::{MailNews, MailNotice};
+pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};
 
-/// How the engine and its tools read a server's values.
-pub fn value_codec() -> std::sync::Arc<dyn ferric_engine::Codec> {
-    std::sync::Arc::new(ferric_values::registry::ValueCodec::default())
+/// The running configuration, and the checks of a start.
+pub mod config {
+    pub use crate::startup::check as startup;
+    pub use crate::state::config::*;
+}
+
+/// The results of [`Server::execute`] and [`Server::call`].
+pub mod executor {
+    pub use crate::base::progress::*;
+}
+
+/// Exports of a store as an RDB file.
+pub mod export {
+    pub use crate::features::export::*;
+    pub use crate::state::export::summary::{Error, Summary};
+}
+
+/// The links over which cluster nodes forward commands to their leader.
+pub mod forward {
+    pub use crate::features::forward::inbound::{Inbound, Spawn};
+    pub use crate::features::forward::outbound::Outbound;
+    pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
+    pub use crate::node::forward::{Busy, Drain};
+    pub use crate::state::forward::{Broken, Wake};
+}
+
+/// Live migration from a Redis or Valkey server.
+pub mod replicaof {
+    pub use crate::features::replicaof::*;
 }

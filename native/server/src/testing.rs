@@ -7,12 +7,12 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, ManualClock, Missing, Options};
 use ferric_test_support::Receive;
 
-use crate::acl::{Acl, File};
-use crate::clients::{Peer, Transport};
-use crate::executor::{Next, Progress};
-use crate::options::ServerOptions;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::options::ServerOptions;
+use crate::base::progress::{Next, Progress};
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::acl::{Acl, File};
+use crate::state::clients::{Peer, Transport};
 
 /// A server with one connected client.
 pub struct Fixture {
@@ -170,14 +170,14 @@ fn asynchronous_options() -> ServerOptions {
 
 /// Waits until the wall clock, which commands read, is past this Unix time in milliseconds.
 pub fn wait_until_past(unix_ms: u64) {
-    while crate::clock::wall_clock_us() / 1000 <= unix_ms {
+    while crate::base::clock::wall_clock_us() / 1000 <= unix_ms {
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 /// Waits until every TTL of at most `ttl_ms` that has been set so far is over.
 pub fn outlive_ttl(ttl_ms: u64) {
-    wait_until_past(crate::clock::wall_clock_us() / 1000 + ttl_ms);
+    wait_until_past(crate::base::clock::wall_clock_us() / 1000 + ttl_ms);
 }
 
 /// An ACL without a server, with only the default user.

@@ -2,11 +2,12 @@
 //! for their answer.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
-use crate::job::{Done, Outcome};
+use crate::base::job::{Done, Outcome};
 
 /// A request for the listeners: its number, and the names and new values of parameters.
 pub type Request = (u64, Vec<(String, String)>);
@@ -57,7 +58,7 @@ impl Listeners {
 mod tests {
     use std::sync::mpsc;
 
-    use crate::executor::Next;
+    use crate::base::progress::Next;
     use crate::testing::{Fixture, encode};
 
     #[test]

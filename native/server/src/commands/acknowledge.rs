@@ -9,9 +9,10 @@ use ferric_engine::Lsn;
 use ferric_values::Kind;
 use ferric_values::numbers::parse_i64;
 
-use super::WakeReason;
-use crate::context::Functions;
-use crate::context::{Args, BlockRequest, Caller, Context, Fault, InVain, Outcome};
+use crate::node::context::{
+    Args, BlockRequest, Caller, Context, Fault, Functions, InVain, Outcome,
+};
+use crate::state::blocked::WakeReason;
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[("wait", wait), ("waitaof", waitaof)];

@@ -3,8 +3,8 @@
 use ferric_archive::Archiver;
 use ferric_commands::families::help;
 
-use crate::context::{Args, Context, Fault, Functions, Outcome};
-use crate::job::Done;
+use crate::base::job::Done;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[

@@ -4,23 +4,20 @@
 //! [`Server::send_export`] instead of running commands, and the connection is closed at the end.
 
 use std::ffi::OsStr;
-use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::arguments::parse_i64_or_fault;
-use ferric_resp::{Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
-use super::transfer::{CHUNK, Destination, Event, Transfer};
-use super::{Error, Flavor, Request, Summary, Target};
-use crate::clients::Transport;
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Fault, Functions, Outcome, Rerun};
-use crate::control::Control;
-use crate::executor::Next;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::control::Control;
+use crate::features::export::transfer::Destination;
+use crate::features::export::{Flavor, Request, Target};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::server::Server;
+use crate::state::clients::Transport;
+use crate::state::export::queue::{Event, Transfer};
+use crate::state::export::{Exporting, Framing, Stream, put_summary};
 
 pub(crate) const FUNCTIONS: Functions =
     &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
@@ -30,41 +27,8 @@ const NO_REPLICAS: Fault = Fault::error(
     "ERR FerricStore cannot be the master of a replica: it sends a snapshot but no later writes. \
      For a snapshot, use redis-cli --rdb or REPLCONF rdb-only 1",
 );
-/// How long to wait for a client to read, where the connection does not do so by itself.
-const POLL_MS: u64 = 2;
 /// A replica of Redis reconnects at once when SYNC fails, so its refusal is delayed.
 const REFUSAL_DELAY_MS: u64 = 1000;
-
-/// The export state of a session.
-#[derive(Default)]
-pub(crate) struct Exporting {
-    /// The options received through REPLCONF.
-    is_replica: bool,
-    reads_eof_mark: bool,
-    is_rdb_only: bool,
-    is_functions_only: bool,
-    stream: Option<Box<Stream>>,
-}
-
-impl Exporting {
-    /// Whether the connection carries an export instead of replies.
-    #[inline]
-    pub(crate) fn is_streaming(&self) -> bool {
-        self.stream.is_some()
-    }
-}
-
-struct Stream {
-    transfer: Transfer,
-    framing: Framing,
-}
-
-enum Framing {
-    /// Bulk strings, then the summary or an error.
-    Replies,
-    /// The framing of a Redis master. `head` is taken when the first byte is ready.
-    Sync { head: Option<String>, tail: String },
-}
 
 /// `REPLCONF [option value ...]`
 fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -200,70 +164,4 @@ fn start_stream(
     // Ends this call, so that no further command runs.
     session.running.control = Some(Control::Sleep(0));
     Ok(())
-}
-
-fn put_summary(reply: &mut Encoder, summary: &Summary) {
-    reply.map(3);
-    for (name, count) in [("keys", summary.keys), ("libraries", summary.libraries)] {
-        reply.bulk_str(name);
-        reply.integer(count as i64);
-    }
-    reply.bulk_str("left-out");
-    reply.array(summary.left_out.len());
-    summary.left_out.iter().for_each(|line| reply.bulk_str(line));
-}
-
-impl Framing {
-    fn put(&mut self, event: &Event, out: &mut Vec<u8>, protocol: Protocol) {
-        let mut reply = Encoder::with_buffer(std::mem::take(out), protocol);
-        match (self, event) {
-            (Framing::Replies, Event::Length(_)) => {}
-            (Framing::Replies, Event::Chunk(chunk)) => reply.bulk(chunk),
-            (Framing::Replies, Event::End(Ok(summary))) => put_summary(&mut reply, summary),
-            (Framing::Replies | Framing::Sync { head: Some(_), .. }, Event::End(Err(error))) => {
-                reply.error(&Error::reply(error));
-            }
-            // The client detects the truncated file.
-            (Framing::Sync { head: None, .. }, Event::End(Err(_))) => {}
-            (Framing::Sync { head, .. }, Event::Length(length)) => {
-                let mut line = head.take().unwrap_or_default().into_bytes();
-                // Writing to a vector does not fail.
-                let _ = write!(line, "${length}\r\n");
-                reply.raw(&line);
-            }
-            (Framing::Sync { head, .. }, Event::Chunk(chunk)) => {
-                reply.raw(head.take().unwrap_or_default().as_bytes());
-                reply.raw(chunk);
-            }
-            (Framing::Sync { tail, .. }, Event::End(Ok(_))) => reply.raw(tail.as_bytes()),
-        }
-        *out = reply.into_inner();
-    }
-}
-
-impl Server {
-    /// Appends the next chunk of a session's export to `out`.
-    pub(crate) fn send_export(&self, session: &mut Session, out: &mut Vec<u8>) -> Next {
-        // With `client-output-buffer-limit normal`, a connection does not wait for its client.
-        if session.client().output_bytes() > CHUNK {
-            return Next::Control(Control::Sleep(POLL_MS));
-        }
-        let (start, protocol) = (out.len(), session.protocol());
-        let Some(stream) = &mut session.exporting.stream else { return Next::Read };
-        let event = match stream.transfer.poll() {
-            Ok(event) => event,
-            Err(job) => {
-                session.set_job(job);
-                return Next::Waiting;
-            }
-        };
-        stream.framing.put(&event, out, protocol);
-        session.touch(steady_ms());
-        self.stats().sent(out.len() - start);
-        if matches!(event, Event::End(_)) {
-            session.close();
-            return Next::Control(Control::Close);
-        }
-        Next::Again
-    }
 }

@@ -1,37 +1,75 @@
-//! Collects the handlers of server and client commands from their modules.
+//! Layer 6: the handlers of the commands about the server, its clients and its users.
+//!
+//! Each file lists its own handlers in `FUNCTIONS`, and `ALL` lists the files.
+
+mod acknowledge;
+mod acl;
+pub(crate) mod administration;
+mod archive;
+mod clients;
+mod discovery;
+mod export;
+mod feed;
+mod migrate;
+mod once;
+mod pubsub;
+mod replay;
+mod replicaof;
+pub(crate) mod scripts;
+mod transactions;
 
 use std::sync::LazyLock;
 
-use crate::context::{Functions, Handler};
-use crate::session::Session;
-use crate::{
-    acl, administration, blocked, clients, discovery, migrate, once, pubsub, replay, scripts,
-    transactions,
-};
 use ferric_commands::table::{entries, lookup_full};
 
+use crate::node::context::{Functions, Handler, HandlerTables};
+
 const ALL: &[Functions] = &[
-    migrate::FUNCTIONS,
-    crate::export::commands::FUNCTIONS,
-    replay::FUNCTIONS,
-    crate::replicaof::FUNCTIONS,
-    administration::databases::FUNCTIONS,
-    transactions::commands::FUNCTIONS,
-    once::FUNCTIONS,
-    crate::feed::FUNCTIONS,
-    blocked::acknowledge::FUNCTIONS,
-    pubsub::commands::FUNCTIONS,
-    scripts::commands::FUNCTIONS,
-    clients::connection::FUNCTIONS,
-    clients::commands::FUNCTIONS,
-    acl::commands::FUNCTIONS,
+    acknowledge::FUNCTIONS,
+    acl::FUNCTIONS,
+    acl::change::FUNCTIONS,
     acl::tokens::FUNCTIONS,
     administration::FUNCTIONS,
     administration::cluster::FUNCTIONS,
+    administration::command::FUNCTIONS,
+    administration::command_info::FUNCTIONS,
+    administration::config::FUNCTIONS,
+    administration::databases::FUNCTIONS,
+    administration::debug::FUNCTIONS,
+    administration::hotkeys::FUNCTIONS,
+    administration::info::FUNCTIONS,
+    administration::latency::FUNCTIONS,
+    administration::lolwut::FUNCTIONS,
+    administration::maintenance::FUNCTIONS,
+    administration::memory::FUNCTIONS,
+    administration::module::FUNCTIONS,
+    administration::monitor::FUNCTIONS,
+    administration::persistence::FUNCTIONS,
+    administration::replication::FUNCTIONS,
+    administration::slowlog::FUNCTIONS,
+    archive::FUNCTIONS,
+    clients::FUNCTIONS,
+    clients::connection::FUNCTIONS,
+    clients::kill::FUNCTIONS,
+    clients::list::FUNCTIONS,
+    clients::pause::FUNCTIONS,
+    clients::tracking::FUNCTIONS,
     discovery::cluster::FUNCTIONS,
     discovery::sentinel::FUNCTIONS,
-    administration::maintenance::FUNCTIONS,
-    crate::archive::commands::FUNCTIONS,
+    export::FUNCTIONS,
+    feed::changes::FUNCTIONS,
+    feed::consumers::FUNCTIONS,
+    migrate::FUNCTIONS,
+    once::FUNCTIONS,
+    pubsub::FUNCTIONS,
+    pubsub::inspect::FUNCTIONS,
+    pubsub::subscribe::FUNCTIONS,
+    replay::FUNCTIONS,
+    replicaof::FUNCTIONS,
+    scripts::cache::FUNCTIONS,
+    scripts::eval::FUNCTIONS,
+    scripts::function::FUNCTIONS,
+    transactions::FUNCTIONS,
 ];
 
 static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
@@ -44,16 +82,12 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     functions.into()
 });
 
-/// The handlers by command index.
-#[inline]
-pub(crate) fn by_index() -> &'static [Option<Handler>] {
+fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
 }
 
-/// The handlers available to a session.
-#[inline]
-pub(crate) fn of(session: &Session) -> &'static [Option<Handler>] {
-    if session.service.is_sentinel() { discovery::sentinel::by_index() } else { by_index() }
+pub(crate) fn tables() -> HandlerTables {
+    HandlerTables { store: by_index(), sentinel: discovery::sentinel::by_index() }
 }
 
 #[cfg(test)]

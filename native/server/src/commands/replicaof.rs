@@ -4,10 +4,11 @@ use ferric_commands::families::help;
 use ferric_engine::Format;
 use ferric_values::pattern::is_option;
 
-use super::Status;
-use super::records::{Consent, Data, Keys, Link, Position, Records, SYNTAX, Source};
-use super::status::Field;
-use crate::context::{Args, Context, Fault, Functions, Outcome};
+use crate::features::replicaof::{Field, Status};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::replicaof::records::{
+    Consent, Data, Keys, Link, Position, Records, SYNTAX, Source,
+};
 
 pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.follow|help", print_help),
@@ -56,7 +57,8 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (mut source, replace) = Source::parse(&args[2..])?;
     add_login(&mut source, ctx.caller.server.config().changed_source_login());
     ctx.bound(usize::MAX, 0)?;
-    let is_empty = super::snapshot::holdings(ctx.caller.server, ctx.access)? == (0, 0);
+    let is_empty =
+        crate::features::replicaof::snapshot::holdings(ctx.caller.server, ctx.access)? == (0, 0);
     change(ctx, |records| {
         let Records { source: old, mut position } = match records {
             None if !is_empty && !replace => return Err(NOT_EMPTY),
@@ -127,7 +129,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     // A store with its own data must be able to cancel before the snapshot replaces that data.
     let has_nothing = awaits_snapshot && {
         ctx.bound(usize::MAX, 0)?;
-        super::snapshot::holdings(server, ctx.access)? == (0, 0)
+        crate::features::replicaof::snapshot::holdings(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;
     // A stopped migration has already reported what is missing, so it needs no FORCE.
@@ -141,7 +143,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     }
     let limit = server.config().eviction().limit();
     let is_too_large = limit != 0 && ctx.access.exceeds(limit);
-    let keys = Keys::new(server, ctx.access);
+    let keys = Keys::new(ctx.access);
     ctx.access.set_adds_data(false);
     let mut locked = keys.lock(ctx.access)?;
     keys.write(&mut locked, None)?;
@@ -174,7 +176,7 @@ fn change(
     if server.is_clustered() && ctx.access.format() < Format::V5 {
         return Err(NOT_FINALIZED);
     }
-    let keys = Keys::new(server, ctx.access);
+    let keys = Keys::new(ctx.access);
     let mut locked = keys.lock(ctx.access)?;
     let Some(Records { source, position }) = edit(keys.read(&mut locked)?)? else { return Ok(()) };
     let (id, timeline) = (fastrand::u64(1..), server.engine().timeline().0);
@@ -225,7 +227,7 @@ pub(crate) fn store_login(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -
     if user.is_none() && password.is_none() || !server.is_read_only() {
         return Ok(());
     }
-    let keys = Keys::new(server, ctx.access);
+    let keys = Keys::new(ctx.access);
     let mut locked = keys.lock(ctx.access)?;
     let Some(mut records) = keys.read(&mut locked)? else { return Ok(()) };
     let source = &mut records.source;

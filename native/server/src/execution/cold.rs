@@ -10,7 +10,7 @@ use ferric_commands::{Args, slot};
 use ferric_engine::{Access, Part};
 use ferric_values::pattern::is_option;
 
-use crate::context::{Context, Fault, Outcome, Rerun};
+use crate::node::context::{Context, Fault, Outcome, Rerun};
 
 /// Times that a script or transaction is restarted for cold keys before it waits for them.
 const MAX_RESTARTS: u32 = 3;

@@ -1,15 +1,19 @@
 //! Commands that run within another one: in a transaction, in a script, or on behalf of a blocked
 //! client.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::{Duration, Instant};
 
 use ferric_commands::table::{CommandEntry, Trait};
 
-use crate::cold::{self, Keyspace};
-use crate::context::{Args, Context, Fault, Invocation, Outcome, Rerun, Surroundings, run};
-use crate::statistics::key_profile::Cost;
-use crate::statistics::monitors::{self, Origin};
-use crate::statistics::observation::request_len;
+use crate::execution::cold::{self, Keyspace};
+use crate::execution::run::{Surroundings, run};
+use crate::node::context::{Args, Context, Fault, Invocation, Outcome, Rerun};
+use crate::state::statistics::key_profile::Cost;
+use crate::state::statistics::monitors::{self, Origin};
+use crate::state::statistics::observation::request_len;
 
 /// Runs a command that has been admitted. As for every command, its error becomes its reply.
 ///
@@ -121,6 +125,3 @@ fn notice(
         session.show_later(line, place);
     }
 }
-
-#[cfg(test)]
-mod tests;

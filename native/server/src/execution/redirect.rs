@@ -9,10 +9,10 @@ use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::topology::Topology;
-use crate::context::Args;
-use crate::server::Server;
-use crate::session::Session;
+use crate::node::context::Args;
+use crate::node::discovery::topology::Topology;
+use crate::node::server::Server;
+use crate::node::session::Session;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -50,7 +50,7 @@ pub(crate) fn check_slots(
 
 /// Sends the client to the leader, if that is another node and can be reached. Otherwise the
 /// command is held until there is a leader, which spares the client its own retries.
-pub(super) fn redirect(server: &Server, session: &Session, slot: u16) -> Result<(), Vec<u8>> {
+pub(crate) fn redirect(server: &Server, session: &Session, slot: u16) -> Result<(), Vec<u8>> {
     if server.serves() {
         return Ok(());
     }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ferric_commands::slot::shard_of;
 
-use crate::clock::wall_clock_us;
-use crate::server::Server;
+use crate::base::clock::wall_clock_us;
+use crate::node::server::Server;
 
 /// How long a version lookup waits for the key's shard lock. A slow lookup is useless.
 const PATIENCE: Duration = Duration::from_micros(20);

@@ -6,10 +6,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::clients::Client;
-use crate::clients::output_limits::OutputLimit;
-use crate::clock::steady_ms;
-use crate::server::Server;
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
+use crate::state::clients::Client;
+use crate::state::clients::output_limits::OutputLimit;
 
 /// Bytes of replies that may always be buffered for a normal client, however little it has sent.
 const MIN_OUTPUT_ALLOWANCE: usize = 64 << 10;
@@ -50,38 +50,5 @@ impl Server {
     pub(crate) fn output_limit_of(&self, client: &Client) -> OutputLimit {
         let limits = self.config().output_limits();
         if client.receives_messages() { limits.pubsub() } else { limits.normal() }
-    }
-}
-
-impl Client {
-    /// Records that the client has sent or read something, so it is not idle.
-    pub fn note_activity(&self) {
-        self.last_ms.store(steady_ms(), Relaxed);
-    }
-
-    /// Records that the peer closed the connection while a command was waiting. A popped element
-    /// could be lost, so no blocking command is served for this client from now on.
-    pub fn abandon(&self) {
-        self.abandoned.store(true, Relaxed);
-    }
-
-    /// Whether a blocking command must not take anything for this client.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        self.abandoned.load(Relaxed) || self.is_killed()
-    }
-
-    /// Records that the connection stays open only to send its last replies. Until then the client
-    /// is listed, can be killed, and is subject to the limits.
-    pub fn note_draining(&self) {
-        self.draining.store(true, Relaxed);
-    }
-
-    /// Bytes of input that have been read and not executed.
-    pub(crate) fn query_bytes(&self) -> usize {
-        self.buffered.load(Relaxed) + self.queued.load(Relaxed)
-    }
-
-    pub(crate) fn receives_messages(&self) -> bool {
-        self.is_subscriber() || self.monitor.load(Relaxed)
     }
 }

@@ -5,12 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_engine::Lsn;
 
-use crate::discovery::Members;
-use crate::executor::{Next, Progress};
-use crate::server::Server;
+use crate::node::discovery::Members;
+use crate::node::server::Server;
 
-/// The reply of a node that is not the leader, with Redis's code for an unavailable cluster.
-const NOT_LEADING: &[u8] = b"-CLUSTERDOWN This node is not the leader\r\n";
 /// The reply of a node that lost leadership while it ran a command.
 pub(crate) const UNKNOWN: &str =
     "ERR another node leads now; the command may or may not have been applied";
@@ -213,19 +210,4 @@ impl Server {
         let catalog = self.lead_catalog();
         self.restore_functions().map_err(|error| error.to_string()).and(catalog)
     }
-}
-
-/// Replaces `out` from `start` on with the reply that this node is not the leader.
-pub(crate) fn not_here(out: &mut Vec<u8>, start: usize, next: Next) -> Progress {
-    out.truncate(start);
-    out.extend_from_slice(NOT_LEADING);
-    Progress { next, ..Progress::closed() }
-}
-
-/// Replaces `out` from `start` on with the reply to an embedded call that ran when another node may
-/// already have been the leader.
-pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
-    out.truncate(start);
-    out.extend_from_slice(format!("-{UNKNOWN}\r\n").as_bytes());
-    Progress { next: Next::Read, ..Progress::closed() }
 }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::clients::{Client, Transport};
-use crate::control::Control;
-use crate::server::Server;
+use crate::base::control::Control;
+use crate::node::server::Server;
+use crate::state::clients::{Client, Transport};
 
 /// The minimum of `maxmemory-clients`, as in Redis, so that an operator can still connect and
 /// change it.
@@ -46,7 +46,8 @@ impl Server {
     }
 
     /// Disconnects the clients that exceed a limit at this time, by
-    /// [`steady_ms`](crate::clock::steady_ms), and returns their ids. Call it about once a second.
+    /// [`steady_ms`](crate::base::clock::steady_ms), and returns their ids. Call it about once a
+    /// second.
     pub fn dismiss(&self, now_ms: u64) -> Vec<u64> {
         ferric_resp::pool::release_unused();
         let config = self.config();
@@ -115,11 +116,11 @@ fn is_idle(client: &Arc<Client>, timeout_s: i64, now_ms: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::clock::steady_ms;
-    use crate::control::Control;
-    use crate::executor::Next;
-    use crate::server::Server;
-    use crate::session::Session;
+    use crate::base::clock::steady_ms;
+    use crate::base::control::Control;
+    use crate::base::progress::Next;
+    use crate::node::server::Server;
+    use crate::node::session::Session;
     use crate::testing::{Fixture, encode, local_peer};
 
     #[test]

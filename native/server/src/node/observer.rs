@@ -5,16 +5,16 @@ use std::sync::Arc;
 use ferric_commands::notifications::{Class, Events, Wanted};
 use ferric_engine::{Access, Change, Changed, Lsn, Observer};
 
-use crate::blocked::Blocked;
-use crate::clients::Clients;
-use crate::clients::pause::Pause;
-use crate::config::Config;
-use crate::feed::Feed;
-use crate::forward::mesh::Mesh;
-use crate::gate::Gates;
-use crate::pubsub::PubSub;
-use crate::tracking::{Sending, Tracking, Written};
-use crate::transactions::watches::Watches;
+use crate::node::gate::Gates;
+use crate::state::blocked::Blocked;
+use crate::state::clients::Clients;
+use crate::state::clients::pause::Pause;
+use crate::state::config::Config;
+use crate::state::feed::Feed;
+use crate::state::forward::mesh::Mesh;
+use crate::state::pubsub::PubSub;
+use crate::state::tracking::{Sending, Tracking, Written};
+use crate::state::transactions::watches::Watches;
 
 /// Notifies watching, blocked, tracking and subscribed clients of the engine's changes.
 #[derive(Clone)]

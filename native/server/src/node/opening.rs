@@ -10,13 +10,18 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
+use ferric_commands::slot;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, Lsn, Missing, OpenError, Options};
+use ferric_values::registry::ValueCodec;
 use parking_lot::{Mutex, RwLock};
 
-use crate::executor::{Next, Progress};
-use crate::server::Server;
-use crate::statistics::Others;
+use crate::base::clock::steady_ms;
+use crate::base::codec::value_codec;
+use crate::base::progress::{Next, Progress};
+use crate::node::observer::KeyspaceObserver;
+use crate::node::server::Server;
+use crate::state::statistics::Others;
 
 /// Number of earlier generations whose committed positions are remembered.
 const MAX_ENDS: usize = 256;
@@ -185,5 +190,34 @@ impl Server {
         let next = if progress.next == Next::Cold { Next::Again } else { progress.next };
         let is_committed = progress.wait == 0 || earlier.engine().is_durable(progress.wait);
         is_committed.then(|| Progress { wait: 0, next, missing: Missing::default(), ..progress })
+    }
+
+    /// Sets the engine options that describe values and keys.
+    pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
+        options.spaces = databases;
+        options.route = slot::shard_of;
+        options.codec = value_codec();
+        options
+    }
+
+    pub(crate) fn open_engine(
+        options: Options,
+        observer: &Arc<KeyspaceObserver>,
+    ) -> Result<Arc<Engine>, OpenError> {
+        let mut options = Server::for_values(options, observer.config.options().databases);
+        options.usage = Arc::clone(observer.config.eviction().usage());
+        let page_size = Arc::clone(&observer.config.thresholds().page_size);
+        options.codec = Arc::new(ValueCodec { page_size });
+        options.observer = Arc::clone(observer) as _;
+        observer.feed.reopen();
+        let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
+        engine.set_chore(Box::new(move |access| {
+            // This also ends a pause whose time is up, so that keys expire without any command.
+            if !regular.pause.is_in_effect(steady_ms()) {
+                regular.make_room(access);
+            }
+            regular.tracking.tidy();
+        }));
+        Ok(engine)
     }
 }

@@ -1,12 +1,12 @@
 //! Registering clients under the keys that commands read for them.
 
-use ferric_commands::notifications::Events;
-
-use super::Sending;
-use crate::clients::Client;
-use crate::server::Server;
 use ferric_commands::Args;
+use ferric_commands::notifications::Events;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
+
+use crate::node::server::Server;
+use crate::state::clients::Client;
+use crate::state::tracking::Sending;
 
 impl Server {
     /// Registers a tracking client under the keys that a command is about to read. `transaction` is

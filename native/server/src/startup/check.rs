@@ -6,11 +6,12 @@ use std::sync::Arc;
 use ferric_config::{Environment, Settings, Value};
 use ferric_engine::io::PosixIo;
 
-use super::bindings::{self, Binding};
-use super::{Config, File};
-use crate::options::ServerOptions;
-use crate::server::{disabled, open_users};
-use crate::sidecars;
+use crate::base::options::ServerOptions;
+use crate::startup::disabled;
+use crate::state::acl::{File, open_users};
+use crate::state::config::Config;
+use crate::state::config::bindings::{self, Binding};
+use crate::state::sidecars;
 
 /// The settings in effect after a start, with the users file and CONFIG REWRITE's file applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +63,7 @@ pub fn dry_run(settings: &Settings) -> Result<Effective, String> {
         s3: settings.s3_options()?,
         ..options.clone()
     };
-    crate::archive::Archiving::configure(&of_archive, Arc::new(PosixIo), data_dir)?;
+    crate::state::archive::Archiving::configure(&of_archive, Arc::new(PosixIo), data_dir)?;
     let acl = open_users(Arc::new(PosixIo), data_dir.join(sidecars::USERS), &options)?;
     let config = Config::new(options, Arc::clone(&acl))?;
     config.restore(&File::new(Arc::new(PosixIo), data_dir.join(sidecars::SETTINGS)))?;
@@ -79,7 +80,7 @@ impl Effective {
     }
 }
 
-impl crate::Server {
+impl crate::node::server::Server {
     /// The settings in effect now.
     pub fn effective(&self) -> Effective {
         Effective::of(self.config())

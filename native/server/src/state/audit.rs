@@ -11,9 +11,9 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
 use parking_lot::Mutex;
 
-use crate::clients::Client;
-use crate::clock::wall_clock_us;
-use crate::redaction::secrets;
+use crate::base::clock::wall_clock_us;
+use crate::base::redaction::secrets;
+use crate::state::clients::Client;
 
 /// Maximum number of queued events. Further ones are only counted, so that a client cannot fill a
 /// disk with them.

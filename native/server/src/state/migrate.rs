@@ -2,24 +2,23 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::exchange::Answers;
-use crate::transactions::watches::Watch;
+use crate::state::transactions::watches::Watch;
 
 /// A migration whose keys are in flight.
 pub(crate) struct Migration {
     /// Detects changes to the keys.
-    pub(super) watch: Watch,
+    pub(crate) watch: Watch,
     /// The keys that have been sent, in the order of their commands.
-    pub(super) sent: Vec<Box<[u8]>>,
+    pub(crate) sent: Vec<Box<[u8]>>,
     /// The number of commands (AUTH, SELECT) before those of the keys.
-    pub(super) preamble: usize,
-    pub(super) round: u32,
-    pub(super) answers: Arc<OnceLock<Answers>>,
+    pub(crate) preamble: usize,
+    pub(crate) round: u32,
+    pub(crate) answers: Arc<OnceLock<Answers>>,
 }
 
 impl Migration {
     /// The keys that the target has accepted; none if its AUTH or SELECT failed.
-    pub(super) fn arrived(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn arrived(&self) -> impl Iterator<Item = &[u8]> {
         let answers = self.answers.get().and_then(|answers| answers.as_ref().ok());
         let split = answers.and_then(|answers| answers.split_at_checked(self.preamble));
         let taken = split.filter(|(preamble, _)| preamble.iter().all(|answer| is_fine(answer)));
@@ -28,7 +27,7 @@ impl Migration {
     }
 
     /// The target's first error reply.
-    pub(super) fn refusal(&self) -> Option<&[u8]> {
+    pub(crate) fn refusal(&self) -> Option<&[u8]> {
         let answers = self.answers.get()?.as_ref().ok()?;
         answers.iter().find_map(|answer| answer.strip_prefix(b"-"))
     }
@@ -37,3 +36,6 @@ impl Migration {
 fn is_fine(answer: &[u8]) -> bool {
     !answer.starts_with(b"-")
 }
+
+/// The replies to the commands of a request, without line endings; or the error for the client.
+pub(crate) type Answers = Result<Vec<Vec<u8>>, &'static str>;

@@ -3,7 +3,7 @@
 use ferric_commands::Args;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 
-use crate::acl::CommandSet;
+use crate::state::acl::CommandSet;
 
 /// Maximum bytes that an error quotes of a command's name, and again of its arguments.
 const QUOTED: usize = 128;

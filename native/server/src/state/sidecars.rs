@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::acl;
-use crate::config::Config;
+use crate::state::acl;
+use crate::state::config::Config;
 
 /// The default ACL file.
 pub const USERS: &str = "users.acl";

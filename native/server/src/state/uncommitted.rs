@@ -11,29 +11,28 @@ use std::sync::Arc;
 use ferric_engine::Lsn;
 use parking_lot::Mutex;
 
-use crate::server::Server;
-use crate::tracking::{Sending, Tracking};
+use crate::state::tracking::{Sending, Tracking};
 
 /// A log position, with the store generation that it belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    generation: u64,
-    lsn: Lsn,
+    pub(crate) generation: u64,
+    pub(crate) lsn: Lsn,
 }
 
 /// The committed position of the log.
 #[derive(Clone, Copy)]
 pub(crate) struct Commit {
-    up_to: Position,
+    pub(crate) up_to: Position,
     /// Later writes may never be committed.
-    has_failed: bool,
+    pub(crate) has_failed: bool,
 }
 
 /// The log position that a message has to wait for.
 #[derive(Clone, Copy)]
 pub(crate) struct Hold<'a> {
-    position: Position,
-    registry: &'a Uncommitted,
+    pub(crate) position: Position,
+    pub(crate) registry: &'a Uncommitted,
 }
 
 impl Hold<'_> {
@@ -128,52 +127,15 @@ impl Commit {
 #[derive(Default)]
 pub(crate) struct Uncommitted {
     /// Locked before a holder's own lock.
-    holders: Mutex<Vec<Arc<dyn Holder>>>,
+    pub(crate) holders: Mutex<Vec<Arc<dyn Holder>>>,
 }
 
 impl Uncommitted {
-    fn release(&self, commit: Commit, tracking: &Tracking, sending: Sending<'_>) {
+    pub(crate) fn release(&self, commit: Commit, tracking: &Tracking, sending: Sending<'_>) {
         self.holders.lock().retain(|holder| holder.release_registered(commit));
         if commit.has_failed {
             // Invalidations were dropped, but the next leader may still commit their writes.
             tracking.invalidate_all(sending);
-        }
-    }
-}
-
-impl Server {
-    /// The hold for messages that follow writes up to `lsn`, which is 0 if those are committed.
-    #[inline]
-    pub(crate) fn hold_until(&self, lsn: Lsn) -> Option<Hold<'_>> {
-        (lsn != 0 && !self.config().is_async()).then(|| Hold {
-            position: Position { generation: self.generation(), lsn },
-            registry: self.uncommitted(),
-        })
-    }
-
-    /// The current committed position.
-    pub(crate) fn commit(&self) -> Commit {
-        let up_to = Position { generation: self.generation(), lsn: self.engine().durable() };
-        Commit { up_to, has_failed: false }
-    }
-
-    /// Arranges for the messages that wait for `lsn` to be sent when it is committed, or dropped if
-    /// that fails.
-    pub(crate) fn release_messages_at(&self, lsn: Lsn) {
-        if self.uncommitted().holders.lock().is_empty() {
-            return;
-        }
-        let (registry, generation) = (Arc::clone(self.uncommitted()), self.generation());
-        let (tracking, sending) = (Arc::clone(self.tracking()), Sending::now(self.config()));
-        let waiter = Box::new(move |outcome: Result<Lsn, _>| {
-            let has_failed = outcome.is_err();
-            // Earlier positions have waiters of their own, which were called before this one.
-            let up_to = Position { generation, lsn: outcome.unwrap_or(0) };
-            registry.release(Commit { up_to, has_failed }, &tracking, sending);
-        });
-        if self.engine().wait_durable(lsn, waiter).is_some() {
-            let commit = Commit { has_failed: !self.engine().is_durable(lsn), ..self.commit() };
-            self.uncommitted().release(commit, self.tracking(), sending);
         }
     }
 }

@@ -8,10 +8,10 @@ use ferric_test_support::wait_until;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 
-use crate::clients::Peer;
-use crate::control::Control;
-use crate::executor::Next;
-use crate::pubsub::MailNews;
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::state::clients::Peer;
+use crate::state::pubsub::MailNews;
 use crate::testing::{Fixture, encode, local_peer};
 
 fn expect(fixture: &mut Fixture, cases: &[(&str, &str)]) {
@@ -63,7 +63,7 @@ fn hello_in_both_protocols() {
 #[test]
 fn client_list_has_the_fields_of_redis() {
     let mut fixture = Fixture::new();
-    let unix = Peer { transport: crate::clients::Transport::Unix, ..local_peer(1) };
+    let unix = Peer { transport: crate::state::clients::Transport::Unix, ..local_peer(1) };
     let other =
         fixture.server.connect(Peer { address: "/run/s".into(), ..unix }).expect("accepted");
     fixture.run("CLIENT SETNAME bob");

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use ferric_engine::replica::Identity;
 
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
 use crate::testing::Fixture;
 
 const ELEMENTS: usize = 1500;
@@ -78,7 +78,7 @@ fn scan_in_this_process() {
 fn pages(secret: u64, count: usize, cursors: &[u64]) -> Vec<(u64, Vec<String>)> {
     let cursors: Vec<String> = cursors.iter().map(u64::to_string).collect();
     let output = Command::new(std::env::current_exe().expect("a path"))
-        .args(["--exact", "cursor_tests::scan_in_this_process", "--ignored", "--nocapture"])
+        .args(["--exact", "tests::cursors::scan_in_this_process", "--ignored", "--nocapture"])
         .env("SCAN_TASK", format!("{secret} {count} {}", cursors.join(" ")))
         .output()
         .expect("it runs");

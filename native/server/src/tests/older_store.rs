@@ -5,7 +5,7 @@ use std::path::Path;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
 use crate::testing::Fixture;
 
 /// The full length of the store's segment file.
@@ -13,7 +13,7 @@ const SEGMENT: u64 = 64 << 20;
 
 macro_rules! stored {
     ($name:literal) => {
-        ($name, include_bytes!(concat!("../tests/store-of-format-2/", $name)))
+        ($name, include_bytes!(concat!("../../tests/store-of-format-2/", $name)))
     };
 }
 

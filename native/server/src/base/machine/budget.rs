@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferric_engine::Options;
 
-use crate::machine::control_groups::{Controller, Read, of_this_process};
-use crate::platform::{Os, Platform};
+use super::control_groups::{Controller, Read, of_this_process};
+use crate::base::platform::{Os, Platform};
 
 /// The smallest budget, in bytes: enough for the log's buffers and some data.
 pub const MIN: u64 = 16 << 20;
@@ -47,7 +47,7 @@ pub fn limit_index(options: &mut Options) {
 fn start_guard(limit: u64, anonymous: impl Fn() -> u64) -> impl Fn() -> Result<(), String> {
     let (checked_ms, has_failed) = (AtomicU64::new(0), AtomicBool::new(false));
     move || {
-        let now_ms = crate::clock::steady_ms();
+        let now_ms = crate::base::clock::steady_ms();
         let is_due = checked_ms.swap(now_ms, Ordering::Relaxed) != now_ms;
         if is_due && anonymous() > limit.saturating_sub(START_MARGIN) {
             has_failed.store(true, Ordering::Relaxed);

@@ -3,8 +3,8 @@
 //!
 //! A bound scheduler waits when another process occupies its core, even if another core is free.
 
-use crate::machine::control_groups::{Controller, Read, of_this_process};
-use crate::platform::{Os, Platform};
+use super::control_groups::{Controller, Read, of_this_process};
+use crate::base::platform::{Os, Platform};
 
 /// With this many cores or fewer, the server shares them with its clients, and binding was measured
 /// to cost up to half of the throughput.

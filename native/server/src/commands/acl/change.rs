@@ -1,22 +1,18 @@
 //! ACL SETUSER, DELUSER, LOAD and SAVE.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use crate::node::catalog::changes as catalog;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::disconnect::{disconnect, is};
+use crate::state::acl::{DEFAULT, is_word};
 
-use super::{DEFAULT, is_word};
-use crate::acl::account::Account;
-use crate::catalog::commands as catalog;
-use crate::clients::Client;
-use crate::clients::commands::disconnect;
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::pubsub::Topic;
-use crate::server::Server;
+pub(crate) const FUNCTIONS: Functions =
+    &[("acl|deluser", deluser), ("acl|load", load), ("acl|save", save), ("acl|setuser", setuser)];
 
 /// Maximum rule bytes plus subscribed channels processed on a normal scheduler.
 const MANY: usize = 2 << 10;
 
 /// `ACL SETUSER name [rule …]`
-pub(super) fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (name, rules) = (args[2], &args[3..]);
     if !is_word(name) {
         return Err(Fault::error("ERR Usernames can't contain spaces or null characters"));
@@ -43,34 +39,8 @@ pub(super) fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-impl Server {
-    /// The ids of the clients, of any user, with a subscription that this user may not have.
-    fn revoked_subscribers(&self, account: &Account) -> HashSet<u64> {
-        let user = account.user();
-        if user.selectors().any(|selector| selector.allows_all_channels()) {
-            return HashSet::new();
-        }
-        let is_denied = |topic, name: &[u8]| !user.allows_channel(name, topic == Topic::Pattern);
-        self.pubsub().subscribers_of(is_denied)
-    }
-
-    /// Returns a predicate for clients whose user was deleted, or is in `changed` and has lost
-    /// access to a subscribed channel.
-    pub(crate) fn revoked_clients(
-        &self,
-        changed: &[Arc<Account>],
-    ) -> impl Fn(&Client) -> bool + use<> {
-        let of = |account: &Arc<Account>| (Arc::clone(account), self.revoked_subscribers(account));
-        let revoked: Vec<_> = changed.iter().map(of).filter(|(_, ids)| !ids.is_empty()).collect();
-        move |client| {
-            client.account.load().is_closed()
-                || revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id))
-        }
-    }
-}
-
 /// `ACL DELUSER name [name …]`
-pub(super) fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let names = &args[2..];
     if names.contains(&DEFAULT) {
         return Err(Fault::error("ERR The 'default' user cannot be removed"));
@@ -89,7 +59,7 @@ pub(super) fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `ACL LOAD`
-pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let refusal = |errors: String| {
         format!(
             "ERR {errors}WARNING: ACL errors detected, no change to the previously active ACL \
@@ -105,7 +75,7 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);
         disconnect_removed(ctx);
-        crate::archive::record_files(ctx.caller.server, ctx.access)?;
+        crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
     }
     ctx.reply.ok();
     Ok(())
@@ -117,17 +87,12 @@ fn disconnect_removed(ctx: &mut Context<'_, '_>) {
 }
 
 /// `ACL SAVE`
-pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let acl = ctx.caller.server.acl();
     let path = acl.file().path().display();
     acl.save().map_err(|error| format!("ERR writing the users to {path}: {error}"))?;
     catalog::note_saved_users(ctx.caller.server);
-    crate::archive::record_files(ctx.caller.server, ctx.access)?;
+    crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
-}
-
-/// Whether a client is logged in as this user.
-fn is(client: &Client, account: &Arc<Account>) -> bool {
-    Arc::ptr_eq(&client.account.load(), account)
 }

@@ -1,32 +1,27 @@
 //! The ACL command.
 
+pub(crate) mod change;
+#[cfg(test)]
+mod tests;
+pub(crate) mod tokens;
+
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_commands::families::{as_c_string, help};
 use ferric_commands::table::{self, CommandEntry};
 use ferric_values::pattern::is_option;
 
-use crate::acl::{CATEGORIES, DEFAULT, Selector, is_word};
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome};
-
-mod change;
-#[cfg(test)]
-mod tests;
-
-use ferric_commands::families::{as_c_string, help};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::acl::{CATEGORIES, Selector};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
     ("acl|cat", cat),
-    ("acl|deluser", change::deluser),
     ("acl|dryrun", dryrun),
     ("acl|genpass", genpass),
     ("acl|getuser", getuser),
     ("acl|help", print_help),
     ("acl|list", list),
-    ("acl|load", change::load),
     ("acl|log", log),
-    ("acl|save", change::save),
-    ("acl|setuser", change::setuser),
     ("acl|users", users),
     ("acl|whoami", whoami),
 ];

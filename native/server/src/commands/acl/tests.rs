@@ -5,13 +5,13 @@ use std::sync::Arc;
 use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
 
-use crate::acl::DEFAULT;
-use crate::clients::Peer;
-use crate::control::Control;
-use crate::executor::Next;
-use crate::options::ServerOptions;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::control::Control;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::acl::DEFAULT;
+use crate::state::clients::Peer;
 use crate::testing::{Fixture, local_peer};
 
 /// Another client of the same server.

@@ -14,10 +14,11 @@ use ferric_values::pattern::is_option;
 use ferric_values::string;
 use sha2::{Digest, Sha256};
 
-use super::Account;
-use super::password::Password;
-use crate::catalog::commands::await_commit;
-use crate::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::catalog::changes::await_commit;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::acl::Account;
+use crate::state::acl::password::Password;
+use crate::state::acl::tokens::{PREFIX, RANDOM_BYTES, is_token};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
@@ -25,10 +26,6 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.token|help", print_help),
     ("ferricstore.token|revoke", revoke),
 ];
-
-/// Makes tokens recognizable to people and secret scanners.
-const PREFIX: &str = "fst_";
-const RANDOM_BYTES: usize = 24;
 const DIGEST_BYTES: usize = 32;
 /// Maximum token lifetime: a hundred years.
 const MAX_SECONDS: i64 = 100 * 366 * 86_400;
@@ -94,11 +91,6 @@ fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Whether an argument has the form of a token.
-pub(crate) fn is_token(word: &[u8]) -> bool {
-    word.len() == PREFIX.len() + 2 * RANDOM_BYTES && word.starts_with(PREFIX.as_bytes())
-}
-
 /// The token's user, if `token` is a token and still valid.
 ///
 /// # Errors
@@ -135,8 +127,8 @@ fn tie(token: &[u8], password: &Password) -> [u8; DIGEST_BYTES] {
 
 #[cfg(test)]
 mod tests {
-    use crate::clock::wall_clock_us;
-    use crate::options::ServerOptions;
+    use crate::base::clock::wall_clock_us;
+    use crate::base::options::ServerOptions;
     use crate::testing::{Fixture, local_peer};
 
     const USER: &str = "ACL SETUSER shop on >word +acl|whoami";
@@ -156,8 +148,8 @@ mod tests {
                 fixture.server.execute_at(&mut session, input.as_bytes(), &mut out, true, now_us);
             input.clear();
             match progress.next {
-                crate::Next::Cold => fixture.fetch(progress.missing),
-                crate::Next::Read => break,
+                crate::base::progress::Next::Cold => fixture.fetch(progress.missing),
+                crate::base::progress::Next::Read => break,
                 _ => {}
             }
         }

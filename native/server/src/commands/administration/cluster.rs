@@ -1,8 +1,8 @@
-//! READONLY and READWRITE. [`crate::discovery`] has the other cluster commands.
+//! READONLY and READWRITE. [`crate::node::discovery`] has the other cluster commands.
 
-use crate::context::{Context, Functions, Outcome};
-use crate::discovery::Service;
-use crate::discovery::cluster::DISABLED;
+use crate::commands::discovery::cluster::DISABLED;
+use crate::node::context::{Context, Functions, Outcome};
+use crate::node::discovery::Service;
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[

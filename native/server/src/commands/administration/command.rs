@@ -4,8 +4,17 @@ use ferric_commands::families::help;
 use ferric_commands::table::{self, CommandEntry, Flag, KeyError, Keys};
 use ferric_values::pattern::{self, is_option};
 
-use crate::administration::command_docs;
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::commands::administration::command_docs;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("command|count", count),
+    ("command|docs", docs),
+    ("command|getkeys", getkeys),
+    ("command|getkeysandflags", getkeysandflags),
+    ("command|help", print_help),
+    ("command|list", list),
+];
 
 const HELP: &[&str] = &[
     "(without a subcommand)",
@@ -24,17 +33,17 @@ const HELP: &[&str] = &[
     "    List command names, optionally filtered.",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "COMMAND", HELP)
 }
 
-pub(super) fn count(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn count(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let count = table::all().filter(|entry| ctx.caller.server.has(entry)).count();
     ctx.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     Ok(())
 }
 
-pub(super) fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[2..] {
         [] => names(ctx, |_| true),
         [filterby, kind, value] if is_option(filterby, "filterby") => {
@@ -70,7 +79,7 @@ fn names(ctx: &mut Context<'_, '_>, wanted: impl Fn(&CommandEntry) -> bool) {
     }
 }
 
-pub(super) fn docs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn docs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut entries: Vec<&CommandEntry> = match &args[2..] {
         [] => table::all().collect(),
         names => names.iter().filter_map(|name| table::lookup_full(name)).collect(),
@@ -80,7 +89,7 @@ pub(super) fn docs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn getkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn getkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let words = &args[2..];
     let keys = keys_among(words)?;
     ctx.reply.array(keys.len());
@@ -90,7 +99,7 @@ pub(super) fn getkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn getkeysandflags(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn getkeysandflags(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let words = &args[2..];
     let keys = keys_among(words)?;
     ctx.reply.array(keys.len());

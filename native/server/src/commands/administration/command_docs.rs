@@ -4,7 +4,7 @@ use ferric_commands::table::synopsis::{self, Argument};
 use ferric_commands::table::{CommandEntry, docs};
 use ferric_resp::Encoder;
 
-use crate::server::Server;
+use crate::node::server::Server;
 
 /// Writes a map of names and documentation.
 pub(super) fn write(server: &Server, reply: &mut Encoder, entries: &[&CommandEntry]) {

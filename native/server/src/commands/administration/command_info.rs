@@ -3,10 +3,12 @@
 use ferric_commands::table::{self, Begin, CommandEntry, Find, Flag, KeySpec};
 use ferric_resp::Encoder;
 
-use crate::context::{Args, Context, Outcome};
-use crate::server::Server;
+use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::server::Server;
 
-pub(super) fn all(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+pub(crate) const FUNCTIONS: Functions = &[("command", all), ("command|info", info)];
+
+fn all(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let entries = table::all().filter(|entry| ctx.caller.server.has(entry));
     ctx.reply.array(entries.clone().count());
     for entry in entries {
@@ -15,7 +17,7 @@ pub(super) fn all(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let names = &args[2..];
     if names.is_empty() {
         return all(ctx, args);

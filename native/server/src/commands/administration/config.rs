@@ -4,9 +4,18 @@ use ferric_commands::families::help;
 use ferric_commands::stored::MAX_KEYS;
 use ferric_values::pattern::{self, is_option};
 
-use crate::catalog::commands as catalog;
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Fault, Outcome, counted_by_others};
+use crate::base::clock::steady_ms;
+use crate::commands::replicaof::store_login;
+use crate::node::catalog::changes as catalog;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, counted_by_others};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("config|get", get),
+    ("config|help", print_help),
+    ("config|resetstat", resetstat),
+    ("config|rewrite", rewrite),
+    ("config|set", set),
+];
 
 const HELP: &[&str] = &[
     "GET <pattern> [<pattern> ...]",
@@ -19,11 +28,11 @@ const HELP: &[&str] = &[
     "    Change parameters atomically.",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "CONFIG", HELP)
 }
 
-pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let config = ctx.caller.server.config();
     let mut found: Vec<(&[u8], Vec<u8>)> = Vec::new();
     for &wanted in &args[2..] {
@@ -46,7 +55,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let words = &args[2..];
     if !words.len().is_multiple_of(2) {
         return Err(Fault::error("ERR syntax error"));
@@ -63,6 +72,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         ctx.caller.job(|_, done| server.listeners().change(asked, done))?;
     }
+    store_login(ctx, &pairs)?;
     catalog::set_parameters(ctx, &pairs)?;
     ctx.caller.server.limit_tracking();
     if pairs.iter().any(|(name, _)| is_option(name, "maxmemory-clients")) {
@@ -73,7 +83,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let others = counted_by_others(ctx);
     ctx.caller.server.stats().reset_others(others);
     ctx.caller.server.stats().reset();
@@ -81,11 +91,11 @@ pub(super) fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let saved = ctx.caller.server.save_settings();
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
     catalog::note_saved_settings(ctx.caller.server);
-    crate::archive::record_files(ctx.caller.server, ctx.access)?;
+    crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

@@ -4,8 +4,7 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[

@@ -7,9 +7,11 @@ use ferric_values::pattern::is_option;
 use ferric_values::{Kind, list, registry, string};
 
 use super::{digest, populate};
-use crate::clients::Transport;
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::control::Control;
+use crate::base::control::Control;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::state::clients::Transport;
+
+pub(crate) const FUNCTIONS: Functions = &[("debug", debug)];
 
 /// Maximum pause in milliseconds: the longest timeout of an Erlang receive.
 const MAX_SLEEP_MS: f64 = u32::MAX as f64;
@@ -49,7 +51,7 @@ const HELP: &[&str] = &[
     "    Pause this connection. Fractions are allowed.",
 ];
 
-pub(super) fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let peer = ctx.caller.session.peer();
     if peer.transport == Transport::Tcp && !peer.loopback {
         return Err(Fault::error(

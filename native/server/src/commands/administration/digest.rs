@@ -18,7 +18,7 @@ use ferric_values::stream::{Id, Order, Stream};
 use ferric_values::{Collection, Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 
 /// Keys visited at a time.
 const PIECE: usize = 1000;

@@ -6,9 +6,17 @@ use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::discovery::Service;
-use crate::statistics::key_profile::{Profile, Summary};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::discovery::Service;
+use crate::state::statistics::key_profile::{Profile, Summary};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("hotkeys|get", get),
+    ("hotkeys|help", print_help),
+    ("hotkeys|reset", reset),
+    ("hotkeys|start", start),
+    ("hotkeys|stop", stop),
+];
 
 const HELP: &[&str] = &[
     "START METRICS <count> [CPU] [NET] [COUNT <k>] [DURATION <seconds>] [SAMPLE <ratio>]",
@@ -22,7 +30,7 @@ const HELP: &[&str] = &[
     "    Discard the results.",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "HOTKEYS", HELP)
 }
 
@@ -101,7 +109,7 @@ fn parse(ctx: &Context<'_, '_>, words: Args<'_>) -> Result<Profile, Fault> {
     if words.is_empty() { Ok(profile) } else { Err(Fault::error("ERR syntax error")) }
 }
 
-pub(super) fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let profiler = &ctx.caller.server.observation().key_profile;
     let mut session = profiler.session(ctx.now_ms());
     if session.as_ref().is_some_and(|profile| profile.is_running) {
@@ -112,7 +120,7 @@ pub(super) fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn stop(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn stop(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let mut session = ctx.caller.server.observation().key_profile.session(ctx.now_ms());
     match session.as_mut().filter(|profile| profile.is_running) {
         Some(profile) => {
@@ -124,7 +132,7 @@ pub(super) fn stop(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let mut session = ctx.caller.server.observation().key_profile.session(ctx.now_ms());
     if session.as_ref().is_some_and(|profile| profile.is_running) {
         return Err(Fault::error("ERR hotkey tracking session in progress, stop tracking first"));
@@ -134,7 +142,7 @@ pub(super) fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn get(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn get(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let now_ms = ctx.now_ms();
     match &*ctx.caller.server.observation().key_profile.session(now_ms) {
         Some(profile) => put_profile(ctx.reply, profile, now_ms),

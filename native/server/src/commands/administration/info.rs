@@ -6,15 +6,18 @@ use std::fmt::Write;
 use ferric_commands::table;
 use ferric_engine::Stats;
 
-use crate::administration::memory_use::MemoryUse;
-use crate::administration::module::{MODULES, Module};
-use crate::administration::persistence::last_sync_s;
-use crate::clients::Client;
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Outcome, counted_by_others, engine_stats};
-use crate::discovery::{Service, roles};
-use crate::platform::{Os, Platform};
-use crate::pubsub::Topic;
+use super::memory_use::MemoryUse;
+use super::module::{MODULES, Module};
+use super::persistence::last_sync_s;
+use crate::base::clock::steady_ms;
+use crate::base::platform::{Os, Platform};
+use crate::commands::discovery::roles;
+use crate::node::context::{Args, Context, Functions, Outcome, counted_by_others, engine_stats};
+use crate::node::discovery::Service;
+use crate::state::clients::Client;
+use crate::state::pubsub::Topic;
+
+pub(crate) const FUNCTIONS: Functions = &[("info", info)];
 
 /// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {
@@ -42,7 +45,7 @@ const SECTIONS: &[Section] = &[
     Section { name: "ferricstore", title: "Ferricstore", shown: true, write: ferricstore },
 ];
 
-pub(super) fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut text = Text::default();
     for section in SECTIONS.iter().filter(|section| is_wanted(section, &args[1..])) {
         text.section(section.title);
@@ -262,7 +265,7 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let master = roles::master_of(ctx);
-    let source = crate::replicaof::as_replica(ctx);
+    let source = crate::features::replicaof::as_replica(ctx);
     text.field("role", if master.is_some() || source.is_some() { "slave" } else { "master" });
     if let Some(source) = &source {
         source.write_info(|name, value| text.field(name, value));

@@ -6,15 +6,17 @@
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Context, Outcome};
-use crate::options::REDIS_VERSION;
+use crate::base::options::REDIS_VERSION;
+use crate::node::context::{Args, Context, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[("lolwut", lolwut)];
 
 /// Default and maximum size of the picture.
 const COLUMNS: (usize, usize) = (66, 160);
 const ROWS: (usize, usize) = (16, 64);
 
 /// `LOLWUT [VERSION number] [columns [rows]]`
-pub(super) fn lolwut(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn lolwut(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let sizes = match &args[1..] {
         [option, version, sizes @ ..] if is_option(option, "version") => {
             parse_i64_or_fault(version)?;

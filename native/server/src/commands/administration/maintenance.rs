@@ -9,10 +9,9 @@ use ferric_commands::families::help;
 use ferric_engine::DamagedKey;
 use ferric_values::pattern::is_option;
 
-use crate::clock::steady_ms;
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome, engine_stats};
-use crate::sidecars;
+use crate::base::clock::steady_ms;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+use crate::state::sidecars;
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
@@ -197,9 +196,9 @@ pub(crate) mod tests {
     use ferric_engine::Options;
     use ferric_test_support::Receive;
 
-    use crate::executor::Next;
-    use crate::options::ServerOptions;
-    use crate::server::Server;
+    use crate::base::options::ServerOptions;
+    use crate::base::progress::Next;
+    use crate::node::server::Server;
     use crate::testing::{Fixture, encode, local_peer};
 
     /// Runs a command that may wait for a job.

@@ -7,7 +7,16 @@ use ferric_commands::stored::paged_bytes;
 use ferric_values::pattern::is_option;
 
 use super::memory_use::MemoryUse;
-use crate::context::{Args, Context, Fault, Outcome, engine_stats};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("memory|doctor", doctor),
+    ("memory|help", print_help),
+    ("memory|malloc-stats", malloc_stats),
+    ("memory|purge", purge),
+    ("memory|stats", stats),
+    ("memory|usage", usage),
+];
 
 /// The engine's overhead per key, in bytes: a 16-byte index slot in a table at most three quarters
 /// full, and the record header.
@@ -27,11 +36,11 @@ const HELP: &[&str] = &[
     "    collection elements to measure (default: 5, 0: all).",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "MEMORY", HELP)
 }
 
-pub(super) fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     for option in args[3..].chunks(2) {
         match *option {
             [word, count] if is_option(word, "samples") => {
@@ -57,20 +66,20 @@ pub(super) fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn purge(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn purge(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ferric_engine::trim_memory();
     ctx.reply.ok();
     Ok(())
 }
 
-pub(super) fn malloc_stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn malloc_stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.reply.bulk_str("Stats not supported for the current allocator");
     Ok(())
 }
 
 /// `MEMORY STATS`, as Redis reports it with an allocator that has no statistics: resident memory
 /// counts as active, so all unaccounted memory is fragmentation.
-pub(super) fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
     let memory = MemoryUse::of(ctx.caller.server, &stats);
     let MemoryUse { used: total, peak, dataset, clients, scripts, lost, .. } = memory;
@@ -124,7 +133,7 @@ enum Figure {
 }
 
 /// `MEMORY DOCTOR`: reports signs that the memory budget is too small.
-pub(super) fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
     let (used, budget) = (stats.memory_bytes(), stats.max_memory);
     let mut findings = Vec::new();

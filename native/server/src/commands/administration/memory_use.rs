@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use ferric_engine::Stats;
 
-use crate::platform::{Memory, Os, Platform};
-use crate::server::Server;
+use crate::base::platform::{Memory, Os, Platform};
+use crate::node::server::Server;
 
 /// The runtime's own memory: the process's anonymous memory before it opened its first store.
 static RUNTIME: OnceLock<u64> = OnceLock::new();

@@ -4,7 +4,15 @@
 use ferric_commands::families::help;
 use ferric_resp::Encoder;
 
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("module|help", print_help),
+    ("module|list", list),
+    ("module|load", refuse),
+    ("module|loadex", refuse),
+    ("module|unload", refuse),
+];
 
 /// A Redis module whose commands are built in.
 pub struct Module {
@@ -20,17 +28,17 @@ pub const MODULES: [Module; 2] =
 
 const HELP: &[&str] = &["LIST", "    List the built-in modules."];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "MODULE", HELP)
 }
 
-pub(super) fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     put_modules(ctx.reply);
     Ok(())
 }
 
 /// Redis's reply to LOAD, LOADEX and UNLOAD when `enable-module-command` forbids them.
-pub(super) fn refuse(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn refuse(_: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Err(Fault::error(
         "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it from a \
          local connection, otherwise you need to set this option in the configuration file, and then restart the \

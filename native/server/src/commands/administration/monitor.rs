@@ -1,12 +1,14 @@
 //! MONITOR.
 
-use crate::clients::Transport;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::statistics::monitors::Watching;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::clients::Transport;
+use crate::state::statistics::monitors::Watching;
+
+pub(crate) const FUNCTIONS: Functions = &[("monitor", monitor)];
 
 /// Streams all subsequent commands to the client. As in Redis, a client that is already a monitor
 /// gets no reply.
-pub(super) fn monitor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn monitor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let embedded = ctx.caller.session.peer().transport == Transport::Embedded;
     if embedded || ctx.access.is_in_transaction() {
         return Err(Fault::error("ERR MONITOR isn't allowed for DENY BLOCKING client"));

@@ -3,13 +3,21 @@
 
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Context, Fault, Outcome, engine_stats};
-use crate::control::Control;
+use crate::base::control::Control;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("bgrewriteaof", bgrewriteaof),
+    ("bgsave", bgsave),
+    ("lastsave", lastsave),
+    ("save", save),
+    ("shutdown", shutdown),
+];
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 const SAVING: Fault = Fault::error("ERR Background save already in progress");
 
-pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     start_sync(ctx)?;
     if ctx.caller.server.saves().runs().is_running() {
         return Err(SAVING);
@@ -21,7 +29,7 @@ pub(super) fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 /// A checkpoint is the equivalent of a Redis snapshot: recovery starts from it.
-pub(super) fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[1..] {
         [] => {}
         [option] if is_option(option, "schedule") => {}
@@ -40,7 +48,7 @@ pub(super) fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Compaction is the equivalent of rewriting Redis's append-only file.
-pub(super) fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.engine().merge_now(ctx.caller.server.rewrites().start());
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background append only file rewriting scheduled"
@@ -58,7 +66,7 @@ fn start_sync(ctx: &Context<'_, '_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn lastsave(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn lastsave(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.reply.integer(i64::try_from(last_sync_s(ctx)).unwrap_or(i64::MAX));
     Ok(())
 }
@@ -104,7 +112,7 @@ fn parse(words: &[&[u8]]) -> Result<Options, Fault> {
     Ok(options)
 }
 
-pub(super) fn shutdown(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn shutdown(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = parse(&args[1..])?;
     if options.abort {
         return Err(Fault::error("ERR No shutdown in progress."));

@@ -5,7 +5,7 @@ use ferric_commands::stored::MAX_COPY;
 use ferric_engine::ReadError;
 use ferric_values::string;
 
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Outcome};
 
 /// Maximum number of keys created on a normal scheduler.
 const MAX_KEYS: usize = 32;

@@ -2,12 +2,15 @@
 
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[("failover", failover), ("role", role)];
 
 /// A single server is a master without replicas.
-pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let source = crate::replicaof::as_replica(ctx).map(|it| (it.role(), it.port, it.host));
-    let leader = crate::discovery::roles::master_of(ctx).map(|it| {
+fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let source =
+        crate::features::replicaof::as_replica(ctx).map(|it| (it.role(), it.port, it.host));
+    let leader = crate::commands::discovery::roles::master_of(ctx).map(|it| {
         let state = if it.is_up { "connected" } else { "connect" };
         ((state, ctx.caller.server.replication_offset() as i64), it.port, it.host)
     });
@@ -20,7 +23,7 @@ pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ctx.reply.integer(offset);
         return Ok(());
     }
-    let replicas = crate::discovery::roles::replicas_of(ctx);
+    let replicas = crate::commands::discovery::roles::replicas_of(ctx);
     ctx.reply.array(3);
     ctx.reply.bulk_str("master");
     ctx.reply.integer(ctx.caller.server.replication_offset() as i64);
@@ -34,7 +37,7 @@ pub(super) fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn failover(_: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn failover(_: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Err(match args[1..] {
         [option] if is_option(option, "abort") => Fault::error("ERR No failover in progress."),
         _ => Fault::error("ERR FAILOVER requires connected replicas."),

@@ -6,9 +6,20 @@ use ferric_commands::families::help;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::statistics::observation::Observation;
-use crate::statistics::slowlog::{Slow, SlowLog};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::statistics::observation::Observation;
+use crate::state::statistics::slowlog::{Slow, SlowLog};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("commandlog|get", commandlog_get),
+    ("commandlog|help", commandlog_help),
+    ("commandlog|len", commandlog_len),
+    ("commandlog|reset", commandlog_reset),
+    ("slowlog|get", get),
+    ("slowlog|help", print_help),
+    ("slowlog|len", len),
+    ("slowlog|reset", reset),
+];
 
 /// Default number of entries that SLOWLOG GET shows.
 const SHOWN: usize = 10;
@@ -23,11 +34,11 @@ const HELP: &[&str] = &[
     "    Clear the slow log.",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "SLOWLOG", HELP)
 }
 
-pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
         [] => SHOWN,
         [word] => parse_count(word)?,
@@ -63,13 +74,13 @@ fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<Slow>>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn len(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn len(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let len = ctx.caller.server.observation().slowlog.len();
     ctx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
     Ok(())
 }
 
-pub(super) fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.observation().slowlog.clear();
     ctx.reply.ok();
     Ok(())
@@ -94,21 +105,21 @@ fn log_named<'o>(observation: &'o Observation, name: &[u8]) -> Result<&'o SlowLo
     ))
 }
 
-pub(super) fn commandlog_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn commandlog_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "COMMANDLOG", COMMANDLOG_HELP)
 }
 
-pub(super) fn commandlog_get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn commandlog_get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = parse_count(args[2])?;
     put_entries(ctx, log_named(ctx.caller.server.observation(), args[3])?.newest(count))
 }
 
-pub(super) fn commandlog_len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn commandlog_len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.integer(log_named(ctx.caller.server.observation(), args[2])?.len() as i64);
     Ok(())
 }
 
-pub(super) fn commandlog_reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn commandlog_reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     log_named(ctx.caller.server.observation(), args[2])?.clear();
     ctx.reply.ok();
     Ok(())

@@ -5,15 +5,17 @@ use ferric_resp::Protocol;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::commands::check_name;
-use crate::acl::{CallOrigin, DEFAULT, tokens};
-use crate::administration::module::put_modules;
-use crate::clock::steady_ms;
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::control::Control;
-use crate::discovery::{Service, roles};
-use crate::session::protocol_number;
+use super::check_name;
+use crate::base::clock::steady_ms;
+use crate::base::control::Control;
+use crate::commands::acl::tokens::holder;
+use crate::commands::administration::module::put_modules;
+use crate::commands::discovery::roles;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::discovery::Service;
+use crate::node::session::protocol_number;
+use crate::state::acl::tokens;
+use crate::state::acl::{CallOrigin, DEFAULT};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
@@ -82,7 +84,7 @@ fn authenticate(
     let unverified = if is_confirmed { None } else { ctx.caller.server.unverified_login() };
     let holder = match answer.and_then(|answer| answer.holder_of(password)) {
         Some(name) => name.and_then(|name| acl.find(name)),
-        None => tokens::holder(ctx, password)?,
+        None => holder(ctx, password)?,
     };
     // Client libraries that are given a password alone may add the default user's name.
     let holder = holder.filter(|it| user == DEFAULT || user == it.name());
@@ -171,7 +173,8 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     let protocol = i64::from(protocol_number(ctx.caller.session.protocol()));
     let id = i64::try_from(ctx.caller.session.id()).unwrap_or(i64::MAX);
     let service = ctx.caller.session.service;
-    let is_replica = roles::master_of(ctx).is_some() || crate::replicaof::as_replica(ctx).is_some();
+    let is_replica =
+        roles::master_of(ctx).is_some() || crate::features::replicaof::as_replica(ctx).is_some();
     let role = if is_replica { "replica" } else { "master" };
     let reply = &mut *ctx.reply;
     reply.map(if service.is_sentinel() { 6 } else { 7 });
@@ -224,7 +227,7 @@ fn quit(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // Messages that have come until now belong before the reply.
     ctx.caller.session.unsubscribe_all();
-    crate::pubsub::commands::take_all_mail(ctx);
+    crate::commands::pubsub::take_all_mail(ctx);
     ctx.caller.session.reset(ctx.caller.server.acl());
     ctx.reply.set_protocol(ctx.caller.session.protocol());
     ctx.reply.simple("RESET");

@@ -7,11 +7,13 @@ use ferric_values::pattern::is_option;
 
 use super::SYNTAX;
 use super::list::{Kind, kind};
-use crate::acl::account::Account;
-use crate::clients::{Client, Transport};
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::control::Control;
+use crate::base::clock::steady_ms;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::disconnect::disconnect;
+use crate::state::acl::account::Account;
+use crate::state::clients::Client;
+
+pub(crate) const FUNCTIONS: Functions = &[("client|kill", kill)];
 
 /// Selects the connections that match all given filters.
 #[derive(Default)]
@@ -74,7 +76,7 @@ fn parse<'a>(ctx: &Context<'_, '_>, words: &[&'a [u8]]) -> Result<Filter<'a>, Fa
     Ok(filter)
 }
 
-pub(super) fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if let [address] = args[2..] {
         let filter = Filter { address: Some(address), ..Filter::default() };
         if disconnect(ctx, |client| filter.fits(client)) == 0 {
@@ -87,22 +89,4 @@ pub(super) fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let closed = disconnect(ctx, |client| filter.fits(client));
     ctx.reply.integer(i64::try_from(closed).unwrap_or(i64::MAX));
     Ok(())
-}
-
-/// Closes the matching clients' connections and stops executing their commands. The caller's own
-/// connection is closed after its reply.
-pub(crate) fn disconnect(ctx: &mut Context<'_, '_>, fits: impl Fn(&Client) -> bool) -> usize {
-    let own = ctx.caller.session.id();
-    // The embedded API has no connection that could be closed.
-    let mut listed = ctx.caller.server.clients().list();
-    listed.retain(|client| client.peer.transport != Transport::Embedded && fits(client));
-    for client in &listed {
-        if client.id == own {
-            ctx.caller.session.close();
-            ctx.caller.session.running.control = Some(Control::Close);
-        } else {
-            client.dismiss();
-        }
-    }
-    listed.len()
 }

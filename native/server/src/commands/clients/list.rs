@@ -7,9 +7,11 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use super::SYNTAX;
-use crate::clients::Client;
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::base::clock::steady_ms;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::clients::Client;
+
+pub(crate) const FUNCTIONS: Functions = &[("client|info", info), ("client|list", list)];
 
 /// Maximum number of connections listed on a normal scheduler.
 const MANY: usize = 200;
@@ -49,13 +51,13 @@ pub(super) fn kind(word: &[u8]) -> Result<Kind, Fault> {
     Err(Fault::Bytes([b"ERR Unknown client type '", as_c_string(word), b"'"].concat()))
 }
 
-pub(super) fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let own = [Arc::clone(ctx.caller.session.client())];
     write_list(ctx, &own, args);
     Ok(())
 }
 
-pub(super) fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(ctx.caller.server.clients().connected(), MANY)?;
     let clients = match args[2..] {
         [] => ctx.caller.server.clients().list(),

@@ -1,45 +1,33 @@
 //! The CLIENT command.
 
+pub(crate) mod connection;
+pub(crate) mod kill;
+pub(crate) mod list;
+pub(crate) mod pause;
+pub(crate) mod tracking;
+
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_commands::families::help;
 use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
 
-use crate::blocked::WakeReason;
-use crate::clients::Identity;
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::session::ReplyMode;
-
-mod kill;
-mod list;
-mod pause;
-pub(crate) mod tracking;
-
-use ferric_commands::families::help;
-
-pub(crate) use kill::disconnect;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::session::ReplyMode;
+use crate::state::blocked::WakeReason;
+use crate::state::clients::Identity;
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[
-    ("client|caching", tracking::caching),
     ("client|capa", capa),
     ("client|getname", getname),
-    ("client|getredir", tracking::getredir),
     ("client|help", print_help),
     ("client|id", id),
-    ("client|info", list::info),
-    ("client|kill", kill::kill),
-    ("client|list", list::list),
     ("client|no-evict", no_evict),
     ("client|no-touch", no_touch),
-    ("client|pause", pause::pause),
     ("client|reply", reply),
     ("client|setinfo", setinfo),
     ("client|setname", setname),
-    ("client|tracking", tracking::tracking),
-    ("client|trackinginfo", tracking::trackinginfo),
     ("client|unblock", unblock),
-    ("client|unpause", pause::unpause),
 ];
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");

@@ -3,12 +3,14 @@
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::clients::pause::Scope;
-use crate::clock::steady_ms;
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::base::clock::steady_ms;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::clients::pause::Scope;
+
+pub(crate) const FUNCTIONS: Functions = &[("client|pause", pause), ("client|unpause", unpause)];
 
 /// `CLIENT PAUSE milliseconds [WRITE|ALL]`
-pub(super) fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let scope = match args[3..] {
         [] => Scope::All,
         [mode] if is_option(mode, "all") => Scope::All,
@@ -27,7 +29,7 @@ pub(super) fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `CLIENT UNPAUSE`
-pub(super) fn unpause(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn unpause(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.pause().end();
     ctx.reply.ok();
     Ok(())

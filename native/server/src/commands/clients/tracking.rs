@@ -4,9 +4,16 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
 
 use super::{SYNTAX, on_or_off};
-use crate::clients::Transport;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::tracking::Options;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::clients::Transport;
+use crate::state::tracking::Options;
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("client|caching", caching),
+    ("client|getredir", getredir),
+    ("client|tracking", tracking),
+    ("client|trackinginfo", trackinginfo),
+];
 
 /// Maximum prefixes per client: every key change is compared with all of them.
 const MAX_PREFIXES: usize = 1024;
@@ -111,7 +118,7 @@ fn check_prefixes(new: &[&[u8]], before: &[Box<[u8]>]) -> Outcome {
 
 /// `CLIENT TRACKING ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST]
 /// [OPTIN] [OPTOUT] [NOLOOP]`
-pub(super) fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (options, mut prefixes) = parse(ctx, &args[3..])?;
     if !on_or_off(args[2])? {
         ctx.caller.session.end_tracking();
@@ -137,7 +144,7 @@ pub(super) fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `CLIENT CACHING YES | NO`
-pub(super) fn caching(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn caching(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mode = ctx.caller.session.client().tracking();
     if !mode.is_on() {
         return Err(Fault::error(
@@ -163,13 +170,13 @@ pub(super) fn caching(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `CLIENT GETREDIR`
-pub(super) fn getredir(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn getredir(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.reply.integer(ctx.caller.session.client().redirect());
     Ok(())
 }
 
 /// `CLIENT TRACKINGINFO`
-pub(super) fn trackinginfo(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn trackinginfo(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let mode = ctx.caller.session.client().tracking();
     let options = mode.options();
     let flags = [

@@ -7,10 +7,10 @@ use ferric_commands::slot::{SLOTS, slot_of};
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 
-use super::Service;
-use super::redirect::redirect;
-use super::topology::{Node, Topology, check_is_current};
-use crate::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::execution::redirect::redirect;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::discovery::Service;
+use crate::node::discovery::topology::{Node, Topology, check_is_current};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[

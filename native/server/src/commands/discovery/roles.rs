@@ -2,10 +2,10 @@
 
 use ferric_config::Announcement;
 
-use super::Service;
-use super::topology::Topology;
-use crate::context::Context;
-use crate::gate::Replica;
+use crate::node::context::Context;
+use crate::node::discovery::Service;
+use crate::node::discovery::topology::Topology;
+use crate::node::gate::Replica;
 
 /// The leader, as a replica describes it.
 pub(crate) struct Master {

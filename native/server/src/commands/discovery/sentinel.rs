@@ -4,19 +4,18 @@
 use std::sync::LazyLock;
 
 use ferric_commands::families::help;
-use ferric_commands::table::{CommandEntry, Flag, entries, lookup_full};
-use ferric_resp::{Encoder, Protocol};
+use ferric_commands::table::{entries, lookup_full};
+use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
 
-use super::Service;
-use super::topology::{Node, Topology, check_is_current};
-use crate::clients::commands::{on_or_off, tracking};
-use crate::context::{Args, Context, Fault, Functions, Handler, Outcome};
-use crate::functions;
-use crate::options::REDIS_VERSION;
-use crate::pubsub::Topic;
-use crate::refusal::{self, Refusal};
-use crate::session::Session;
+use crate::base::options::REDIS_VERSION;
+use crate::commands;
+use crate::commands::clients::on_or_off;
+use crate::commands::clients::tracking;
+use crate::node::context::{Args, Context, Fault, Functions, Handler, Outcome};
+use crate::node::discovery::topology::{Node, Topology, check_is_current};
+use crate::state::pubsub::Topic;
+use crate::state::refusal;
 
 /// The command handlers on all other ports.
 pub(crate) const FUNCTIONS: Functions = &[("sentinel", unknown)];
@@ -55,7 +54,7 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     let mut handlers = vec![None; entries().len()];
     let index = |name: &str| lookup_full(name.as_bytes()).expect("a row of the table").index;
     for at in SHARED.iter().map(|name| index(name)) {
-        handlers[at] = functions::by_index()[at];
+        handlers[at] = commands::by_index()[at];
     }
     for (name, handler) in OWN {
         handlers[index(name)] = Some(*handler);
@@ -66,28 +65,6 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
 /// The handlers available to a Sentinel's client, by command index.
 pub(crate) fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
-}
-
-/// Whether a Sentinel's client may run a command. Replaces the store's admission checks.
-pub(crate) fn admit(
-    session: &Session,
-    entry: &CommandEntry,
-    args: Args<'_>,
-) -> Result<(), Refusal> {
-    if by_index()[entry.index].is_none() {
-        return Err(refusal::unknown(args));
-    }
-    if !entry.accepts(args.len()) {
-        return Err(refusal::arity(entry));
-    }
-    if session.service != (Service::Sentinel { is_logged_in: true }) && !entry.has(Flag::NoAuth) {
-        return Err(refusal::unauthenticated(entry));
-    }
-    let is_listening = session.is_subscriber() && session.protocol() == Protocol::Resp2;
-    if is_listening && !refusal::is_for_subscribers(entry) {
-        return Err(refusal::subscribed(entry));
-    }
-    Ok(())
 }
 
 fn unknown(_: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -103,7 +80,7 @@ fn subscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let limit = format!("{MAX_SUBSCRIPTIONS} subscriptions of {MAX_CHANNEL_BYTES} bytes");
         return Err(format!("ERR a Sentinel's client can have at most {limit}").into());
     }
-    functions::by_index()[ctx.caller.entry.index].map_or(Ok(()), |shared| shared(ctx, args))
+    commands::by_index()[ctx.caller.entry.index].map_or(Ok(()), |shared| shared(ctx, args))
 }
 
 /// A Sentinel has no keys to report. Its clients may be anonymous, and must not learn the store's.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Member, Members};
-use crate::clients::Peer;
-use crate::gate::{Gate, Replica};
-use crate::options::ServerOptions;
-use crate::session::Session;
+use crate::base::options::ServerOptions;
+use crate::node::discovery::{Member, Members};
+use crate::node::gate::{Gate, Replica};
+use crate::node::session::Session;
+use crate::state::clients::Peer;
 use crate::testing::{Fixture, local_peer};
 
 const PLAIN: u16 = 1234;
@@ -213,7 +213,10 @@ fn a_follower_redirects_to_the_leader_and_calls_itself_a_replica() {
     monitored.expect(&[("ROLE", "slave $1 b :6379")]);
     assert!(monitored.1.is_readonly());
     let get = ferric_commands::table::lookup(b"get").expect("a command");
-    assert_eq!(super::check_slots(&fixture.server, &client.1, get, &[b"GET", b"foo"]), Ok(()));
+    assert_eq!(
+        crate::execution::redirect::check_slots(&fixture.server, &client.1, get, &[b"GET", b"foo"]),
+        Ok(())
+    );
     Client::of(&fixture, PLAIN).expect(&[("INFO", "role:master"), ("INFO", "role:follower")]);
     *nodes.state.lock() = (None, Some(1));
     client.expect(&[

@@ -1,5 +1,7 @@
 //! `FERRICSTORE.CHANGES cursor [COUNT n] [BLOCK ms] [MATCH pattern]`
 
+use std::sync::Arc;
+
 use ferric_commands::arguments::{check_end, parse_i64_or_fault};
 use ferric_engine::Lsn;
 use ferric_engine::feed::{Archived, FeedError, Reader};
@@ -7,10 +9,16 @@ use ferric_resp::Encoder;
 use ferric_values::Kind;
 use ferric_values::pattern::{self, is_option};
 
-use super::cursor::{Cursor, Signer, fault_of};
 use super::{archive, check_available, events};
-use crate::clock::steady_ms;
-use crate::context::{Args, BlockRequest, Caller, Context, Fault, InVain, Outcome};
+use crate::base::clock::steady_ms;
+use crate::node::context::{
+    Args, BlockRequest, Caller, Context, Fault, Functions, InVain, Outcome,
+};
+use crate::node::server::Server;
+use crate::state::blocked::Waiter;
+use crate::state::feed::cursor::{Cursor, Signer, fault_of};
+
+pub(crate) const FUNCTIONS: Functions = &[("ferricstore.changes", changes)];
 
 const DEFAULT_COUNT: u64 = 100;
 /// No further event is added to a reply of this many bytes.
@@ -62,7 +70,7 @@ struct Page {
     end: Option<Lsn>,
 }
 
-pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(&args[2..], ctx.now_ms())?;
     let server = ctx.caller.server;
     check_available(server)?;
@@ -88,7 +96,7 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let Page { encoded, len, cursor, end } = page;
     server.feed().lease(ctx.access, cursor.position.address());
-    let text = Signer::of(server).sign(&cursor.position, cursor.owes_commit);
+    let text = Signer::of(server.engine()).sign(&cursor.position, cursor.owes_commit);
     if let (0, Some(end), Some(timeout_ms)) = (len, end, options.block_ms)
         && !has_timed_out(ctx)
     {
@@ -98,7 +106,7 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let request = BlockRequest::new(&words, &[], Kind::String, timeout_ms);
         let fault = ctx.caller.wait(BlockRequest { in_vain: InVain::NoChanges, ..request });
         if let Some(waiter) = ctx.caller.session.blocked() {
-            server.feed().sleepers.add(server, waiter, cursor.position.address(), end);
+            wake_after_commit(server, waiter, cursor.position.address(), end);
         }
         return Err(fault);
     }
@@ -107,13 +115,6 @@ pub(super) fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.array(len);
     ctx.reply.raw(encoded.as_slice());
     Ok(())
-}
-
-/// The reply after a timeout.
-pub(crate) fn reply_without_events(reply: &mut Encoder, cursor: &[u8]) {
-    reply.array(2);
-    reply.bulk(cursor);
-    reply.array(0);
 }
 
 /// Checks the deadline here: commits without matching events may wake the client so often that its
@@ -140,7 +141,7 @@ fn read(
     let mut page = Page { encoded, len: 0, cursor, end: None };
     let outcome = reader.and_then(|mut reader| {
         let limits = (options.count, ctx.long);
-        let outcome = page.fill(&mut reader, &Signer::of(server), limits, &is_wanted);
+        let outcome = page.fill(&mut reader, &Signer::of(server.engine()), limits, &is_wanted);
         page.cursor.position.clone_from(reader.position());
         outcome
     });
@@ -182,5 +183,17 @@ impl Page {
             }
         }
         Ok(())
+    }
+}
+
+/// Has a blocked client run its command again when the committed log extends past `end`.
+fn wake_after_commit(server: &Server, waiter: &Arc<Waiter>, from: Lsn, end: Lsn) {
+    let sleepers = Arc::clone(&server.feed().sleepers);
+    let is_awaited = sleepers.add(server.generation(), waiter, from, end);
+    let wake = Box::new(move |_| sleepers.wake_all());
+    // A replaced engine commits nothing more, and its blocked clients have been recalled.
+    if server.is_replaced() || !is_awaited && server.engine().wait_commit_after(end, wake).is_some()
+    {
+        server.feed().sleepers.wake_all();
     }
 }

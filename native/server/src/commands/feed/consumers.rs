@@ -1,102 +1,26 @@
-//! Named consumers: `FERRICSTORE.CONSUMER`.
-//!
-//! All of them are one value in the reserved key space, so they are replicated and recovered like
-//! data, and compaction finds their pins with one lookup.
+//! FERRICSTORE.CONSUMER.
 
 use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
-use ferric_engine::history::Timeline;
-use ferric_engine::{Access, Key, Locked, Lsn, ReadError};
-use ferric_values::string;
 
-use super::cursor::{Cursor, Signer, fault_of};
-use super::{check_available, retention};
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
+use super::check_available;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, store};
+use crate::state::feed::cursor::{Cursor, Signer, fault_of};
+use crate::state::feed::retention;
 
-const KEY: &[u8] = b"feed consumers";
+pub(crate) const FUNCTIONS: Functions = &[
+    ("ferricstore.consumer|del", delete),
+    ("ferricstore.consumer|get", get),
+    ("ferricstore.consumer|help", print_help),
+    ("ferricstore.consumer|list", list),
+    ("ferricstore.consumer|set", set),
+];
 const MAX_CONSUMERS: usize = 128;
 const MAX_NAME: usize = 128;
-/// The size of the value beyond which it is not handled on an event loop.
-const MAX_QUICK_BYTES: usize = 64 << 10;
-
-const UNREADABLE: Fault = Fault::error(
-    "ERR the list of consumers is damaged; FERRICSTORE.CONSUMER DEL with any name clears it",
-);
-
-pub(super) struct Consumer {
-    pub name: Vec<u8>,
-    /// The user that created the consumer.
-    user: Vec<u8>,
-    cursor: Vec<u8>,
-    updated_ms: u64,
-}
-
-impl Consumer {
-    /// The address from which the consumer needs the log; `None` if it followed another timeline.
-    pub(super) fn address(&self, timeline: Timeline) -> Option<Lsn> {
-        self.cursor_in(timeline).map(|cursor| cursor.position.address())
-    }
-
-    fn cursor_in(&self, timeline: Timeline) -> Option<Cursor> {
-        Cursor::of_stored(&self.cursor).filter(|cursor| cursor.timeline == timeline)
-    }
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        for field in [&self.name, &self.user, &self.cursor] {
-            out.extend_from_slice(&(field.len() as u32).to_le_bytes());
-            out.extend_from_slice(field);
-        }
-        out.extend_from_slice(&self.updated_ms.to_le_bytes());
-    }
-
-    fn decode(bytes: &mut &[u8]) -> Option<Consumer> {
-        let mut field = || {
-            let len = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
-            bytes.split_off(..len as usize).map(<[u8]>::to_vec)
-        };
-        let (name, user, cursor) = (field()?, field()?, field()?);
-        let updated_ms = u64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?);
-        Some(Consumer { name, user, cursor, updated_ms })
-    }
-}
-
-/// Reads all consumers, sorted by name. Only for threads that may block.
-pub(super) fn read(access: &mut Access<'_>) -> Result<Vec<Consumer>, Fault> {
-    read_as(access, true)
-}
-
-fn read_as(access: &mut Access<'_>, long: bool) -> Result<Vec<Consumer>, Fault> {
-    let key = access.reserved_key(KEY);
-    load(&mut access.acquire(&key)?, &key, long)
-}
-
-fn load(locked: &mut Locked<'_, '_>, key: &Key<'_>, long: bool) -> Result<Vec<Consumer>, Fault> {
-    let mut bytes = match locked.get(key) {
-        Err(ReadError::Damaged) => return Err(UNREADABLE),
-        entry => entry?.map_or(&[][..], |entry| entry.value),
-    };
-    if bytes.len() > MAX_QUICK_BYTES && !long {
-        return Err(Fault::Rerun(Rerun::Long));
-    }
-    let mut consumers = Vec::new();
-    while !bytes.is_empty() {
-        consumers.push(Consumer::decode(&mut bytes).ok_or(UNREADABLE)?);
-    }
-    Ok(consumers)
-}
-
-fn store(locked: &mut Locked<'_, '_>, key: &Key<'_>, consumers: &[Consumer]) -> Outcome {
-    let mut bytes = Vec::new();
-    consumers.iter().for_each(|consumer| consumer.encode(&mut bytes));
-    Ok(if bytes.is_empty() {
-        locked.delete(key)
-    } else {
-        locked.put(key, string::meta(0), &bytes)
-    }?)
-}
 
 /// `FERRICSTORE.CONSUMER SET name cursor`
-pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (server, name) = (ctx.caller.server, args[2]);
     if name.is_empty() || name.len() > MAX_NAME {
         return Err(Fault::error("ERR a consumer's name must have 1 to 128 bytes"));
@@ -109,7 +33,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Err(FeedError::Missing) => position,
         Err(error) => return Err(fault_of(error)),
     };
-    let cursor = Signer::of(server).sign(&position, owes_commit);
+    let cursor = Signer::of(server.engine()).sign(&position, owes_commit);
     let (account, updated_ms) = (ctx.caller.session.account(), ctx.now_ms());
     let key = ctx.access.reserved_key(KEY);
     let mut locked = ctx.access.acquire(&key)?;
@@ -136,7 +60,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `FERRICSTORE.CONSUMER GET name`
-pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match read_as(ctx.access, ctx.long)?.iter().find(|consumer| consumer.name == args[2]) {
         Some(consumer) => ctx.reply.bulk(&consumer.cursor),
         None => ctx.reply.null(),
@@ -145,7 +69,7 @@ pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `FERRICSTORE.CONSUMER DEL name`
-pub(super) fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let key = ctx.access.reserved_key(KEY);
     let mut locked = ctx.access.acquire(&key)?;
     let loaded = load(&mut locked, &key, ctx.long);
@@ -160,7 +84,7 @@ pub(super) fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// `FERRICSTORE.CONSUMER LIST`
-pub(super) fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let (server, consumers) = (ctx.caller.server, read_as(ctx.access, ctx.long)?);
     let (access, reply) = (&*ctx.access, &mut *ctx.reply);
     reply.array(consumers.len());
@@ -187,7 +111,7 @@ pub(super) fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let lines = [
         "DEL <name>",
         "    Remove a consumer, and release the log that was kept for it.",

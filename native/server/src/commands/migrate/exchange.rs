@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use crate::state::migrate::Answers;
+
 const NO_CONNECTION: &str = "IOERR error or timeout connecting to the client";
 const NOT_WRITTEN: &str = "IOERR error or timeout writing to target instance";
 const NOT_READ: &str = "IOERR error or timeout reading from target instance";
@@ -33,9 +35,6 @@ impl Request {
         self.bytes.len()
     }
 }
-
-/// The replies to the commands of a request, without line endings; or the error for the client.
-pub(super) type Answers = Result<Vec<Vec<u8>>, &'static str>;
 
 /// Sends a request and waits for the replies. `patience` applies to each step, not to the total.
 pub(super) fn exchange(host: &str, port: u16, patience: Duration, request: &Request) -> Answers {

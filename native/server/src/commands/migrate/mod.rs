@@ -5,7 +5,6 @@
 //! the same locks.
 
 mod exchange;
-pub(crate) mod migration;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +15,6 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use exchange::{Answers, Request, exchange};
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::dump::payload_of;
 use ferric_commands::notifications::Class;
@@ -24,11 +22,11 @@ use ferric_commands::stored::MAX_KEYS;
 use ferric_engine::{Key, Op};
 use ferric_values::pattern::is_option;
 
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::job::{Done, Job};
-use crate::migrate::migration::Migration;
-use crate::transactions::watches::Watch;
+use crate::base::job::{Done, Job};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::state::migrate::{Answers, Migration};
+use crate::state::transactions::watches::Watch;
+use exchange::{Request, exchange};
 
 /// The command handlers.
 pub(crate) const FUNCTIONS: Functions = &[("migrate", migrate)];

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 
 use ferric_test_support::Receive;
 
-use crate::executor::Next;
-use crate::server::Server;
+use crate::base::progress::Next;
+use crate::node::server::Server;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// Serves `connections` connections one after another.

@@ -3,9 +3,18 @@
 use ferric_commands::families::help;
 
 use super::MANY;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::discovery::Service;
-use crate::pubsub::{Scope, Topic};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::discovery::Service;
+use crate::state::pubsub::{Scope, Topic};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("pubsub|channels", channels),
+    ("pubsub|help", print_help),
+    ("pubsub|numpat", patterns),
+    ("pubsub|numsub", subscribers),
+    ("pubsub|shardchannels", channels),
+    ("pubsub|shardnumsub", subscribers),
+];
 
 const HELP: &[&str] = &[
     "CHANNELS [<pattern>]",
@@ -20,7 +29,7 @@ const HELP: &[&str] = &[
     "    Show each shard channel's number of subscribers.",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "PUBSUB", HELP)
 }
 
@@ -30,7 +39,7 @@ fn scope(ctx: &Context<'_, '_>) -> Scope {
 }
 
 /// `PUBSUB CHANNELS [pattern]` and `PUBSUB SHARDCHANNELS [pattern]`
-pub(super) fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let shard = ctx.name == "shardchannels";
     let pattern = match args[2..] {
         [] => None,
@@ -52,7 +61,7 @@ pub(super) fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.bound(ctx.caller.server.mesh().len(Topic::Pattern.into()), MANY)?;
     let count = ctx.caller.server.pubsub().active_patterns(scope(ctx));
     ctx.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
@@ -60,7 +69,7 @@ pub(super) fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 /// `PUBSUB NUMSUB [channel ...]` and `PUBSUB SHARDNUMSUB [channel ...]`
-pub(super) fn subscribers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn subscribers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MANY)?;
     let shard = ctx.name == "shardnumsub";
     ctx.reply.array(2 * (args.len() - 2));

@@ -1,34 +1,18 @@
 //! Pub/Sub: SUBSCRIBE, PUBLISH, PUBSUB and related commands.
 
-mod inspect;
-mod subscribe;
+pub(crate) mod inspect;
+pub(crate) mod subscribe;
 #[cfg(test)]
 mod tests;
 
 use ferric_commands::notifications::Post;
 
-use crate::clock::steady_ms;
-use crate::context::Functions;
-use crate::context::{Args, Context, Outcome};
-use crate::session::ReplyMode;
+use crate::base::clock::steady_ms;
+use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::session::ReplyMode;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
-    ("subscribe", subscribe::subscribe),
-    ("unsubscribe", subscribe::unsubscribe),
-    ("psubscribe", subscribe::psubscribe),
-    ("punsubscribe", subscribe::punsubscribe),
-    ("ssubscribe", subscribe::ssubscribe),
-    ("sunsubscribe", subscribe::sunsubscribe),
-    ("publish", publish),
-    ("spublish", publish),
-    ("pubsub|channels", inspect::channels),
-    ("pubsub|help", inspect::print_help),
-    ("pubsub|numpat", inspect::patterns),
-    ("pubsub|numsub", inspect::subscribers),
-    ("pubsub|shardchannels", inspect::channels),
-    ("pubsub|shardnumsub", inspect::subscribers),
-];
+pub(crate) const FUNCTIONS: Functions = &[("publish", publish), ("spublish", publish)];
 
 /// Maximum subscribers and patterns that are processed on a normal scheduler.
 const MANY: usize = 1000;

@@ -4,32 +4,40 @@ use std::sync::Arc;
 
 use ferric_resp::Protocol;
 
-use crate::context::{Args, Context, Outcome};
-use crate::pubsub::Topic;
-
 use super::MANY;
+use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::state::pubsub::Topic;
 
-pub(super) fn subscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+pub(crate) const FUNCTIONS: Functions = &[
+    ("subscribe", subscribe),
+    ("unsubscribe", unsubscribe),
+    ("psubscribe", psubscribe),
+    ("punsubscribe", punsubscribe),
+    ("ssubscribe", ssubscribe),
+    ("sunsubscribe", sunsubscribe),
+];
+
+fn subscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add(ctx, Topic::Channel, args)
 }
 
-pub(super) fn psubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn psubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add(ctx, Topic::Pattern, args)
 }
 
-pub(super) fn ssubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn ssubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add(ctx, Topic::Shard, args)
 }
 
-pub(super) fn unsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn unsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     remove(ctx, Topic::Channel, args)
 }
 
-pub(super) fn punsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn punsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     remove(ctx, Topic::Pattern, args)
 }
 
-pub(super) fn sunsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn sunsubscribe(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     remove(ctx, Topic::Shard, args)
 }
 

@@ -1,9 +1,9 @@
 //! Replies of redis-server 7.0.15, with several clients.
 
-use crate::control::Control;
-use crate::executor::Next;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// Runs lines of another client.

@@ -5,17 +5,13 @@
 //! them. The mode belongs to the session: it ends with `FERRICSTORE.REPLAY OFF`, `RESET`, another
 //! login or the connection, so an importer that dies cannot leave expiry suspended.
 
-use std::sync::atomic::Ordering::Relaxed;
-
-use ferric_engine::ExpiryHold;
-use ferric_values::pattern::is_option;
-
-use crate::clients::Transport;
-use crate::context::{Args, Context, Fault, Functions, Outcome};
-use crate::session::Session;
-
 #[cfg(test)]
 mod tests;
+
+use ferric_values::pattern::is_option;
+
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::clients::Transport;
 
 pub(crate) const FUNCTIONS: Functions = &[("ferricstore.replay", replay)];
 
@@ -33,18 +29,4 @@ fn replay(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.caller.session.set_replay(hold);
     ctx.reply.ok();
     Ok(())
-}
-
-impl Session {
-    /// Enters replay mode with a hold from [`ferric_engine::Engine::hold_expiry`], or leaves it.
-    pub fn set_replay(&mut self, hold: Option<ExpiryHold>) {
-        self.client().replays.store(hold.is_some(), Relaxed);
-        self.replay = hold;
-    }
-
-    /// Whether the session is in replay mode.
-    #[inline]
-    pub fn is_replaying(&self) -> bool {
-        self.replay.is_some()
-    }
 }

@@ -1,6 +1,6 @@
 //! All expiry times here are in 1970, so no test depends on the clock.
 
-use crate::session::Session;
+use crate::node::session::Session;
 use crate::testing::{Fixture, local_peer};
 
 /// A server whose session replays, and a second, ordinary session.

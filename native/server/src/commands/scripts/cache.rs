@@ -5,18 +5,27 @@ use ferric_lua::Digest;
 use ferric_values::pattern::is_option;
 
 use super::eval::learn;
-use crate::clients::Transport;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::scripts::{Kill, Kind};
-use crate::session::Session;
+use crate::execution::scripts::{note_refused, starts_debugger};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::scripts::{Kill, Kind};
 
-pub(super) fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+pub(crate) const FUNCTIONS: Functions = &[
+    ("script|debug", debug),
+    ("script|exists", exists),
+    ("script|flush", flush),
+    ("script|help", help),
+    ("script|kill", kill),
+    ("script|load", load),
+    ("script|show", show),
+];
+
+fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let script = learn(ctx, args[2], true)?;
     ctx.reply.bulk_str(&script.digest.to_string());
     Ok(())
 }
 
-pub(super) fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let scripts = ctx.caller.server.scripts();
     ctx.reply.array(args.len() - 2);
     for name in &args[2..] {
@@ -26,7 +35,7 @@ pub(super) fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn show(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn show(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let script = Digest::parse(args[2]).and_then(|it| ctx.caller.server.scripts().find(&it));
     let script = script.ok_or(Fault::error("NOSCRIPT No matching script."))?;
     ctx.bound(script.source.len(), MAX_COPY)?;
@@ -34,7 +43,7 @@ pub(super) fn show(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[2..] {
         [] => {}
         [mode] if is_option(mode, "SYNC") || is_option(mode, "ASYNC") => {}
@@ -45,7 +54,7 @@ pub(super) fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     end(ctx, Kind::Script)
 }
 
@@ -63,7 +72,7 @@ pub(super) fn end(ctx: &mut Context<'_, '_>, kind: Kind) -> Outcome {
 
 /// There is no debugger. redis-cli ignores that error and sends its script anyway, so the
 /// connection runs no scripts until `SCRIPT DEBUG NO`.
-pub(super) fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+pub(crate) fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if is_option(args[2], "NO") {
         ctx.caller.session.debugs_scripts = false;
         ctx.reply.ok();
@@ -76,20 +85,7 @@ pub(super) fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Err(Fault::error("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
 }
 
-/// Notes a refused request for the debugger, also one that an ACL rule refused. Embedded callers
-/// share sessions and do see the error.
-pub(crate) fn note_refused(session: &mut Session, args: Args<'_>) {
-    session.debugs_scripts |=
-        starts_debugger(args) && session.peer().transport != Transport::Embedded;
-}
-
-fn starts_debugger(args: Args<'_>) -> bool {
-    matches!(args, [script, debug, mode] if is_option(script, "SCRIPT")
-        && is_option(debug, "DEBUG")
-        && (is_option(mode, "YES") || is_option(mode, "SYNC")))
-}
-
-pub(super) fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     ferric_commands::families::help(
         ctx.reply,
         "SCRIPT",

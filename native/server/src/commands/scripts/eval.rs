@@ -5,28 +5,31 @@ use std::sync::Arc;
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_lua::Digest;
 
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::scripts::run::run;
-use crate::scripts::{Call, Code, Script};
+use crate::execution::scripts::run::run;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::scripts::{Call, Code, Script};
+
+pub(crate) const FUNCTIONS: Functions =
+    &[("eval", eval), ("evalsha", evalsha), ("eval_ro", eval_ro), ("evalsha_ro", evalsha_ro)];
 
 /// Maximum bytes of a script that is compiled on a normal scheduler.
 const SHORT: usize = 16 << 10;
 
 pub(super) const UNKNOWN: Fault = Fault::error("NOSCRIPT No matching script. Please use EVAL.");
 
-pub(super) fn eval(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn eval(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     evaluate(ctx, args, false)
 }
 
-pub(super) fn eval_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn eval_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     evaluate(ctx, args, true)
 }
 
-pub(super) fn evalsha(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn evalsha(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     evaluate_known(ctx, args, false)
 }
 
-pub(super) fn evalsha_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn evalsha_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     evaluate_known(ctx, args, true)
 }
 

@@ -5,16 +5,30 @@ use ferric_values::pattern::{is_option, matches_ignoring_case};
 
 use super::cache::end;
 use super::eval::keys_and_arguments;
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::scripts::functions::{change, libraries};
-use crate::scripts::run::run;
-use crate::scripts::{Call, Code, Function, Kind, LibraryChange};
+use crate::execution::scripts::functions::{change, libraries};
+use crate::execution::scripts::run::run;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::state::scripts::{Call, Code, Function, Kind, LibraryChange};
 
-pub(super) fn fcall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+pub(crate) const FUNCTIONS: Functions = &[
+    ("fcall", fcall),
+    ("fcall_ro", fcall_ro),
+    ("function|delete", delete),
+    ("function|dump", dump),
+    ("function|flush", flush),
+    ("function|help", help),
+    ("function|kill", kill),
+    ("function|list", list),
+    ("function|load", load),
+    ("function|restore", restore),
+    ("function|stats", stats),
+];
+
+fn fcall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     call(ctx, args, false)
 }
 
-pub(super) fn fcall_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn fcall_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     call(ctx, args, true)
 }
 
@@ -26,7 +40,7 @@ fn call(ctx: &mut Context<'_, '_>, args: Args<'_>, read_only: bool) -> Outcome {
     run(ctx, &Call { code: Code::Function(function), keys, arguments, read_only })
 }
 
-pub(super) fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (options, code) = (&args[2..args.len() - 1], args[args.len() - 1]);
     if let Some(option) = options.iter().find(|option| !is_option(option, "REPLACE")) {
         return Err([b"ERR Unknown option given: ", *option].concat().into());
@@ -45,13 +59,13 @@ pub(super) fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, LibraryChange::Remove(args[2]))?;
     ctx.reply.ok();
     Ok(())
 }
 
-pub(super) fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[2..] {
         [] => {}
         [mode] if is_option(mode, "SYNC") || is_option(mode, "ASYNC") => {}
@@ -68,7 +82,7 @@ fn wrong_count(subcommand: &str) -> Fault {
     format!("{text} '{subcommand}'. Try FUNCTION HELP.").into()
 }
 
-pub(super) fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (mut pattern, mut with_code, mut rest) = (None, false, &args[2..]);
     while let [option, after @ ..] = rest {
         rest = after;
@@ -118,7 +132,7 @@ fn describe(ctx: &mut Context<'_, '_>, function: &Function) {
     function.flag_names.iter().for_each(|name| ctx.reply.simple(name));
 }
 
-pub(super) fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let libraries = libraries(ctx)?;
     ctx.reply.map(2);
     ctx.reply.bulk_str("running_script");
@@ -146,17 +160,17 @@ pub(super) fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     end(ctx, Kind::Function)
 }
 
-pub(super) fn dump(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn dump(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let libraries = libraries(ctx)?;
     ctx.reply.bulk(&ferric_rdb::functions::seal(libraries.texts()));
     Ok(())
 }
 
-pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (flush, replace) = match args[3..] {
         [] => (false, false),
         [policy] if is_option(policy, "APPEND") => (false, false),
@@ -181,7 +195,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
+fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     ferric_commands::families::help(
         ctx.reply,
         "FUNCTION",

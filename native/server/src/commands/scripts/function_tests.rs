@@ -5,8 +5,8 @@ use ferric_commands::slot;
 use ferric_engine::Op;
 use ferric_values::string;
 
-use crate::executor::Next;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// A library with a function of its name, which sets a key and returns `value`.

@@ -6,9 +6,9 @@ use ferric_engine::io::sim::SimIo;
 use ferric_test_support::{Deadline, wait_until};
 use parking_lot::Mutex;
 
-use crate::control::Control;
-use crate::executor::Next;
-use crate::options::ServerOptions;
+use crate::base::control::Control;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
 use crate::testing::{Fixture, encode, local_peer};
 
 impl Fixture {

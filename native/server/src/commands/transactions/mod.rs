@@ -3,7 +3,7 @@
 //! EXEC runs the queued commands as a transaction of the engine: their writes become one atomic
 //! batch of the log, isolated from other clients. A command that cannot continue (a key on disk
 //! only, a full log) aborts the transaction without effect, and EXEC is rerun from its beginning;
-//! [`crate::cold`] bounds how often.
+//! [`crate::execution::cold`] bounds how often.
 
 #[cfg(test)]
 mod tests;
@@ -11,16 +11,15 @@ mod tests;
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
-use crate::acl::CallOrigin;
-use crate::catalog;
-use crate::cold::{self, Keyspace, MAX_COMMANDS};
-use crate::context::Functions;
-use crate::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::forward::is_for_leader;
-use crate::forward::round::replies_in;
-use crate::nested::{nested, refuse};
-use crate::once;
-use crate::transactions::{Multi, Shards, Words};
+use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
+use crate::execution::nested::{nested, refuse};
+use crate::execution::once;
+use crate::node::catalog;
+use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::forward::is_for_leader;
+use crate::node::forward::round::replies_in;
+use crate::state::acl::CallOrigin;
+use crate::state::transactions::{Multi, Shards, Words};
 
 const REPLIES_TOO_LARGE: Fault =
     Fault::error("EXECABORT Transaction discarded because its replies are too large.");
@@ -81,7 +80,7 @@ fn unwatch(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 
 fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     if ctx.caller.session.is_source {
-        return crate::replicaof::run_work(ctx);
+        return crate::features::replicaof::run_work(ctx);
     }
     let Some(multi) = ctx.caller.session.take_multi() else {
         return Err(Fault::error("ERR EXEC without MULTI"));
@@ -93,7 +92,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let before = ctx.caller.session.checkpoint();
     let outcome = run(ctx, &multi);
     if outcome.is_err() {
-        catalog::commands::roll_back(ctx);
+        catalog::changes::roll_back(ctx);
     }
     match outcome {
         Ok(()) => {

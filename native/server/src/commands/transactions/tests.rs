@@ -5,9 +5,9 @@ use std::sync::Arc;
 use ferric_engine::io::sim::SimIo;
 use parking_lot::Mutex;
 
-use crate::options::ServerOptions;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::options::ServerOptions;
+use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// Runs a command of another client.

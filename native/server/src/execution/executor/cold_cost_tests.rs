@@ -2,7 +2,7 @@
 //! transactions run a bounded number of times however many cold keys they access.
 
 use super::cold_tests::{KEYS, VALUE, finish, larger_than_memory, wait_until};
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
 /// Restarts of a script or transaction before it waits for the disk in place.

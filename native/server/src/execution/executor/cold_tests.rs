@@ -6,7 +6,7 @@ use ferric_engine::WriteError;
 use ferric_test_support::{Deadline, wait_until};
 
 use super::*;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
 /// Memory for the open segment, and little more.

@@ -12,8 +12,8 @@ use ferric_engine::tools::{self, Settings};
 use ferric_engine::{OpenError, Options};
 use ferric_test_support::{Receive, eventually, seeds};
 
-use crate::options::ServerOptions;
-use crate::server::Server;
+use crate::base::options::ServerOptions;
+use crate::node::server::Server;
 use crate::testing::Fixture;
 
 const SEGMENT: u64 = 64 << 10;
@@ -143,7 +143,7 @@ fn check_running_store(disk: &SimIo, contents: &Contents) {
 }
 
 fn check_salvage(disk: &SimIo, contents: &Contents) {
-    let codec = crate::value_codec();
+    let codec = crate::base::codec::value_codec();
     let mut settings = Settings { codec, ..Settings::new(Arc::new(disk.clone())) };
     let report = tools::salvage(Path::new("store"), Path::new("new"), &mut settings).expect("done");
     let mut fixture = open(disk, "new").expect("a salvaged store opens");

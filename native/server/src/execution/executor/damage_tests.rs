@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_test_support::wait_until;
 
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
 const KEYS: usize = 300;
@@ -131,8 +131,8 @@ fn a_damaged_key_is_an_error_and_no_other_command_is() {
 
 fn run_words(fixture: &mut Fixture, words: &[&[u8]]) -> String {
     let (mut out, mut progress) = fixture.feed(&encode(words));
-    while progress.next != super::Next::Read {
-        if progress.next == super::Next::Cold {
+    while progress.next != crate::base::progress::Next::Read {
+        if progress.next == crate::base::progress::Next::Cold {
             fixture.fetch(progress.missing);
         }
         let (more, next) = fixture.feed(b"");

@@ -3,10 +3,10 @@
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Runs};
 
-use super::{is_cluster_wide, is_for_leader};
-use crate::config::Config;
-use crate::once;
-use crate::transactions::{Multi, Words};
+use crate::execution::once;
+use crate::node::forward::{is_cluster_wide, is_for_leader};
+use crate::state::config::Config;
+use crate::state::transactions::{Multi, Words};
 
 /// The cluster-wide parameters of a CONFIG SET, as a command.
 pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> Words<'a> {

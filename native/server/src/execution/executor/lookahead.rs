@@ -15,7 +15,7 @@ use ferric_resp::{ArgSlices, Decoder, Feed, Limits, Step};
 use smallvec::SmallVec;
 
 use super::find;
-use crate::cold::{self, Keyspace, MAX_COMMANDS, MAX_KEYS};
+use crate::execution::cold::{self, Keyspace, MAX_COMMANDS, MAX_KEYS};
 
 const WINDOW: usize = Upcoming::WINDOW;
 const NEVER: usize = usize::MAX;

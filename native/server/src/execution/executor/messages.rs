@@ -2,10 +2,11 @@
 
 use ferric_resp::Encoder;
 
-use super::{MAX_REPLY, Next, Progress};
-use crate::clock::steady_ms;
-use crate::server::Server;
-use crate::session::Session;
+use super::limits::MAX_REPLY;
+use crate::base::clock::steady_ms;
+use crate::base::progress::{Next, Progress};
+use crate::node::server::Server;
+use crate::node::session::Session;
 
 impl Server {
     /// Writes about [`MAX_REPLY`] bytes of a client's pending messages to `out`, without the setup

@@ -8,37 +8,11 @@
 use std::time::{Duration, Instant};
 
 use ferric_commands::tally::Tally;
-use ferric_engine::Locking;
 
-use crate::statistics::Stats;
+use crate::state::statistics::Stats;
 
 /// Maximum number of calls that share a reading.
 const RUN: u64 = 16;
-
-/// Time that the commands of a call spent with a single shard locked. An estimate: no clock is read
-/// for it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Exclusive {
-    /// The number of the shard, modulo 64.
-    pub shard: u8,
-    /// Zero if the commands locked no shard, or several.
-    pub time: Duration,
-}
-
-impl Exclusive {
-    pub(super) fn of(
-        Locking { times, missed }: Locking,
-        commands: u64,
-        took: Duration,
-    ) -> Exclusive {
-        if times == 0 || missed == u64::MAX {
-            return Exclusive::default();
-        }
-        let time =
-            if times < commands { took.mul_f32(times as f32 / commands as f32) } else { took };
-        Exclusive { shard: missed.trailing_ones() as u8, time }
-    }
-}
 
 pub(super) struct Meter<'c> {
     /// Lookups of the running command and earlier ones that are not yet added to the statistics.

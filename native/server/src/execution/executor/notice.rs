@@ -5,9 +5,9 @@ use std::time::Duration;
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Trait};
 
-use super::Batch;
-use crate::clock::steady_ms;
-use crate::statistics::monitors::{self, Origin};
+use super::batch::Batch;
+use crate::base::clock::steady_ms;
+use crate::state::statistics::monitors::{self, Origin};
 
 impl Batch<'_> {
     /// Records a command's duration. `run` is the time of its last run.

@@ -3,10 +3,11 @@
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
 
-use super::{Batch, Next};
-use crate::clock::steady_ms;
-use crate::control::Control;
-use crate::transactions::Multi;
+use super::batch::Batch;
+use crate::base::clock::steady_ms;
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::state::transactions::Multi;
 
 impl Batch<'_> {
     /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.

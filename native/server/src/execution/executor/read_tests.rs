@@ -2,17 +2,18 @@
 //! the frames and answers the barriers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_engine::replica::{Agreement, FrameAt, Identity};
 use ferric_engine::{Clock, ManualClock};
 use ferric_test_support::Deadline;
 use parking_lot::Mutex;
 
-use super::Next;
-use crate::clock::wall_clock_us;
-use crate::gate::Gate;
-use crate::options::ServerOptions;
+use crate::base::clock::wall_clock_us;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::gate::Gate;
 use crate::testing::Fixture;
 
 #[derive(Default)]
@@ -284,7 +285,7 @@ fn a_pipeline_of_reads_that_stops_while_the_leader_changes_is_repeated() {
 fn the_keys_of_a_slot_are_read_under_the_read_lease() {
     let mut pair = Pair::new();
     let engine = Arc::clone(pair.leader.server.engine());
-    pair.leader.session.service = crate::discovery::Service::Cluster;
+    pair.leader.session.service = crate::node::discovery::Service::Cluster;
     pair.node.has_lapsed.store(true, SeqCst);
     assert_eq!(feed(&mut pair.leader, "CLUSTER GETKEYSINSLOT 15495 9\n"), WAITING);
     engine.take_barrier().expect("a request");

@@ -9,55 +9,17 @@ use ferric_commands::notifications::Class;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_engine::replica::FollowerRead;
 
-use super::{Batch, Next, Ran};
-use crate::context::{Fault, Outcome, Rerun};
-use crate::forward::has_effects;
-use crate::job::Job;
+use super::Ran;
+use super::batch::Batch;
+use crate::base::job::Job;
+use crate::base::progress::Next;
+use crate::node::context::{Fault, Outcome, Rerun};
+use crate::node::forward::has_effects;
+use crate::node::session::freshness::Barrier;
 
 /// With bounded staleness, a follower that serves reads requests a read index at least this often.
 /// That also keeps the leader notifying it of each commit at once.
 const MAX_REFRESH_MS: u64 = 100;
-
-/// A session's knowledge of how current its node is.
-#[derive(Default)]
-pub(crate) struct Freshness {
-    barrier: Option<Barrier>,
-    /// The leader has answered the client since its last barrier. Even with bounded staleness, the
-    /// client must not see an older state than that.
-    is_ahead: bool,
-}
-
-struct Barrier {
-    job: Job,
-    /// The store generation in which the barrier was requested.
-    generation: u64,
-    /// Bytes of input that have arrived since.
-    later_bytes: usize,
-}
-
-impl Freshness {
-    /// The barrier that the session waits for.
-    pub(crate) fn awaited(&self) -> Option<&Job> {
-        self.barrier.as_ref().map(|it| &it.job).filter(|job| job.outcome().is_none())
-    }
-
-    #[inline]
-    pub(super) fn note_input(&mut self, bytes: usize) {
-        if let Some(barrier) = &mut self.barrier {
-            barrier.later_bytes = barrier.later_bytes.saturating_add(bytes);
-        }
-    }
-
-    /// The next command is a new call, which an earlier barrier does not cover.
-    #[inline]
-    pub(super) fn end_call(&mut self) {
-        self.barrier = None;
-    }
-
-    pub(super) fn note_forwarded(&mut self) {
-        (self.barrier, self.is_ahead) = (None, true);
-    }
-}
 
 /// Whether the running command reads on a follower.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

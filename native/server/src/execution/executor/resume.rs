@@ -5,17 +5,18 @@ use std::sync::Arc;
 use ferric_commands::Args;
 use ferric_commands::context::InVain;
 use ferric_commands::table::Trait;
-use ferric_engine::Missing;
 
-use super::{Batch, Next, Ran};
-use crate::acl::CallOrigin;
-use crate::blocked::{Waiter, WakeReason};
-use crate::clients::Transport;
-use crate::clock::steady_ms;
-use crate::control::Control;
-use crate::feed;
-use crate::gate::UNKNOWN;
-use crate::refusal::Refusal;
+use super::Ran;
+use super::batch::Batch;
+use crate::base::clock::steady_ms;
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::node::gate::UNKNOWN;
+use crate::state::acl::CallOrigin;
+use crate::state::blocked::{Waiter, WakeReason};
+use crate::state::clients::Transport;
+use crate::state::feed;
+use crate::state::refusal::Refusal;
 
 impl Batch<'_> {
     /// Replies to a blocked command, or runs it again. Returns the reason if the call has to end
@@ -148,14 +149,5 @@ impl Batch<'_> {
             client.mailbox().release(self.server.commit());
         }
         client.mailbox().take(&mut self.reply, limit)
-    }
-
-    /// The disk reads needed by a resumed command.
-    #[cold]
-    pub(super) fn missing_of_resumed(&mut self) -> Missing {
-        match self.session.resuming() {
-            Some(waiter) => self.missing_of_command(&waiter.command.words()),
-            None => Missing::default(),
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Decides where a command runs on a node of a finalized cluster; see [`crate::forward`].
+//! Decides where a command runs on a node of a finalized cluster; see [`crate::node::forward`].
 
 use std::sync::Arc;
 
@@ -6,19 +6,23 @@ use ferric_commands::Args;
 use ferric_commands::table::{self, CommandEntry, Flag, Runs, Trait, keys_of};
 use ferric_values::pattern::is_option;
 
-use super::{Batch, Next, Ran, find};
-use crate::acl::tokens;
-use crate::clients::Transport;
-use crate::control::Control;
-use crate::discovery::{Service, check_slots};
-use crate::forward::round::{Purpose, Question, RemoteWatch};
-use crate::forward::router::{Link, Route};
-use crate::forward::transaction::{check_divisible, cluster_wide_part, leaders_part};
-use crate::forward::{has_effects, is_for_leader, is_solitary, waits_for_replicas};
-use crate::gate::UNKNOWN;
-use crate::once;
-use crate::refusal::{NO_LEADER, Refusal};
-use crate::session::{ReplyMode, Session};
+use super::batch::Batch;
+use super::divide::{check_divisible, cluster_wide_part, leaders_part};
+use super::{Ran, find};
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::execution::once;
+use crate::execution::redirect::check_slots;
+use crate::node::discovery::Service;
+use crate::node::forward::round::{Purpose, Question};
+use crate::node::forward::router::{Link, Route};
+use crate::node::forward::{has_effects, is_for_leader, is_solitary, waits_for_replicas};
+use crate::node::gate::UNKNOWN;
+use crate::node::session::{ReplyMode, Session};
+use crate::state::acl::tokens;
+use crate::state::clients::Transport;
+use crate::state::forward::wire::RemoteWatch;
+use crate::state::refusal::{NO_LEADER, Refusal};
 
 const WRITES_IN_DOUBT: &str =
     "ERR the leader has failed since this connection wrote, so those writes may have been lost";

@@ -7,14 +7,15 @@ use ferric_engine::{Change, Changed, ReadError};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
 
-use super::Batch;
-use crate::acl::CallOrigin;
-use crate::blocked::{Waiter, WakeReason};
-use crate::clock::steady_ms;
-use crate::context::{Fault, Invocation, Surroundings};
-use crate::nested::nested;
-use crate::session::Session;
-use crate::tracking::{Sending, Written};
+use super::batch::Batch;
+use crate::base::clock::steady_ms;
+use crate::execution::nested::nested;
+use crate::execution::run::Surroundings;
+use crate::node::context::{Fault, Invocation};
+use crate::node::session::Session;
+use crate::state::acl::CallOrigin;
+use crate::state::blocked::{Waiter, WakeReason};
+use crate::state::tracking::{Sending, Written};
 
 /// Changed keys, with their databases.
 type Ready = VecDeque<(u16, Box<[u8]>)>;

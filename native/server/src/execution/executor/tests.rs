@@ -5,10 +5,13 @@ use ferric_engine::Durability;
 use ferric_engine::io::sim::Fault as DiskFault;
 use ferric_test_support::{Deadline, Receive, wait_until};
 
+use super::batch::Batch;
 use super::*;
-use crate::clients::{Peer, Transport};
-use crate::context::{Context, Outcome};
-use crate::options::ServerOptions;
+use crate::base::clock::wall_clock_us;
+use crate::base::options::ServerOptions;
+use crate::node::context::{Context, Outcome};
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
 use crate::testing::{Fixture, encode, local_peer};
 
 #[test]

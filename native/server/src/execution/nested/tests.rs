@@ -11,8 +11,8 @@ use std::time::Duration;
 use ferric_commands::table::{CommandEntry, Flag, entries, named_by};
 use ferric_engine::{Durability, ManualClock};
 
-use crate::executor::Next;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
 use crate::testing::Fixture;
 use examples::{DATA, EXAMPLES, LIBRARY, PAYLOADS, UNDUMPED, growth};
 

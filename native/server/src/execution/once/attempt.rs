@@ -11,15 +11,17 @@ use ferric_values::string;
 use sha2::{Digest, Sha256};
 
 use super::call::{Call, Subject};
-use super::{count, reply};
-use crate::context::{Args, Context, Fault, Invocation, Outcome, Surroundings};
-use crate::refusal;
-use crate::session::Session;
-use crate::transactions::Multi;
+use super::reply;
+use crate::execution::run::Surroundings;
+use crate::node::context::{Args, Context, Fault, Invocation, Outcome};
+use crate::node::once::count;
+use crate::node::session::Session;
+use crate::state::refusal;
+use crate::state::transactions::Multi;
 
-pub(super) const PREFIX: &[u8] = b"once/";
+pub(crate) const PREFIX: &[u8] = b"once/";
 /// Maximum bytes of arguments that are hashed on a normal scheduler.
-pub(super) const MAX_HASHED: usize = 64 << 10;
+pub(crate) const MAX_HASHED: usize = 64 << 10;
 
 const VERSION: u8 = 1;
 const FINGERPRINT_BYTES: usize = 16;
@@ -73,7 +75,7 @@ fn add_command(hash: &mut Sha256, entry: &CommandEntry, args: Args<'_>) {
 
 impl Attempt {
     /// An attempt that is identified by its commands.
-    pub(super) fn of_commands<'a>(
+    pub(crate) fn of_commands<'a>(
         ctx: &Context<'_, '_>,
         call: &Call<'_>,
         commands: impl IntoIterator<Item = (&'static CommandEntry, Args<'a>)>,
@@ -86,7 +88,7 @@ impl Attempt {
 
     /// An attempt that is identified by a request text, because its commands depend on what the
     /// client has read.
-    pub(super) fn of_request(ctx: &Context<'_, '_>, call: &Call<'_>, request: &[u8]) -> Attempt {
+    pub(crate) fn of_request(ctx: &Context<'_, '_>, call: &Call<'_>, request: &[u8]) -> Attempt {
         Attempt::new(ctx, call, Sha256::new_with_prefix(b"R").chain_update(request))
     }
 
@@ -142,7 +144,7 @@ impl Attempt {
 
     /// Calls `run` in the open transaction, and stores and sends its reply. A full store accepts
     /// the record if it accepts the commands, so that workers can still drain a queue.
-    pub(super) fn record(
+    pub(crate) fn record(
         &self,
         ctx: &mut Context<'_, '_>,
         adds_data: bool,

@@ -4,29 +4,29 @@ use ferric_commands::table::{self, CommandEntry, Flag, Trait, WRAPPED_AT};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::context::{Args, Fault, Outcome};
-use crate::refusal;
-use crate::server::Server;
+use crate::node::context::{Args, Fault, Outcome};
+use crate::node::server::Server;
+use crate::state::refusal;
 
 const MAX_ID_BYTES: usize = 256;
 /// Seven days.
 const MAX_SECONDS: i64 = 604_800;
 
-pub(super) const NOT_FIRST: &str =
+pub(crate) const NOT_FIRST: &str =
     "ERR ONCE needs a command, unless it is the first command after MULTI";
 const NOT_FINALIZED: &str =
     "ERR ONCE is not available until the cluster is finalized: bin/ferricstore cluster finalize";
 
 /// A valid call of ONCE.
-pub(super) struct Call<'a> {
-    pub(super) id: &'a [u8],
-    pub(super) seconds: u64,
-    pub(super) subject: Subject<'a>,
+pub(crate) struct Call<'a> {
+    pub(crate) id: &'a [u8],
+    pub(crate) seconds: u64,
+    pub(crate) subject: Subject<'a>,
 }
 
 /// The command or transaction to run once.
 #[derive(Clone, Copy)]
-pub(super) enum Subject<'a> {
+pub(crate) enum Subject<'a> {
     Command(&'static CommandEntry, Args<'a>),
     /// The transaction that the call begins, and the request text that identifies its commands.
     Transaction(Option<&'a [u8]>),
@@ -35,7 +35,7 @@ pub(super) enum Subject<'a> {
 impl<'a> Call<'a> {
     /// # Errors
     /// The error line, without its `-`.
-    pub(super) fn parse(server: &Server, args: Args<'a>) -> Result<Call<'a>, Vec<u8>> {
+    pub(crate) fn parse(server: &Server, args: Args<'a>) -> Result<Call<'a>, Vec<u8>> {
         // A leader of release 1eb4713 could not answer the retry.
         if server.is_clustered() && !server.is_finalized() {
             return Err(NOT_FINALIZED.into());
@@ -63,7 +63,7 @@ pub(super) fn is_mark(args: Args<'_>) -> bool {
     }
 }
 
-pub(super) fn check_id(id: &[u8]) -> Result<(), Vec<u8>> {
+pub(crate) fn check_id(id: &[u8]) -> Result<(), Vec<u8>> {
     if (1..=MAX_ID_BYTES).contains(&id.len()) {
         return Ok(());
     }
@@ -106,7 +106,7 @@ pub(super) fn check_supported(entry: &CommandEntry) -> Result<(), Vec<u8>> {
 }
 
 /// A waiting XREAD rewrites its arguments, so it would no longer match its retries.
-pub(super) fn refuse_blocking_read(entry: &CommandEntry, args: Args<'_>) -> Outcome {
+pub(crate) fn refuse_blocking_read(entry: &CommandEntry, args: Args<'_>) -> Outcome {
     let mut options = args.iter().take_while(|arg| !is_option(arg, "streams"));
     if entry.full_name == "xread" && options.any(|arg| is_option(arg, "block")) {
         return Err(Fault::error("ERR XREAD with BLOCK changes nothing; send it without ONCE"));

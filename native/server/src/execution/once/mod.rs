@@ -4,134 +4,24 @@
 //! both are in one frame: a crash or failover keeps both or neither. The record's shard is locked
 //! from the lookup to the commit, so concurrent attempts run one after another.
 
-mod attempt;
-mod call;
-mod count;
+pub(crate) mod attempt;
+pub(crate) mod call;
 mod reply;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use ferric_commands::table::{CommandEntry, Trait};
 
-use ferric_commands::families::help;
-use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
-use ferric_engine::Op;
+use crate::node::context::{Args, Context, Fault};
+use crate::node::once::count;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::acl::CallOrigin;
+use crate::state::transactions::{Multi, is_immediate};
+use call::{Call, Subject};
 
 pub(crate) use attempt::{Attempt, key_of};
-use call::{Call, Subject};
-pub(crate) use count::IdCount;
 pub(crate) use reply::prepare_reply;
-
-use crate::acl::CallOrigin;
-use crate::cold;
-use crate::context::{Args, Context, Fault, Functions, Outcome, Rerun};
-use crate::nested::nested;
-use crate::server::Server;
-use crate::session::Session;
-use crate::transactions::{Multi, Queued, Shards, is_immediate};
-
-/// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
-    ("once", once),
-    ("ferricstore.once|flush", flush),
-    ("ferricstore.once|get", get),
-    ("ferricstore.once|help", print_help),
-];
-
-/// Records that FLUSH deletes at a time.
-const FLUSH_BATCH: usize = 1000;
-
-/// The state of a ONCE around a blocking command.
-#[derive(Default)]
-pub(crate) struct Wait {
-    /// Set while the inner command runs and may block: the whole ONCE call, which blocks in its
-    /// place.
-    pub(crate) call: Option<Queued>,
-    /// The blocking command's timeout has elapsed.
-    pub(crate) has_timed_out: bool,
-}
-
-/// `ONCE id seconds command [arg ...]`, and `ONCE id seconds [FOR request]` in a transaction.
-fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let call = Call::parse(ctx.caller.server, args)?;
-    let is_queued = ctx.access.is_in_transaction();
-    let Subject::Command(entry, inner) = call.subject else {
-        // EXEC has done the work.
-        ctx.reply.ok();
-        return if is_queued { Ok(()) } else { Err(Fault::error(call::NOT_FIRST)) };
-    };
-    let origin = if is_queued { CallOrigin::Exec } else { CallOrigin::Top };
-    ctx.caller.server.permit(ctx.caller.session, entry, inner, origin)?;
-    ctx.bound(args.iter().map(|arg| arg.len()).sum(), attempt::MAX_HASHED)?;
-    let attempt = Attempt::of_commands(ctx, &call, [(entry, inner)]);
-    if is_queued {
-        return run(ctx, &attempt, (entry, inner));
-    }
-    call::refuse_blocking_read(entry, inner)?;
-    count::refresh(ctx);
-    let (before, mark, events) =
-        (ctx.caller.session.checkpoint(), ctx.reply.len(), ctx.events.len());
-    let mut is_wide = false;
-    loop {
-        if entry.has(Flag::Blocking) && !ctx.caller.session.running.once.has_timed_out {
-            ctx.caller.session.running.once.call = Some(Queued::new(ctx.caller.entry, args));
-        }
-        let outcome = transact(ctx, &attempt, (entry, inner), is_wide);
-        ctx.caller.session.running.once.call = None;
-        let Err(fault) = outcome else {
-            ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
-            return Ok(());
-        };
-        let was_too_narrow = ctx.access.roll_back();
-        ctx.events.truncate(events);
-        ctx.reply.truncate(mark);
-        ctx.caller.session.restore_checkpoint(before);
-        if is_wide || !was_too_narrow {
-            return Err(fault);
-        }
-        ctx.caller.session.running.control = None;
-        is_wide = true;
-    }
-}
-
-/// Runs the attempt as a transaction over the shards that it names, or over all if `is_wide`.
-fn transact(
-    ctx: &mut Context<'_, '_>,
-    attempt: &Attempt,
-    (entry, args): (&'static CommandEntry, Args<'_>),
-    is_wide: bool,
-) -> Outcome {
-    if is_wide {
-        ctx.access.begin(None)?;
-    } else {
-        let mut shards = Shards::of(ctx.shards);
-        shards.add(attempt.key());
-        let keys = keys_of(entry, args).unwrap_or_default();
-        shards.add_all(keys.iter().map(|key| args[key.position]));
-        shards.begin(ctx.access)?;
-    }
-    cold::limit_restarts(ctx)?;
-    run(ctx, attempt, (entry, args))?;
-    if ctx.access.is_too_narrow() {
-        return Err(Fault::Rerun(Rerun::Contended));
-    }
-    Ok(ctx.access.commit()?)
-}
-
-/// Replies from the record, or runs the command and writes one, in the open transaction.
-fn run(
-    ctx: &mut Context<'_, '_>,
-    attempt: &Attempt,
-    (entry, args): (&'static CommandEntry, Args<'_>),
-) -> Outcome {
-    if attempt.replay(ctx)? {
-        return Ok(());
-    }
-    attempt.record(ctx, entry.has(Flag::DenyOom), |ctx| {
-        prepare_reply(ctx, entry);
-        nested(ctx, entry, args)
-    })
-}
 
 /// Whether a transaction begins with `ONCE id seconds [FOR request]`.
 #[inline]
@@ -188,47 +78,4 @@ pub(crate) fn prepare_transaction(
         Subject::Transaction(Some(request)) => Attempt::of_request(ctx, &call, request),
         _ => Attempt::of_commands(ctx, &call, queue[1..].iter().map(|(it, args)| (*it, &args[..]))),
     }))
-}
-
-/// `FERRICSTORE.ONCE GET id request`
-fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    call::check_id(args[2])?;
-    ctx.bound(args[3].len(), attempt::MAX_HASHED)?;
-    let call = Call { id: args[2], seconds: 0, subject: Subject::Transaction(Some(args[3])) };
-    if !Attempt::of_request(ctx, &call, args[3]).replay(ctx)? {
-        ctx.reply.null_array();
-    }
-    Ok(())
-}
-
-/// `FERRICSTORE.ONCE FLUSH`. It is not atomic; if it is run again, it deletes what is left.
-fn flush(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let (space, mut cursor) = (ctx.caller.server.engine().reserved_space(), 0);
-    loop {
-        let mut names = BTreeSet::new();
-        cursor = ctx.access.scan_names(space, cursor, FLUSH_BATCH, &mut |name, _| {
-            if name.starts_with(attempt::PREFIX) {
-                names.insert(name.to_vec());
-            }
-        })?;
-        if !names.is_empty() {
-            let keys: Vec<_> = names.iter().map(|name| ctx.key_in(space, name)).collect();
-            let deletions: Vec<_> = keys.iter().map(|&key| Op::Delete { key }).collect();
-            ctx.access.acquire_all(&keys)?.write(&deletions)?;
-        }
-        if cursor == 0 {
-            ctx.reply.ok();
-            return Ok(());
-        }
-    }
-}
-
-fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let lines = [
-        "FLUSH",
-        "    Forget the ids of all users. Retries then run again.",
-        "GET <id> <request>",
-        "    Return the reply of the transaction that began with ONCE <id> ... FOR <request>.",
-    ];
-    help(ctx.reply, "FERRICSTORE.ONCE", &lines)
 }

@@ -7,7 +7,7 @@ use ferric_commands::table::CommandEntry;
 use ferric_engine::Malformed;
 use ferric_resp::{Encoder, Protocol};
 
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// The next reply may be an array of pairs, which is a flat array in RESP2.
 const FLAT_PAIRS: u8 = b'F';

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ferric_test_support::{Receive, wait_until};
 
-use crate::clock::wall_clock_us;
-use crate::control::Control;
-use crate::executor::Next;
-use crate::gate::Gate;
-use crate::options::ServerOptions;
-use crate::session::Session;
+use crate::base::clock::wall_clock_us;
+use crate::base::control::Control;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::gate::Gate;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
 const OTHER: &str = "-ERR the id has been used for another command\r\n";

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use super::libraries::{Libraries, LibraryChange};
-use super::stored;
-use crate::context::{Context, Fault, Outcome};
+use crate::node::context::{Context, Fault, Outcome};
+use crate::state::scripts::libraries::{Libraries, LibraryChange};
+use crate::state::scripts::stored;
 
 /// The libraries as the running command sees them.
 ///

@@ -8,12 +8,12 @@ use ferric_lua::{Host, Refused};
 use ferric_resp::{Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
-use super::shebang::Flags;
-use crate::acl::CallOrigin;
-use crate::context::{Args, Context, Fault, Invocation};
-use crate::min_replicas;
-use crate::nested::nested;
-use crate::refusal;
+use crate::execution::nested::nested;
+use crate::node::context::{Args, Context, Fault, Invocation};
+use crate::node::min_replicas;
+use crate::state::acl::CallOrigin;
+use crate::state::refusal;
+use crate::state::scripts::shebang::Flags;
 
 /// Maximum log lines for one run of a script, leaving one for the line that reports dropped lines.
 const MAX_LOG: usize = 999;

@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use ferric_lua::{End, Failure, Run, Stop};
 
-use super::call::{Call, Code};
 use super::host::Commands;
-use super::limits::{BRIEF, LONG, SHORT};
-use super::pool::Worker;
-use crate::cold;
-use crate::context::{Context, Fault, Outcome, Rerun};
-use crate::refusal;
-use crate::transactions::Shards;
+use crate::execution::cold;
+use crate::node::context::{Context, Fault, Outcome, Rerun};
+use crate::state::refusal;
+use crate::state::scripts::limits::{BRIEF, LONG, SHORT};
+use crate::state::scripts::pool::Worker;
+use crate::state::scripts::{Call, Code};
+use crate::state::transactions::Shards;
 
 /// The replies for a killed script. None of its writes take effect.
 const KILLED: Fault = Fault::Ended("ERR Script killed by user with SCRIPT KILL.");

@@ -11,9 +11,10 @@ use ferric_commands::slot;
 use ferric_engine::{Access, Engine, Key, ReadError};
 use ferric_values::string;
 
-use crate::context::Fault;
-use crate::server::Server;
-use crate::{catalog, sidecars};
+use crate::node::catalog;
+use crate::node::context::Fault;
+use crate::node::server::Server;
+use crate::state::sidecars;
 
 /// The files, and the keys of their copies in the reserved key space.
 const COPIES: [(&str, &[u8]); 2] =

@@ -21,10 +21,10 @@ use ferric_engine::tools::Progress;
 use ferric_engine::{Engine, Options};
 
 use super::files::stored_files;
-use crate::acl::File;
-use crate::machine::budget;
-use crate::server::Server;
-use crate::sidecars;
+use crate::base::machine::budget;
+use crate::node::server::Server;
+use crate::state::acl::File;
+use crate::state::sidecars;
 
 /// The marker of a restore that has not finished.
 pub const MARKER: &str = RESTORE_MARKER;

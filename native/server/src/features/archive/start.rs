@@ -9,7 +9,8 @@ use ferric_archive::restore::{Target, is_store};
 use ferric_bucket::Location;
 use ferric_engine::Options;
 
-use super::{Archiving, restore};
+use super::restore;
+use crate::state::archive::Archiving;
 
 /// How long a start waits for a bucket that does not answer.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,8 +11,8 @@ use ferric_engine::{Options, ReadOnlyStore, tools};
 use ferric_test_support::{Receive, TIMEOUT, eventually};
 
 use super::restore::{MARKER, at_start};
-use crate::options::ServerOptions;
-use crate::server::Server;
+use crate::base::options::ServerOptions;
+use crate::node::server::Server;
 use crate::testing::Fixture;
 
 const DIR: &str = "/store";

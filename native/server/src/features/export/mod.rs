@@ -2,13 +2,10 @@
 //!
 //! Every export reads a [`ReadOnlyStore`]. A running server first hard-links its files into a
 //! temporary copy, so later writes are neither blocked nor visible. `walk` encodes the keys,
-//! `transfer` runs that on a thread and passes the bytes to a connection, and `commands` has SYNC
-//! and FERRICSTORE.EXPORT.
+//! and `transfer` runs that on a thread and passes the bytes to a connection.
 
-pub(crate) mod commands;
 mod file;
-pub(crate) mod slots;
-mod summary;
+mod slots;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;
@@ -16,14 +13,15 @@ mod walk;
 
 use std::io::Write;
 
-pub use ferric_commands::families::dump::{Flavor, Target};
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
-pub use file::OutputFile;
-pub use summary::{Error, Summary};
 
-use crate::clock::wall_clock_us;
-use crate::server::Server;
+use crate::base::clock::wall_clock_us;
+use crate::node::server::Server;
+use crate::state::export::summary::{Error, Summary};
 use walk::Source;
+
+pub use ferric_commands::families::dump::{Flavor, Target};
+pub use file::OutputFile;
 
 /// Memory for reading, besides the index and the largest value.
 const MAX_MEMORY: u64 = 64 << 20;

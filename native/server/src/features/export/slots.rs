@@ -7,15 +7,9 @@ use std::sync::atomic::Ordering::{AcqRel, Release};
 
 use ferric_engine::TemporaryCopy;
 
-use super::Error;
-use crate::server::Server;
-
-/// Each export has a copy of the index in memory.
-const MAX_EXPORTS: usize = 2;
-
-/// Which directories are in use.
-#[derive(Default)]
-pub(crate) struct Slots([Arc<AtomicBool>; MAX_EXPORTS]);
+use crate::node::server::Server;
+use crate::state::export::MAX_EXPORTS;
+use crate::state::export::summary::Error;
 
 /// The right to use a directory, until it is dropped.
 pub(super) struct Slot {

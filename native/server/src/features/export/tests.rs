@@ -14,9 +14,13 @@ use ferric_resp::Value;
 use ferric_test_support::{Receive, wait_until};
 use parking_lot::Mutex;
 
-use super::{Error, Flavor, OutputFile, Request, Target, export_directory};
+use super::{Flavor, OutputFile, Request, Target, export_directory};
+use crate::base::control::Control;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::session::Session;
+use crate::state::export::summary::Error;
 use crate::testing::{Fixture, encode, local_peer};
-use crate::{Control, Next, ServerOptions, Session};
 
 const SYNC: &str = "REPLCONF capa eof rdb-only 1\r\nSYNC\r\n";
 

@@ -1,63 +1,34 @@
-//! An export of the running store: a thread that encodes it, and a short queue to its client.
+//! The thread that exports a running store.
 
-use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::Engine;
-use parking_lot::{Condvar, Mutex};
 
 use super::slots::Slot;
 use super::walk::Source;
-use super::{Error, MAX_MEMORY, OutputFile, Request, Summary};
-use crate::job::{Done, Job};
-use crate::server::Server;
+use super::{MAX_MEMORY, OutputFile, Request};
+use crate::node::server::Server;
+use crate::state::export::queue::{ClientSink, Event, Shared, Transfer};
+use crate::state::export::summary::{Error, Summary};
 
-/// Maximum bytes in a chunk, and maximum chunks in the queue.
-pub(super) const CHUNK: usize = 256 << 10;
-const MAX_CHUNKS: usize = 4;
-/// An export fails if its client reads nothing for this long, because it pins disk space.
-const SEND_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a follower may take to catch up with its leader.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_MEMORY: u64 = 16 << 20;
 
 /// Where the file goes.
-pub(super) enum Destination {
+pub(crate) enum Destination {
     /// Streamed to the client.
     Client,
     /// Streamed to the client after its length, which takes an extra pass to compute.
     ClientWithLength,
     File(PathBuf),
 }
-
-/// The next item for the client.
-pub(super) enum Event {
-    Length(u64),
-    Chunk(Vec<u8>),
-    End(Result<Summary, Error>),
-}
-
-#[derive(Default)]
-struct Queue {
-    events: VecDeque<Event>,
-    /// Wakes the connection.
-    waiting: Option<Done>,
-}
-
-#[derive(Default)]
-struct Shared {
-    queue: Mutex<Queue>,
-    taken: Condvar,
-    cancelled: Arc<AtomicBool>,
-}
-
-/// The client's end. Dropping it cancels the export.
-pub(crate) struct Transfer(Arc<Shared>);
 
 /// The inputs of the export thread.
 struct Task {
@@ -70,7 +41,7 @@ struct Task {
 }
 
 impl Transfer {
-    pub(super) fn start(
+    pub(crate) fn start(
         server: &Server,
         request: Request,
         destination: Destination,
@@ -93,65 +64,6 @@ impl Transfer {
         let started = std::thread::Builder::new().name("ferric-export".into()).spawn(run);
         started.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
         Ok(transfer)
-    }
-
-    /// Returns the next event, or else a job that completes when one is queued.
-    pub(super) fn poll(&self) -> Result<Event, Job> {
-        let mut queue = self.0.queue.lock();
-        if let Some(event) = queue.events.pop_front() {
-            self.0.taken.notify_one();
-            return Ok(event);
-        }
-        let (job, done) = Job::new();
-        let earlier = queue.waiting.replace(done);
-        drop(queue);
-        drop(earlier);
-        Err(job)
-    }
-}
-
-impl Drop for Transfer {
-    fn drop(&mut self) {
-        let _queue = self.0.queue.lock();
-        self.0.cancelled.store(true, Relaxed);
-        self.0.taken.notify_one();
-    }
-}
-
-impl Shared {
-    fn push(&self, event: Event) {
-        let mut queue = self.queue.lock();
-        queue.events.push_back(event);
-        let waiting = queue.waiting.take();
-        drop(queue);
-        if let Some(wake) = waiting {
-            wake(Ok(()));
-        }
-    }
-}
-
-struct ClientSink(Arc<Shared>);
-
-impl Write for ClientSink {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let shared = &*self.0;
-        let mut queue = shared.queue.lock();
-        while queue.events.len() >= MAX_CHUNKS && !shared.cancelled.load(Relaxed) {
-            if shared.taken.wait_for(&mut queue, SEND_TIMEOUT).timed_out() {
-                return Err(io::Error::other("the client has stopped reading"));
-            }
-        }
-        drop(queue);
-        if shared.cancelled.load(Relaxed) {
-            return Err(io::Error::other("the client has gone"));
-        }
-        let chunk = &bytes[..bytes.len().min(CHUNK)];
-        shared.push(Event::Chunk(chunk.to_vec()));
-        Ok(chunk.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

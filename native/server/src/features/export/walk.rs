@@ -3,17 +3,18 @@
 use std::io::Write;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Fault;
 use ferric_commands::families::dump::{Encoding, Loss, write_value};
 use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
 use ferric_rdb::encode::{NodeSize, Writer};
 
-use super::summary::{Losses, key_name};
-use super::{Error, Request, Summary};
-use crate::replicaof::is_partial_copy;
-use crate::scripts::stored;
+use super::Request;
+use crate::state::export::summary::{Error, Losses, Summary, key_name};
+use crate::state::replicaof::records::is_partial_copy;
+use crate::state::scripts::stored;
 
 /// Redis's default for `list-max-listpack-size`.
 const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use ferric_engine::Lsn;
 use parking_lot::Mutex;
 
-use super::mesh::Interest;
-use super::outbox::Outbox;
-use super::wire::{Frames, Message, Role};
-use super::{Broken, Endpoint, HEARTBEAT_MS, SUSPECT_MS, Wake};
-use crate::opening::Current;
-use crate::scripts::Script;
-use crate::server::Server;
+use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
+use crate::node::opening::Current;
+use crate::node::server::Server;
+use crate::state::forward::mesh::Interest;
+use crate::state::forward::outbox::Outbox;
+use crate::state::forward::wire::{Frames, Message, Role};
+use crate::state::forward::{Broken, Wake};
+use crate::state::scripts::Script;
 use parts::LargeReplies;
 use streams::{Returned, Stream};
 

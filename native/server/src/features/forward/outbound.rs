@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use ferric_commands::notifications::Post;
 
-use super::outbox::Outbox;
-use super::router::Link;
-use super::wire::{Added, Frames, Message};
-use super::{Broken, Endpoint, HEARTBEAT_MS, SUSPECT_MS, Wake};
-use crate::catalog::Catalog;
-use crate::opening::Current;
-use crate::server::Server;
-use crate::tracking::{Sending, Written};
+use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
+use crate::node::catalog::Catalog;
+use crate::node::forward::router::Link;
+use crate::node::opening::Current;
+use crate::node::server::Server;
+use crate::state::forward::outbox::Outbox;
+use crate::state::forward::wire::{Added, Frames, Message};
+use crate::state::forward::{Broken, Wake};
+use crate::state::tracking::{Sending, Written};
 
 /// A link that this node has opened to another one.
 pub struct Outbound {

@@ -4,24 +4,24 @@
 //! position, and it is rolled back when a command fails, so that the migration stops just before
 //! that command.
 
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, keys_of};
 
-use super::connection::Connection;
 use super::prefetch::{self, Reads};
-use super::records::{Keys, Link, Position, Records, Source};
-use super::{End, Hooks, State, shown};
-use crate::clients::{Peer, Transport};
-use crate::context::{Args, Context, Fault, Outcome};
-use crate::executor::Next;
-use crate::nested::nested;
-use crate::server::Server;
-use crate::session::Session;
-use crate::transactions::Multi;
+use super::{End, Hooks};
+use crate::base::progress::Next;
+use crate::execution::nested::nested;
+use crate::node::context::{Args, Context, Fault, Outcome};
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
+use crate::state::replicaof::connection::Connection;
+use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
+use crate::state::replicaof::{Failure, State, Work, shown};
+use crate::state::transactions::Multi;
 
 /// A batch locks all shards, so it is kept to about a millisecond of work.
 const MAX_COMMANDS: usize = 512;
@@ -320,29 +320,6 @@ impl<'h> Applier<'h> {
     }
 }
 
-/// The input and outcome of the next EXEC in the source's session.
-pub(crate) struct Work {
-    commands: Multi,
-    range: Range<usize>,
-    source: Arc<Source>,
-    position: Position,
-    /// Messages for the failed commands that were skipped.
-    skipped: Vec<String>,
-    outcome: Result<(), Failure>,
-}
-
-enum Failure {
-    Cancelled,
-    /// A condition that clears without an operator.
-    Temporary(&'static str),
-    /// `at` is the index of the failed command, if known.
-    Command {
-        at: Option<usize>,
-        name: String,
-        message: String,
-    },
-}
-
 /// EXEC in the source's session.
 ///
 /// # Errors
@@ -414,7 +391,7 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     }
     let mut position = Position { db: ctx.caller.session.db(), ..work.position.clone() };
     position.skipped += work.skipped.len() as u64;
-    let keys = Keys::new(ctx.caller.server, ctx.access);
+    let keys = Keys::new(ctx.access);
     // The records' shards are locked, so a takeover comes before this batch or after it.
     let mut locked = keys.lock(ctx.access)?;
     if keys.read_position(&mut locked)?.map(|stored| stored.id) != Some(position.id) {

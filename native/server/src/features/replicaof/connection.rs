@@ -2,20 +2,20 @@
 //! applied.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_config::text;
 use parking_lot::{Condvar, Mutex};
 
 use super::apply::{Applier, Store};
-use super::records::{Source, encode};
-use super::spool::{Input, Spool, Writer};
 use super::{End, Halves};
-use crate::config::Config;
+use crate::state::config::Config;
+use crate::state::replicaof::connection::{Acks, Connection};
+use crate::state::replicaof::records::{Source, encode};
+use crate::state::replicaof::spool::{Input, Spool, Writer};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Redis's `repl-timeout`. A source sends something at least every ten seconds.
@@ -72,23 +72,6 @@ fn read_pem(parameter: &str, path: &str) -> Result<Option<Vec<u8>>, String> {
     text.map(|text| Some(text.into())).map_err(|why| format!("cannot read {parameter}: {why}"))
 }
 
-pub(super) struct Connection {
-    socket: TcpStream,
-    writer: Mutex<Box<dyn Write + Send>>,
-    pub spool: Spool,
-    acks: Mutex<Acks>,
-    acks_changed: Condvar,
-    /// A takeover is waiting for the spool to drain.
-    is_draining: AtomicBool,
-}
-
-#[derive(Default)]
-struct Acks {
-    /// The committed offset, once the source has accepted this replica.
-    offset: Option<u64>,
-    is_cancelled: bool,
-}
-
 impl Connection {
     /// Connects to the source. Also returns the half that [`Connection::run`] reads from.
     pub(super) fn open(
@@ -143,31 +126,6 @@ impl Connection {
 
     pub(super) fn send<W: AsRef<[u8]>>(&self, words: &[W]) -> io::Result<()> {
         self.writer.lock().write_all(&encode(words))
-    }
-
-    /// Raises the committed offset that is acknowledged to the source.
-    pub(super) fn acknowledge(&self, offset: u64) {
-        let mut acks = self.acks.lock();
-        acks.offset = acks.offset.max(Some(offset));
-        self.acks_changed.notify_all();
-    }
-
-    /// Stops receiving, so that the spool drains.
-    pub(super) fn stop_receiving(&self) {
-        self.is_draining.store(true, Relaxed);
-        // It fails only if the connection has ended already.
-        let _ = self.socket.shutdown(Shutdown::Both);
-    }
-
-    pub(super) fn is_draining(&self) -> bool {
-        self.is_draining.load(Relaxed)
-    }
-
-    pub(super) fn cancel(&self) {
-        self.spool.end("the connection was cancelled".into());
-        self.stop_receiving();
-        self.acks.lock().is_cancelled = true;
-        self.acks_changed.notify_all();
     }
 
     fn receive(&self, mut reader: Box<dyn Read + Send>, store: &Store) {

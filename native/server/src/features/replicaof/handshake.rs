@@ -2,11 +2,12 @@
 
 use std::io::{BufRead, Read};
 
+use super::End;
 use super::apply::Applier;
-use super::connection::Connection;
-use super::records::{Consent, Data, Link, Position};
-use super::spool::Input;
-use super::{End, shown};
+use crate::state::replicaof::connection::Connection;
+use crate::state::replicaof::records::{Consent, Data, Link, Position};
+use crate::state::replicaof::shown;
+use crate::state::replicaof::spool::Input;
 
 /// Maximum bytes of a reply.
 const MAX_REPLY: u64 = 1 << 20;

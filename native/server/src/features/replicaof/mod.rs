@@ -6,18 +6,16 @@
 //!     └──────────────── acknowledging thread ◄──────────── committed offset ◄────┘
 //! ```
 //!
-//! All state of a migration is in two [records] of the store. Commands only change the records, and
-//! a thread on the leader acts on them. Each batch of the source's commands is one transaction with
-//! the new position, so a restart or a failover applies nothing twice.
+//! All state of a migration is in two [records](crate::state::replicaof::records) of the store.
+//! Commands only change the records, and a thread on the leader acts on them. Each batch of the
+//! source's commands is one transaction with the new position, so a restart or a failover applies
+//! nothing twice.
 
 mod apply;
-mod commands;
 mod connection;
 mod handshake;
 mod prefetch;
-mod records;
-mod snapshot;
-mod spool;
+pub(crate) mod snapshot;
 mod status;
 mod stream;
 #[cfg(test)]
@@ -29,26 +27,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_commands::table::CommandEntry;
-use parking_lot::{Condvar, Mutex};
+use crate::node::context::Fault;
+use crate::node::opening::Current;
+use crate::node::server::Server;
+use crate::state::replicaof::connection::Connection;
+use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
+use crate::state::replicaof::{State, shown};
+use apply::Applier;
 
-pub(crate) use apply::{Work, run_work};
-pub(crate) use commands::{FUNCTIONS, store_login};
+pub(crate) use apply::run_work;
 pub use connection::Tls;
-pub(crate) use records::is_partial_copy;
 pub(crate) use status::as_replica;
 pub use status::{Field, Status};
-
-use crate::job::Done;
-use crate::opening::Current;
-use crate::server::Server;
-use crate::session::Session;
-use apply::Applier;
-use connection::Connection;
-use records::{Link, Position, Records};
-
-/// The reply to a client's write.
-pub(crate) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
 
 /// How often a node without a link polls the records, and the initial delay between attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -98,72 +88,6 @@ impl From<ferric_rdb::Error> for End {
     }
 }
 
-/// A node's in-memory view of its migration.
-#[derive(Default)]
-pub(crate) struct State {
-    view: Mutex<View>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct View {
-    records: Option<Records>,
-    connection: Option<Arc<Connection>>,
-    /// Takeovers that wait for the end of that connection.
-    waiting: Vec<Done>,
-}
-
-impl State {
-    /// Must be called while the records are locked, so that an older state never replaces a newer
-    /// one.
-    fn publish(&self, records: Option<Records>) {
-        let mut view = self.view.lock();
-        let id = |records: &Option<Records>| records.as_ref().map(|it| it.position.id);
-        if id(&view.records) != id(&records) {
-            view.connection.iter().for_each(|connection| connection.cancel());
-            self.changed.notify_all();
-        }
-        view.records = records;
-    }
-
-    /// Stops receiving, and calls `done` once everything received so far is applied, or cannot be.
-    fn drain(&self, done: Done) {
-        let mut view = self.view.lock();
-        match &view.connection {
-            Some(connection) => {
-                connection.stop_receiving();
-                view.waiting.push(done);
-            }
-            None => {
-                drop(view);
-                done(Ok(()));
-            }
-        }
-    }
-
-    /// Completes the waiting takeovers. `obstacle` is the reason why some received data was not
-    /// applied.
-    fn forget_connection(&self, obstacle: Option<String>) {
-        let mut view = self.view.lock();
-        view.connection = None;
-        let waiting = std::mem::take(&mut view.waiting);
-        drop(view);
-        let outcome = obstacle.map_or(Ok(()), |why| {
-            Err(format!(
-                "not all of the source's writes are applied: {why}; FERRICSTORE.FOLLOW STOP FORCE \
-                 takes over without them"
-            ))
-        });
-        waiting.into_iter().for_each(|done| done(outcome.clone()));
-    }
-
-    /// Waits for `delay`, or until a command has changed the records that had this ID.
-    fn wait(&self, id: Option<u64>, delay: Duration) {
-        let is_same = |view: &mut View| view.records.as_ref().map(|it| it.position.id) == id;
-        self.changed.wait_while_for(&mut self.view.lock(), is_same, delay);
-    }
-}
-
 impl Server {
     /// Starts the thread that runs migrations, including one that the store had in progress. It
     /// ends with the server. In a cluster, call this after [`Server::set_gate`].
@@ -171,28 +95,11 @@ impl Server {
     /// # Errors
     /// The thread cannot be started.
     pub fn run_migrations(self: &Arc<Server>, hooks: Hooks) -> io::Result<()> {
-        records::load(self);
+        load(self);
         let current = self.current();
         let thread = std::thread::Builder::new().name("ferric-source".into());
         thread.spawn(move || supervise(&current, &hooks)).map(drop)
     }
-
-    /// Whether clients' writes are refused. A cluster's follower leaves that to its leader, which
-    /// may know of a takeover sooner.
-    #[inline]
-    pub(crate) fn is_read_only(&self) -> bool {
-        self.engine().has_source() && self.serves()
-    }
-}
-
-/// Whether a write is refused while the store is read-only.
-pub(crate) fn refuses(session: &Session, entry: &CommandEntry) -> bool {
-    !session.is_source && !is_about_store(entry)
-}
-
-/// Whether a command is a `FERRICSTORE.*` command, such as those for change feed consumers.
-fn is_about_store(entry: &CommandEntry) -> bool {
-    entry.full_name.starts_with("ferricstore.")
 }
 
 fn supervise(current: &Current, hooks: &Hooks) {
@@ -201,7 +108,7 @@ fn supervise(current: &Current, hooks: &Hooks) {
         if server.engine().is_closed() && !server.is_clustered() {
             return;
         }
-        let (state, records) = (Arc::clone(server.migration()), records::load(&server));
+        let (state, records) = (Arc::clone(server.migration()), load(&server));
         let id = records.as_ref().map(|it| it.position.id);
         let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());
         let applier = records.map(|records| Applier::new(&server, records, hooks));
@@ -248,9 +155,37 @@ fn follow(applier: &mut Applier<'_>, state: &State) -> End {
     })
 }
 
-/// Bytes from the source as a short line of text.
-fn shown(bytes: &[u8]) -> String {
-    const MAX_SHOWN: usize = 200;
-    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_SHOWN)]);
-    text.trim_end().replace(char::is_control, "?")
+/// Reads the records and publishes them as the node's view. Only for threads that may block.
+pub(super) fn load(server: &Server) -> Option<Records> {
+    if !server.is_open() || !server.engine().has_source() {
+        if server.engine().follows() {
+            server.migration().publish(None);
+        }
+        return None;
+    }
+    let loaded = server.with_access(|access| {
+        let keys = Keys::new(access);
+        let mut locked = keys.lock(access)?;
+        let mut records = match keys.read(&mut locked) {
+            Err(Fault::Error(why)) => {
+                let error = why.trim_start_matches("ERR ").to_owned();
+                let position = Position { link: Link::Stopped, error, ..Position::default() };
+                Some(Records { source: Source::default(), position })
+            }
+            records => records?,
+        };
+        // The stored link state belongs to an earlier process or leader.
+        if let Some(Records { position, .. }) = &mut records
+            && position.link != Link::Stopped
+            && !server.engine().follows()
+        {
+            position.link = Link::Connecting;
+            if let Some(failure) = server.engine().failure() {
+                (position.link, position.error) = (Link::Stopped, shown(failure.as_bytes()));
+            }
+        }
+        server.migration().publish(records.clone());
+        Ok(records)
+    });
+    loaded.ok().flatten()
 }

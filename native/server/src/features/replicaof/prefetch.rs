@@ -8,10 +8,10 @@ use ferric_commands::table::CommandEntry;
 use ferric_engine::{Access, Hint};
 use smallvec::SmallVec;
 
-use crate::clock::wall_clock_us;
-use crate::cold::{self, Keyspace};
-use crate::server::Server;
-use crate::transactions::{Multi, Words};
+use crate::base::clock::wall_clock_us;
+use crate::execution::cold::{self, Keyspace};
+use crate::node::server::Server;
+use crate::state::transactions::{Multi, Words};
 
 /// Commands whose index slots are loaded into the processor's caches together.
 const WINDOW: usize = 16;

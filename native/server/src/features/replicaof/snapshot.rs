@@ -14,14 +14,15 @@ use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
 use ferric_rdb::pieces::{Output, Pieces, Text};
 use ferric_rdb::{Shape, decode, payload};
 
+use super::End;
 use super::apply::{Applier, Batch};
-use super::connection::Connection;
 use super::handshake::{FullSync, line, unexpected};
-use super::records::{Consent, Data, Link, Position};
-use super::spool::Input;
-use super::{End, shown};
-use crate::context::{Args, Fault};
-use crate::server::Server;
+use crate::node::context::{Args, Fault};
+use crate::node::server::Server;
+use crate::state::replicaof::connection::Connection;
+use crate::state::replicaof::records::{Consent, Data, Link, Position};
+use crate::state::replicaof::shown;
+use crate::state::replicaof::spool::Input;
 
 /// Larger values are written in chunks, which bounds their memory and the time they hold locks.
 const MAX_WHOLE: usize = 8 << 20;
@@ -34,7 +35,7 @@ const MARK_BYTES: usize = 40;
 const SCAN_COUNT: usize = 1000;
 
 /// The numbers of keys and of function libraries in the store.
-pub(super) fn holdings(server: &Server, access: &mut Access<'_>) -> Result<(u64, usize), Fault> {
+pub(crate) fn holdings(server: &Server, access: &mut Access<'_>) -> Result<(u64, usize), Fault> {
     let keys = (0..server.databases()).map(|db| access.try_len(db)).sum::<Result<_, _>>()?;
     Ok((keys, server.scripts().library_count()))
 }

@@ -2,17 +2,17 @@
 
 use std::fmt;
 
-use super::records::{Data, Link, Position, Records};
-use crate::context::Context;
-use crate::discovery::Service;
-use crate::server::Server;
+use crate::node::context::Context;
+use crate::node::discovery::Service;
+use crate::node::server::Server;
+use crate::state::replicaof::records::{Data, Link, Position, Records};
 
 /// A snapshot of a migration's state.
 pub struct Status {
     pub(crate) host: String,
     pub(crate) port: u16,
     address: String,
-    pub(super) position: Position,
+    pub(crate) position: Position,
     /// Seconds since the source last sent anything, if this node is connected to it.
     idle_s: Option<u64>,
     exceeds_max_data: bool,
@@ -100,7 +100,7 @@ impl Status {
     }
 
     /// Whether the source has been reached, and nothing of its first snapshot is applied yet.
-    pub(super) fn awaits_first_snapshot(&self) -> bool {
+    pub(crate) fn awaits_first_snapshot(&self) -> bool {
         let Position { data, link, error, .. } = &self.position;
         let is_reached = *link == Link::Syncing || self.idle_s.is_some() && error.is_empty();
         *data == Data::Own && is_reached

@@ -11,12 +11,14 @@ use ferric_commands::table::{CommandEntry, Flag, Trait, named_by};
 use ferric_resp::{ArgSlices, Decoder, Limits, Step};
 use ferric_values::pattern::is_option;
 
+use super::End;
 use super::apply::{Applier, Batch};
-use super::connection::Connection;
 use super::prefetch::Reads;
-use super::spool::Input;
-use super::{End, is_about_store, shown};
-use crate::context::Args;
+use crate::node::context::Args;
+use crate::node::server::permit::is_about_store;
+use crate::state::replicaof::connection::Connection;
+use crate::state::replicaof::shown;
+use crate::state::replicaof::spool::Input;
 
 /// Applies commands until the connection ends or one of them cannot be applied.
 pub(super) fn apply(

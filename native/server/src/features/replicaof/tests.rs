@@ -13,11 +13,12 @@ use ferric_resp::{Decoder, Limits, Step};
 use ferric_test_support::{TIMEOUT, wait_for, wait_until};
 
 use super::Hooks;
-use super::records::{Link, Position, encode};
-use crate::executor::Next;
-use crate::export::{Flavor, Request, Target, export_directory};
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::features::export::{Flavor, Request, Target, export_directory};
+use crate::node::server::Server;
+use crate::state::replicaof::records::{Link, Position, encode};
 use crate::testing::local_peer;
-use crate::{Server, ServerOptions};
 
 const ID: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const OTHER_ID: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";

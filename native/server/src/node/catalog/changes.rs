@@ -1,4 +1,4 @@
-//! The commands that change users and settings, when the catalog is in effect.
+//! Changes that commands make to users and settings, when the catalog is in effect.
 //!
 //! Each derives the next catalog from the current one without holding a lock, because hashing a
 //! password may be slow, and is run again if another change came first.
@@ -10,10 +10,10 @@ use ferric_config::table;
 use super::contents::{Catalog, Items};
 use super::items::{self, PASSWORD, REQUIREPASS};
 use super::{Stored, UNREADABLE};
-use crate::clients::commands::disconnect;
-use crate::config::Config;
-use crate::context::{Context, Fault, Outcome};
-use crate::server::Server;
+use crate::node::context::{Context, Fault, Outcome};
+use crate::node::disconnect::disconnect;
+use crate::node::server::Server;
+use crate::state::config::Config;
 
 /// Restores the catalog if the transaction that changed it is rolled back.
 pub(crate) struct Undo {
@@ -100,7 +100,6 @@ fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
 
 /// `CONFIG SET` of parameters that have been validated.
 pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
-    crate::replicaof::store_login(ctx, pairs)?;
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
     let cluster_wide =
         |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sha2::{Digest, Sha256};
 
 use super::encoding::{Reader, Writer};
-use crate::clock::wall_clock_us;
+use crate::base::clock::wall_clock_us;
 
 /// Users and settings by name; see [`super::items`] for the names.
 pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;

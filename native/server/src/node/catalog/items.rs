@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::contents::Items;
-use crate::acl::{Account, Acl, DEFAULT, User, password_rule};
-use crate::config::Config;
+use crate::state::acl::{Account, Acl, DEFAULT, User, password_rule};
+use crate::state::config::Config;
 
 const USER: &[u8] = b"user ";
 const SETTING: &[u8] = b"setting ";

@@ -6,7 +6,7 @@
 //!
 //! A single server has no catalog, and a cluster uses none until it is finalized.
 
-pub(crate) mod commands;
+pub(crate) mod changes;
 mod contents;
 mod encoding;
 mod items;
@@ -26,18 +26,18 @@ use ferric_engine::{Access, Key, Locked, Op, ReadError};
 use ferric_values::string;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-pub(crate) use contents::Catalog;
+use crate::base::clock::steady_ms;
+use crate::node::context::{Fault, Rerun};
+use crate::node::server::Server;
+use crate::state::acl::{Account, File};
+use crate::state::clients::Transport;
 use contents::Header;
-pub use contents::Items;
 use encoding::Reader;
 use node::Startup;
-pub(crate) use node::{explain, files_of};
 
-use crate::acl::{Account, File};
-use crate::clients::Transport;
-use crate::clock::steady_ms;
-use crate::context::{Fault, Rerun};
-use crate::server::Server;
+pub(crate) use contents::Catalog;
+pub use contents::Items;
+pub(crate) use node::{explain, files_of};
 
 pub(crate) const KEY: &[u8] = b"catalog";
 /// Maximum size of the encoded catalog. Every change rewrites all of it.

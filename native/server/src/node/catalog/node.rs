@@ -10,12 +10,13 @@ use ferric_engine::{Access, Attachment};
 use super::contents::{Catalog, Items};
 use super::startup::{RESTORED, Record};
 use super::{Stored, UNREADABLE, items};
-use crate::clock::wall_clock_us;
-use crate::config::Config;
-use crate::context::{Fault, Rerun};
-use crate::opening::Current;
-use crate::server::{Server, open_users};
-use crate::sidecars;
+use crate::base::clock::wall_clock_us;
+use crate::node::context::{Fault, Rerun};
+use crate::node::opening::Current;
+use crate::node::server::Server;
+use crate::state::acl::open_users;
+use crate::state::config::Config;
+use crate::state::sidecars;
 
 /// How often a node checks its store for a new catalog.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -152,7 +153,7 @@ impl Server {
         if !self.serves() {
             return Err("this node is not the leader".into());
         }
-        if items::user(items, crate::acl::DEFAULT).is_none() {
+        if items::user(items, crate::state::acl::DEFAULT).is_none() {
             return Err("the default user is missing".into());
         }
         let written = self.with_access(|access| {

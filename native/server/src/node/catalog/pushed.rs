@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::Catalog;
-use crate::server::Server;
+use crate::node::server::Server;
 
 impl Server {
     /// The encoded catalog, if it has changed since `version`, which is then updated.

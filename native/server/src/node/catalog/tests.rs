@@ -15,12 +15,12 @@ use ferric_values::string;
 
 use super::contents::MAX_REMOVED;
 use super::{Catalog, Items};
-use crate::acl::File;
-use crate::clients::Peer;
-use crate::clock::wall_clock_us;
-use crate::executor::Next;
-use crate::gate::Gate;
-use crate::options::ServerOptions;
+use crate::base::clock::wall_clock_us;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::gate::Gate;
+use crate::state::acl::File;
+use crate::state::clients::Peer;
 use crate::testing::{CapturedLog, Fixture, encode, local_peer};
 
 const OK: &str = "+OK\r\n";

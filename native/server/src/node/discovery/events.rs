@@ -3,8 +3,8 @@
 use ferric_commands::notifications::Post;
 
 use super::topology::{Node, Topology};
-use crate::clock::steady_ms;
-use crate::server::Server;
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
 
 impl Server {
     /// Publishes the topology changes since the last call on the Sentinel port. Call it several

@@ -3,14 +3,8 @@
 //! Each kind has ports of its own, so that the ordinary ports answer as a server without cluster
 //! support does. A session's [`Service`] follows from the port that it has connected to.
 
-pub(crate) mod cluster;
 mod events;
-mod redirect;
-pub(crate) mod roles;
-pub(crate) mod sentinel;
-#[cfg(test)]
-mod tests;
-mod topology;
+pub(crate) mod topology;
 
 use std::sync::Arc;
 
@@ -19,14 +13,13 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-pub(crate) use redirect::check_slots;
-pub use topology::{Member, Members};
+use crate::base::options::ServerOptions;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
+use crate::state::pubsub::PubSub;
 
-use crate::clients::{Peer, Transport};
-use crate::options::ServerOptions;
-use crate::pubsub::PubSub;
-use crate::server::Server;
-use crate::session::Session;
+pub use topology::{Member, Members};
 
 const NOT_FINALIZED: &str = "-ERR this port is not available until the cluster is finalized: \
     bin/ferricstore cluster finalize\r\n";
@@ -68,13 +61,13 @@ impl Service {
 
 /// The settings of these ports, and the topology last reported to their clients.
 pub(crate) struct Discovery {
-    cluster_port: Option<u16>,
-    cluster_has_tls: bool,
-    sentinel_port: Option<u16>,
+    pub(crate) cluster_port: Option<u16>,
+    pub(crate) cluster_has_tls: bool,
+    pub(crate) sentinel_port: Option<u16>,
     data_port: Option<u16>,
     /// Hashed, so that comparing it does not reveal its length.
     sentinel_password: Option<[u8; 32]>,
-    masters: Vec<String>,
+    pub(crate) masters: Vec<String>,
     /// A single server's announcement. A cluster node's is in its member list.
     own: Announcement,
     /// The Sentinel's channels, which must stay separate from the store's.

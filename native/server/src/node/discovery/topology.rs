@@ -3,10 +3,10 @@
 use ferric_config::Announcement;
 use sha2::{Digest, Sha256};
 
-use crate::clients::Peer;
-use crate::context::Fault;
-use crate::refusal::NO_LEADER;
-use crate::server::Server;
+use crate::node::context::Fault;
+use crate::node::server::Server;
+use crate::state::clients::Peer;
+use crate::state::refusal::NO_LEADER;
 
 /// A node's view of its cluster.
 #[derive(Clone, Debug, Default)]
@@ -31,27 +31,27 @@ pub struct Member {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Node {
+pub(crate) struct Node {
     /// 40 hexadecimal digits.
-    pub(super) id: String,
-    pub(super) announced: Announcement,
-    pub(super) is_own: bool,
+    pub(crate) id: String,
+    pub(crate) announced: Announcement,
+    pub(crate) is_own: bool,
     /// A master is up only while it leads.
-    pub(super) is_up: bool,
+    pub(crate) is_up: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Topology {
-    pub(super) epoch: u64,
+pub(crate) struct Topology {
+    pub(crate) epoch: u64,
     /// The leader. While there is none, the last one that was known, or else this node.
-    pub(super) master: Node,
+    pub(crate) master: Node,
     /// Sorted by ID, so that all nodes give the same answer.
-    pub(super) replicas: Vec<Node>,
+    pub(crate) replicas: Vec<Node>,
 }
 
 impl Topology {
     /// The topology of the nodes that have `port` open. `client` is the requesting client, if any.
-    pub(super) fn of(
+    pub(crate) fn of(
         server: &Server,
         client: Option<&Peer>,
         port: fn(&Announcement) -> u16,
@@ -82,18 +82,18 @@ impl Topology {
     }
 
     /// The master, and then the replicas.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         [&self.master].into_iter().chain(&self.replicas)
     }
 
-    pub(super) fn own(&self) -> &Node {
+    pub(crate) fn own(&self) -> &Node {
         self.replicas.iter().find(|node| node.is_own).unwrap_or(&self.master)
     }
 }
 
 /// Refuses to name a master while this node is cut off. Some clients ask only the first node that
 /// answers, and would keep trying a former leader.
-pub(super) fn check_is_current(server: &Server) -> Result<(), Fault> {
+pub(crate) fn check_is_current(server: &Server) -> Result<(), Fault> {
     if server.is_cut_off() {
         return Err(Fault::error(NO_LEADER));
     }

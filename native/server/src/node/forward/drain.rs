@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use ferric_engine::ExpiryHold;
 
 use super::router::Router;
-use super::wire::Role;
-use crate::clock::steady_ms;
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::forward::wire::Role;
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// How long a drain waits for the last expired keys to be reported.
@@ -78,7 +78,7 @@ impl Server {
         self.router().drains.load(SeqCst) == 0 && self.serves()
     }
 
-    pub(super) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> Role {
         let is_drained = &self.opening().is_drained;
         if self.leads() {
             is_drained.store(false, Relaxed);

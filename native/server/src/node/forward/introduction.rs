@@ -6,9 +6,9 @@
 
 use subtle::ConstantTimeEq;
 
-use crate::clients::{Peer, Transport};
-use crate::server::Server;
-use crate::session::Session;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
 
 const PREFIX: &str = "FERRICSTORE.FORWARDED ";
 /// Maximum length of an introduction line.

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::server::Server;
-use crate::session::Session;
+use crate::node::server::Server;
+use crate::node::session::Session;
 
 /// The state against which an unverified login was checked.
 #[derive(Clone, Copy)]

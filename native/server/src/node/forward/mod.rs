@@ -13,76 +13,18 @@
 //! declined it or it changes nothing, so a write runs at most once.
 
 pub(crate) mod drain;
-mod inbound;
-pub(crate) mod login;
-pub(crate) mod mesh;
-mod outbound;
-mod outbox;
+mod introduction;
+mod login;
 pub(crate) mod replies;
 pub(crate) mod round;
 pub(crate) mod router;
 mod slot;
-#[cfg(test)]
-mod tests;
-pub(crate) mod transaction;
-mod wire;
-
-use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Runs, Trait, wrapped};
 use ferric_config::table;
 
 pub use drain::{Busy, Drain};
-pub use inbound::{Inbound, Spawn};
-pub use outbound::Outbound;
-
-/// How often both ends of a link send something, and how often [`Server::review_leader`] is to be
-/// called, in milliseconds.
-///
-/// [`Server::review_leader`]: crate::Server::review_leader
-pub const HEARTBEAT_MS: u64 = 100;
-/// After this much silence, a peer's blocked clients are no longer served, a former leader's
-/// replies are no longer awaited, and a follower's tracking clients drop their caches.
-const SUSPECT_MS: u64 = 1000;
-
-/// Asks for a call of [`Endpoint::poll`]. It is called while locks are held, so it must not wait.
-pub type Wake = Arc<dyn Fn() + Send + Sync>;
-
-/// Why a link has to be closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
-    /// The peer has sent something that is not part of the protocol.
-    Malformed,
-    /// The peer has sent nothing for too long.
-    Silent,
-    /// The server is gone, or the peer has opened a newer link.
-    Ended,
-}
-
-/// One end of a link. Times come from [`steady_ms`](crate::clock::steady_ms). Dropping it closes
-/// the link.
-pub trait Endpoint {
-    /// Handles bytes from the peer.
-    ///
-    /// # Errors
-    /// See [`Broken`].
-    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken>;
-
-    /// Does any work that is due, and returns the milliseconds until the next call.
-    ///
-    /// # Errors
-    /// See [`Broken`].
-    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken>;
-
-    /// Replaces the contents of `buffer` by the bytes that are to be sent next.
-    fn take_output(&mut self, buffer: &mut Vec<u8>);
-
-    /// Prepares for the node to stop. Returns true once closing the link loses no reply.
-    fn wind_down(&mut self) -> bool {
-        true
-    }
-}
 
 /// Whether running a command twice could differ from running it once.
 pub(crate) fn has_effects(entry: &CommandEntry) -> bool {

@@ -6,16 +6,16 @@ use ferric_commands::table::{Flag, keys_of};
 use ferric_resp::Encoder;
 
 use super::round::{
-    Answer, Phase, Purpose, Question, RemoteWatch, Round, Wait, deadline_after, encode, with_first,
+    Answer, Phase, Purpose, Question, Round, Wait, deadline_after, encode, with_first,
 };
 use super::slot::Update;
-use super::wire::{Message, Stage};
-use crate::clock::{steady_ms, wall_clock_us};
-use crate::control::Control;
-use crate::executor::Next;
-use crate::server::Server;
-use crate::session::Session;
-use crate::tracking::Sending;
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::forward::wire::{Message, RemoteWatch, Stage};
+use crate::state::tracking::Sending;
 
 /// Maximum capacity of a round's buffers that is kept for the next round.
 const KEPT_BYTES: usize = 4 << 10;
@@ -158,7 +158,7 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
     if mailbox.bytes() > 0 {
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
         if !mailbox.take(&mut reply, MAX_MAIL) {
-            mailbox.tell(crate::pubsub::MailNews::Arrived);
+            mailbox.tell(crate::state::pubsub::MailNews::Arrived);
         }
         *out = reply.into_inner();
     }

@@ -10,13 +10,13 @@ use super::has_effects;
 use super::login::Unverified;
 use super::router::Link;
 use super::slot::Slot;
-use super::wire::{Message, Stage};
-use crate::acl::Account;
-use crate::blocked::Waiter;
-use crate::clients::Transport;
-use crate::clock::steady_ms;
-use crate::server::Server;
-use crate::session::{ReplyMode, Session};
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
+use crate::node::session::{ReplyMode, Session};
+use crate::state::acl::Account;
+use crate::state::blocked::Waiter;
+use crate::state::clients::Transport;
+use crate::state::forward::wire::{Message, RemoteWatch, Stage};
 
 /// No further command joins a round of this many bytes.
 const MAX_ROUND_BYTES: usize = 256 << 10;
@@ -96,14 +96,14 @@ pub(super) struct Round {
 
 /// The wait state that a blocked command keeps when it is sent to another leader.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Wait {
+pub(crate) struct Wait {
     pub deadline_ms: Option<u64>,
-    /// See [`crate::blocked::Ticket`]; 0 if it has not been blocked.
+    /// See [`crate::state::blocked::Ticket`]; 0 if it has not been blocked.
     pub since_us: u64,
 }
 
 impl Wait {
-    pub(super) fn of(waiter: &Waiter) -> Wait {
+    pub(crate) fn of(waiter: &Waiter) -> Wait {
         Wait { deadline_ms: waiter.deadline_ms, since_us: waiter.ticket.since_us }
     }
 }
@@ -115,16 +115,6 @@ impl Round {
         let first = if self.purpose == Purpose::Commands { self.answered } else { 0 };
         self.commands[first..].iter().any(|(entry, _)| has_effects(entry))
     }
-}
-
-/// Whether the leader watches keys for the client.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum RemoteWatch {
-    #[default]
-    None,
-    Active,
-    /// The leader's session that watched the keys is gone. The next transaction fails.
-    Lost,
 }
 
 /// The settings last sent to the leader's session.
@@ -383,12 +373,12 @@ pub(crate) fn with_first<T>(bytes: &[u8], visit: impl FnOnce(Args<'_>) -> T) -> 
 }
 
 /// A deadline as it is sent: the time that is left, or 0 for none.
-pub(super) fn time_until(deadline_ms: Option<u64>) -> u64 {
+pub(crate) fn time_until(deadline_ms: Option<u64>) -> u64 {
     deadline_ms.map_or(0, |end| end.saturating_sub(steady_ms()).max(1))
 }
 
 /// The inverse of `time_until`.
-pub(super) fn deadline_after(timeout_ms: u64) -> Option<u64> {
+pub(crate) fn deadline_after(timeout_ms: u64) -> Option<u64> {
     (timeout_ms > 0).then(|| steady_ms().saturating_add(timeout_ms))
 }
 

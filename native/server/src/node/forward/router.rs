@@ -10,22 +10,22 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
-use super::outbox::Outbox;
 use super::slot::Slot;
-use super::wire::{Message, Role, Stage};
-use crate::catalog::Catalog;
-use crate::clients::Transport;
-use crate::server::Server;
-use crate::tracking::Sending;
+use crate::node::catalog::Catalog;
+use crate::node::server::Server;
+use crate::state::clients::Transport;
+use crate::state::forward::outbox::Outbox;
+use crate::state::forward::wire::{Message, Role, Stage};
+use crate::state::tracking::Sending;
 
 /// How many of the latest drained leaderships are remembered.
 const MAX_DRAINED: usize = 64;
 
 /// A link that this node has opened.
 pub(crate) struct Link {
-    pub(super) outbox: Arc<Outbox>,
+    pub(crate) outbox: Arc<Outbox>,
     /// By client ID.
-    pub(super) streams: Mutex<HashMap<u64, Arc<Slot>>>,
+    pub(crate) streams: Mutex<HashMap<u64, Arc<Slot>>>,
     /// The leadership ID that the peer has announced last.
     leadership: AtomicU64,
 }
@@ -115,11 +115,11 @@ impl State {
 
 impl Router {
     #[inline]
-    pub(super) fn timeout_ms(&self) -> u64 {
+    pub(crate) fn timeout_ms(&self) -> u64 {
         self.timeout_ms.load(Ordering::Relaxed)
     }
 
-    pub(super) fn add(&self, outbox: Arc<Outbox>) -> Arc<Link> {
+    pub(crate) fn add(&self, outbox: Arc<Outbox>) -> Arc<Link> {
         let link =
             Arc::new(Link { outbox, streams: Mutex::default(), leadership: AtomicU64::new(0) });
         self.state.lock().peers.push(Peer { link: Arc::clone(&link), leads: false, catalog: None });
@@ -136,7 +136,7 @@ impl Router {
     }
 
     /// Records a peer's status. Returns true if it has changed.
-    pub(super) fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64) -> bool {
+    pub(crate) fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64) -> bool {
         let (mut state, leads) = (self.state.lock(), role == Role::Leads);
         state.note_role(role, leadership);
         let Some(at) = state.position(link) else { return false };
@@ -149,7 +149,7 @@ impl Router {
         true
     }
 
-    pub(super) fn note_catalog(&self, link: &Arc<Link>, catalog: Catalog) {
+    pub(crate) fn note_catalog(&self, link: &Arc<Link>, catalog: Catalog) {
         let mut state = self.state.lock();
         if let Some(at) = state.position(link) {
             state.peers[at].catalog = Some(Arc::new(catalog));
@@ -157,7 +157,7 @@ impl Router {
     }
 
     /// Whether the leader is known, and is not the peer of this link.
-    pub(super) fn has_other_leader(&self, link: &Arc<Link>) -> bool {
+    pub(crate) fn has_other_leader(&self, link: &Arc<Link>) -> bool {
         let state = self.state.lock();
         state.leadership.is_some()
             && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
@@ -234,7 +234,7 @@ impl Server {
     }
 
     /// Determines the current leader and notifies the affected clients. Must be called every
-    /// [`HEARTBEAT_MS`](super::HEARTBEAT_MS), and when the node's role changes.
+    /// [`HEARTBEAT_MS`](crate::features::forward::HEARTBEAT_MS), and when the node's role changes.
     pub fn review_leader(&self, now_ms: u64) {
         if !self.forwards() {
             return;
@@ -287,7 +287,7 @@ impl Server {
     }
 
     /// Closes the connections that only wait for messages, and would not notice that none come.
-    pub(super) fn disconnect_listeners(&self) {
+    pub(crate) fn disconnect_listeners(&self) {
         for client in self.clients().list() {
             if client.receives_messages() && client.peer.transport != Transport::Embedded {
                 client.dismiss();
@@ -314,7 +314,7 @@ impl Server {
     }
 
     /// Fails the rounds that are in flight on a link.
-    pub(super) fn end_link(&self, link: &Arc<Link>, silent_since: Option<u64>, now_ms: u64) {
+    pub(crate) fn end_link(&self, link: &Arc<Link>, silent_since: Option<u64>, now_ms: u64) {
         self.mesh().remove_outbound(&link.outbox);
         self.router().remove(link, silent_since);
         self.review_leader(now_ms);
@@ -323,7 +323,7 @@ impl Server {
 }
 
 impl Link {
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         // Close first, so that a round is either refused by the outbox or found below.
         self.outbox.close();
         let streams = std::mem::take(&mut *self.streams.lock());

@@ -2,12 +2,12 @@
 
 use parking_lot::Mutex;
 
-use super::wire::Stage;
-use crate::job::Waker;
+use crate::base::job::Waker;
+use crate::state::forward::wire::Stage;
 
 /// The data received since the client last polled.
 #[derive(Default)]
-pub(super) struct Update {
+pub(crate) struct Update {
     /// The latest stage; `None` if nothing has arrived.
     pub stage: Option<Stage>,
     pub replies: Vec<u8>,
@@ -34,7 +34,7 @@ struct State {
 
 impl Slot {
     /// Adds to the pending update, and wakes the client.
-    pub(super) fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
+    pub(crate) fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
         let mut state = self.0.lock();
         let has_ended =
             matches!(state.update.stage, Some(Stage::Done | Stage::Declined | Stage::Closed));

@@ -10,15 +10,15 @@ mod tests;
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
 
-use crate::replicaof;
-use crate::server::Server;
-use crate::session::Session;
-use crate::transactions::Multi;
+use crate::node::server::Server;
+use crate::node::server::permit;
+use crate::node::session::Session;
+use crate::state::transactions::Multi;
 
 /// Whether a command is a write that needs the replicas. The same commands are exempt as on a
 /// read-only store, so that a token can still be revoked, for example.
 pub(crate) fn applies_to(session: &Session, entry: &CommandEntry) -> bool {
-    entry.has(Flag::Write) && replicaof::refuses(session, entry)
+    entry.has(Flag::Write) && permit::refuses(session, entry)
 }
 
 impl Server {

@@ -2,8 +2,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::gate::Gate;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::node::gate::Gate;
 use crate::testing::{CapturedLog, Fixture, encode};
 
 const OK: &str = "+OK\r\n";

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
 
-use crate::clock::steady_ms;
-use crate::context::{Context, Fault, Outcome};
+use crate::base::clock::steady_ms;
+use crate::node::context::{Context, Fault, Outcome};
 
 const REFRESH_MS: u64 = 1000;
 
@@ -46,7 +46,7 @@ fn has_reached_reserve(ctx: &Context<'_, '_>) -> bool {
 }
 
 /// Rereads the count if that is due. Must be called while no shard is locked.
-pub(super) fn refresh(ctx: &mut Context<'_, '_>) {
+pub(crate) fn refresh(ctx: &mut Context<'_, '_>) {
     let (server, now_ms) = (ctx.caller.server, steady_ms());
     let count = &server.once_ids;
     if now_ms < count.next_refresh_ms.load(Relaxed) && !has_reached_reserve(ctx) {
@@ -63,7 +63,7 @@ pub(super) fn refresh(ctx: &mut Context<'_, '_>) {
 }
 
 /// Refuses a new id at the limit, or if its user has exhausted its part of the reserve.
-pub(super) fn admit(ctx: &Context<'_, '_>) -> Outcome {
+pub(crate) fn admit(ctx: &Context<'_, '_>) -> Outcome {
     if !has_reached_reserve(ctx) {
         return Ok(());
     }
@@ -79,7 +79,7 @@ pub(super) fn admit(ctx: &Context<'_, '_>) -> Outcome {
     if is_admitted { Ok(()) } else { Err(TOO_MANY) }
 }
 
-pub(super) fn add(ctx: &Context<'_, '_>, expires_ms: u64) {
+pub(crate) fn add(ctx: &Context<'_, '_>, expires_ms: u64) {
     let count = &ctx.caller.server.once_ids;
     if has_reached_reserve(ctx) {
         let user = ctx.caller.session.account().name().to_vec();

@@ -1,46 +1,52 @@
 //! An open store with its configuration, statistics and clients.
 
+mod connect;
+pub(crate) mod permit;
+
 use std::hash::{BuildHasher, RandomState};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use ferric_commands::field_expiry::FieldExpiry;
-use ferric_commands::table::{CommandEntry, Flag, lookup, lookup_full, named_by};
-use ferric_commands::{Args, slot};
-use ferric_engine::io::Io;
-use ferric_engine::{Engine, OpenError, Options};
-use ferric_values::registry::ValueCodec;
+use ferric_engine::{Engine, OpenError};
 
-use crate::acl::{Acl, CallOrigin, CommandSet, File};
-use crate::administration::job_status::JobStatus;
-use crate::administration::memory_use::measure_runtime;
-use crate::archive::{self, Archiving};
-use crate::audit::Audit;
-use crate::blocked::Blocked;
-use crate::clients::pause::Pause;
-use crate::clients::{Client, Clients, Peer, Transport};
-use crate::clock::{steady_ms, wall_clock_us};
-use crate::config::Config;
-use crate::forward::mesh::Mesh;
-use crate::forward::router::Router;
-use crate::gate::Gates;
-use crate::listeners::Listeners;
-use crate::observer::KeyspaceObserver;
-use crate::opening::{Opening, Openings};
-use crate::options::ServerOptions;
-use crate::pubsub::PubSub;
-use crate::scripts::Scripts;
-use crate::session::{Session, initial_protocol, protocol_number};
-use crate::statistics::Stats;
-use crate::statistics::observation::Observation;
-use crate::statistics::slowlog::Slow;
-use crate::tracking::Tracking;
-use crate::transactions::watches::Watches;
-use crate::uncommitted::Uncommitted;
-use crate::{catalog, refusal, replicaof, sidecars};
+use crate::base::clock::wall_clock_us;
+use crate::base::listeners::Listeners;
+use crate::node::catalog;
+use crate::node::context::{Handler, HandlerTables};
+use crate::node::discovery::Discovery;
+use crate::node::forward::router::Router;
+use crate::node::gate::Gates;
+use crate::node::observer::KeyspaceObserver;
+use crate::node::once::count::IdCount;
+use crate::node::opening::{Opening, Openings};
+use crate::node::session::Session;
+use crate::state::acl::{Acl, CommandSet, File};
+use crate::state::archive::Archiving;
+use crate::state::audit::Audit;
+use crate::state::blocked::Blocked;
+use crate::state::clients::Clients;
+use crate::state::clients::pause::Pause;
+use crate::state::config::Config;
+use crate::state::export::Slots;
+use crate::state::feed::Feed;
+use crate::state::forward::mesh::Mesh;
+use crate::state::job_status::JobStatus;
+use crate::state::pubsub::PubSub;
+use crate::state::replicaof;
+use crate::state::scripts::Scripts;
+use crate::state::statistics::Stats;
+use crate::state::statistics::observation::Observation;
+use crate::state::statistics::slowlog::Slow;
+use crate::state::tracking::Tracking;
+use crate::state::transactions::watches::Watches;
+use crate::state::uncommitted::Uncommitted;
+
+/// Time slice on a dirty scheduler.
+pub(crate) const LONG_SLICE: Duration = Duration::from_millis(50);
 
 /// An open store with its server state. Shared by all sessions.
 pub struct Server {
@@ -48,15 +54,16 @@ pub struct Server {
     engine: Arc<Engine>,
     opening: Opening,
     field_expiry: FieldExpiry,
-    pub(crate) once_ids: crate::once::IdCount,
+    pub(crate) once_ids: IdCount,
     shards: u16,
     /// The time slice on a dirty scheduler.
     pub(crate) long_slice: Duration,
 }
 
 /// The state that outlives the engine when a cluster node reopens its store; see
-/// [`crate::opening`].
-struct Node {
+/// [`crate::node::opening`].
+pub(crate) struct Node {
+    handlers: HandlerTables,
     observer: Arc<KeyspaceObserver>,
     openings: Openings,
     archiving: Option<Archiving>,
@@ -75,7 +82,7 @@ struct Node {
     catalog: catalog::State,
     observation: Arc<Observation>,
     listeners: Listeners,
-    discovery: crate::discovery::Discovery,
+    discovery: Discovery,
     pause: Arc<Pause>,
     gates: Gates,
     scripts: Scripts,
@@ -86,7 +93,7 @@ struct Node {
     run_id: String,
     /// The largest `used_memory` that has been seen, in bytes.
     memory_peak: AtomicU64,
-    export_slots: crate::export::slots::Slots,
+    export_slots: Slots,
     saves: JobStatus,
     rewrites: JobStatus,
     started: Instant,
@@ -95,11 +102,13 @@ struct Node {
 }
 
 impl Node {
-    fn new(
+    pub(crate) fn new(
         observer: Arc<KeyspaceObserver>,
         acl: Arc<Acl>,
         disabled: Option<CommandSet>,
         (settings, startup): (File, File),
+        archiving: Option<Archiving>,
+        handlers: HandlerTables,
     ) -> Node {
         let KeyspaceObserver {
             config,
@@ -115,11 +124,12 @@ impl Node {
         } = KeyspaceObserver::clone(&observer);
         let random = RandomState::new();
         Node {
+            handlers,
             observer,
             openings: Openings::default(),
-            archiving: None,
+            archiving,
             router: Router::default(),
-            discovery: crate::discovery::Discovery::new(config.options()),
+            discovery: Discovery::new(config.options()),
             version: config.options().version.clone(),
             scripts: Scripts::new(config.options().scripting, &mesh),
             observation: Arc::new(Observation::new(&mesh)),
@@ -153,72 +163,7 @@ impl Node {
 }
 
 impl Server {
-    /// Opens a store and a server on it. Overrides the options in `engine` that describe values and
-    /// keys.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
-        let options = ServerOptions { durability: engine.durability, ..options };
-        let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
-        let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
-        let archiving = Archiving::configure(&options, Arc::clone(&engine.io), &data_dir)
-            .map_err(OpenError::Config)?;
-        archive::before_opening(archiving.as_ref(), &engine, &data_dir)
-            .map_err(OpenError::Config)?;
-        archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
-        let users = sidecar(&engine, &options, sidecars::USERS);
-        let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
-        let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
-        let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
-        let is_single = engine.agreement.is_none();
-        let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
-        let observer = Arc::new(KeyspaceObserver::new(config));
-        measure_runtime();
-        let engine = Server::open_engine(engine, &observer)?;
-        let node = Arc::new(Node { archiving, ..Node::new(observer, acl, disabled, files) });
-        let server = Server::new(node, engine, Opening::new(0, false));
-        server.remove_unfinished_exports();
-        server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
-        server.restore_functions()?;
-        if is_single {
-            server.discard_catalog();
-            server.warn_if_replicas_are_required();
-        }
-        server.start_archiving().map_err(OpenError::Config)?;
-        Ok(server)
-    }
-
-    /// Sets the engine options that describe values and keys.
-    pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
-        options.spaces = databases;
-        options.route = slot::shard_of;
-        options.codec = crate::value_codec();
-        options
-    }
-
-    pub(crate) fn open_engine(
-        options: Options,
-        observer: &Arc<KeyspaceObserver>,
-    ) -> Result<Arc<Engine>, OpenError> {
-        let mut options = Server::for_values(options, observer.config.options().databases);
-        options.usage = Arc::clone(observer.config.eviction().usage());
-        let page_size = Arc::clone(&observer.config.thresholds().page_size);
-        options.codec = Arc::new(ValueCodec { page_size });
-        options.observer = Arc::clone(observer) as _;
-        observer.feed.reopen();
-        let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
-        engine.set_chore(Box::new(move |access| {
-            // This also ends a pause whose time is up, so that keys expire without any command.
-            if !regular.pause.is_in_effect(steady_ms()) {
-                regular.make_room(access);
-            }
-            regular.tracking.tidy();
-        }));
-        Ok(engine)
-    }
-
-    fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
+    pub(crate) fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
         Server {
             shards: u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1),
             node,
@@ -226,7 +171,7 @@ impl Server {
             opening,
             field_expiry: FieldExpiry::default(),
             once_ids: Default::default(),
-            long_slice: crate::executor::LONG_SLICE,
+            long_slice: LONG_SLICE,
         }
     }
 
@@ -239,6 +184,13 @@ impl Server {
     #[inline]
     pub(crate) fn opening(&self) -> &Opening {
         &self.opening
+    }
+
+    /// The handlers that a session's commands run.
+    #[inline]
+    pub(crate) fn handlers(&self, session: &Session) -> &'static [Option<Handler>] {
+        let HandlerTables { store, sentinel } = self.node.handlers;
+        if session.service.is_sentinel() { sentinel } else { store }
     }
 
     pub(crate) fn archiving(&self) -> Option<&Archiving> {
@@ -297,75 +249,6 @@ impl Server {
         self.node.settings.write(self.node.config.changes().as_bytes())
     }
 
-    /// Registers a client.
-    ///
-    /// # Errors
-    /// The whole reply to send before closing the connection, when it is refused: too many clients,
-    /// or protected mode.
-    pub fn connect(&self, peer: Peer) -> Result<Session, String> {
-        let session = self.register(self.node.clients.next_id(), peer)?;
-        self.node.stats.connected();
-        Ok(session)
-    }
-
-    /// Replaces a new session by one for the client that a follower forwards over it.
-    ///
-    /// # Errors
-    /// As for [`Server::connect`].
-    pub fn reconnect(&self, session: Session, peer: Peer) -> Result<Session, String> {
-        let id = session.id();
-        drop(session);
-        self.register(id, peer)
-    }
-
-    /// Applies protected mode to a new client.
-    ///
-    /// # Errors
-    /// The whole reply to send before closing the connection.
-    pub fn check_protected_mode(&self, peer: &Peer) -> Result<(), String> {
-        let foreign = peer.transport == Transport::Tcp && !peer.loopback;
-        if foreign && self.node.config.protected_mode() && !self.node.acl.is_closed() {
-            self.node.stats.refused();
-            return Err(protected_mode_reply());
-        }
-        Ok(())
-    }
-
-    fn register(&self, id: u64, peer: Peer) -> Result<Session, String> {
-        let protocol = protocol_number(initial_protocol(peer.transport));
-        let client =
-            Arc::new(Client::new(id, peer, steady_ms(), protocol, self.node.acl.default()));
-        if !self.node.clients.add(&client, self.node.config.max_clients()) {
-            self.node.stats.refused();
-            return Err("-ERR max number of clients reached\r\n".to_owned());
-        }
-        // From here on the session's drop removes the client.
-        let random = self.node.random.hash_one(id);
-        let mut session = {
-            let waiters = Arc::clone(&self.node.blocked);
-            Session::new(client, Arc::clone(&self.node.clients), waiters, random)
-        };
-        let unverified = if self.has_current_users() { None } else { self.unverified_login() };
-        self.check_protected_mode(session.peer())?;
-        session.log_out(&self.node.acl);
-        self.choose_service(&mut session);
-        if session.peer().transport != Transport::Embedded && !session.service.is_sentinel() {
-            session.forward.unverified = unverified.filter(|_| session.is_authenticated());
-        }
-        Ok(session)
-    }
-
-    /// A session for a client of another node. It is listed and counted there, not here.
-    pub(crate) fn connect_remote(&self, id: u64, peer: Peer) -> Session {
-        let node = &*self.node;
-        let client = Arc::new(Client::new(id, peer, steady_ms(), 2, node.acl.default()));
-        let (clients, waiters) = (Arc::clone(&node.clients), Arc::clone(&node.blocked));
-        let mut session = Session::new(client, clients, waiters, node.random.hash_one(id));
-        session.set_own_thread(true);
-        session.forward.is_remote = true;
-        session
-    }
-
     /// The engine.
     pub fn engine(&self) -> &Arc<Engine> {
         &self.engine
@@ -391,58 +274,7 @@ impl Server {
         &self.node.acl
     }
 
-    /// Whether a command is available, that is, not disabled.
-    #[inline]
-    pub(crate) fn has(&self, entry: &CommandEntry) -> bool {
-        self.node.disabled.as_ref().is_none_or(|disabled| !disabled.contains(entry))
-    }
-
-    /// The error line, without its `-`, if the arguments name a disabled command.
-    #[inline]
-    pub(crate) fn missing(&self, args: Args<'_>) -> Option<Vec<u8>> {
-        let disabled = self.node.disabled.as_ref()?;
-        let container = lookup(args.first()?).filter(|entry| disabled.contains(entry));
-        container
-            .or_else(|| named_by(args).filter(|entry| disabled.contains(entry)))
-            .map(|_| refusal::disabled(disabled, args))
-    }
-
-    /// Checks that the session's user may run a command with these arguments, and records a denial.
-    /// Every path that runs commands calls this.
-    ///
-    /// # Errors
-    /// The error line, without its `-`.
-    #[inline]
-    pub(crate) fn permit(
-        &self,
-        session: &Session,
-        entry: &CommandEntry,
-        args: Args<'_>,
-        place: CallOrigin,
-    ) -> Result<(), Vec<u8>> {
-        if let Some(disabled) = &self.node.disabled
-            && disabled.contains(entry)
-        {
-            return Err(refusal::disabled(disabled, args));
-        }
-        let account = session.account();
-        if !account.is_unrestricted() {
-            self.node.acl.check(account, session.client(), (entry, args), place)?;
-        }
-        if entry.has(Flag::Write) && self.is_read_only() && replicaof::refuses(session, entry) {
-            return Err(replicaof::READ_ONLY.into());
-        }
-        Ok(())
-    }
-
-    /// Whether the session's user may run this command and read any key besides.
-    pub(crate) fn reads_all_keys(&self, session: &Session, args: Args<'_>) -> bool {
-        let account = session.account();
-        account.is_unrestricted()
-            || named_by(args).is_some_and(|entry| account.user().reads_all_keys(entry, args))
-    }
-
-    pub(crate) fn export_slots(&self) -> &crate::export::slots::Slots {
+    pub(crate) fn export_slots(&self) -> &Slots {
         &self.node.export_slots
     }
 
@@ -511,7 +343,7 @@ impl Server {
     }
 
     /// The state of the Cluster and Sentinel ports.
-    pub(crate) fn discovery(&self) -> &crate::discovery::Discovery {
+    pub(crate) fn discovery(&self) -> &Discovery {
         &self.node.discovery
     }
 
@@ -564,53 +396,23 @@ impl Server {
     pub fn started_us(&self) -> u64 {
         self.node.started_us
     }
-}
 
-/// The set of these commands; `None` if there are none.
-pub(crate) fn disabled(names: &[String]) -> Result<Option<CommandSet>, String> {
-    let mut commands = CommandSet::new(false);
-    for name in names {
-        let unknown = || format!("cannot disable {name:?}: there is no such command");
-        commands.add(lookup_full(name.as_bytes()).ok_or_else(unknown)?);
+    pub(crate) fn feed(&self) -> &Feed {
+        &self.observer().feed
     }
-    Ok((!names.is_empty()).then_some(commands))
-}
 
-/// The path of a server file: beside the store, or in the data directory that contains the store.
-fn sidecar(engine: &Options, options: &ServerOptions, name: &str) -> PathBuf {
-    let data_dir = Path::new(&options.data_dir);
-    if data_dir.as_os_str().is_empty() { engine.dir.join(name) } else { data_dir.join(name) }
-}
+    /// How many times log retention has been dropped for a named consumer of the change feed.
+    pub fn feed_dropped_consumers(&self) -> u64 {
+        self.feed().losses.dropped()
+    }
 
-/// The users, from the file that the options name, or else from `default_file` if it exists.
-pub(crate) fn open_users(
-    io: Arc<dyn Io>,
-    default_file: PathBuf,
-    options: &ServerOptions,
-) -> Result<Arc<Acl>, String> {
-    let path = options.acl_file.clone().unwrap_or(default_file);
-    let given = |wanted: &'static str| {
-        options.parameters.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value)
-    };
-    let lines: String = given("user").map(|user| format!("user {user}\n")).collect();
-    let acl = Acl::new(File::new(io, path));
-    acl.set_open_channels(given("acl-pubsub-default").any(|value| value == "allchannels"));
-    let password = options.password.as_deref().unwrap_or_default();
-    let has_file = options.acl_file.is_some() || acl.file().exists();
-    acl.start(has_file, lines.as_bytes(), password)
-        .map_err(|errors| errors.trim_end().to_owned())?;
-    Ok(Arc::new(acl))
+    /// Reads of the change feed that have failed because their cursor had expired.
+    pub fn feed_expired_cursors(&self) -> u64 {
+        self.feed().losses.expired()
+    }
 }
 
 fn random_hex(random: &RandomState) -> String {
     let digits: String = (0u8..3).map(|part| format!("{:016x}", random.hash_one(part))).collect();
     digits[..40].to_owned()
-}
-
-fn protected_mode_reply() -> String {
-    "-DENIED FerricStore is running in protected mode: no password is set, so only clients on the \
-     same machine are accepted. Set FERRICSTORE_PASSWORD (or CONFIG SET requirepass from a local \
-     connection) and let clients authenticate, or, on a network where everyone may read and \
-     change everything, switch protected mode off with CONFIG SET protected-mode no.\r\n"
-        .to_owned()
 }

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use parking_lot::Mutex;
 
-use crate::clients::{Peer, Transport};
+use crate::state::clients::{Peer, Transport};
 
 /// Failures allowed without a delay: people mistype, and programs are misconfigured.
 const FREE: u32 = 10;

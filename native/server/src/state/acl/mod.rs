@@ -7,11 +7,10 @@
 pub(crate) mod account;
 mod attempts;
 mod command_set;
-pub(crate) mod commands;
 mod denied;
 mod file;
 mod log;
-mod password;
+pub(crate) mod password;
 mod rules;
 mod selector;
 #[cfg(test)]
@@ -21,24 +20,25 @@ pub(crate) mod tokens;
 mod user;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use attempts::Attempts;
 use ferric_commands::table::CommandEntry;
 use ferric_commands::{Args, Fault, Rerun};
+use ferric_engine::io::Io;
 use parking_lot::{Mutex, RwLock};
+
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::options::ServerOptions;
+use crate::state::audit::Audit;
+use crate::state::clients::Client;
+use attempts::Attempts;
 use password::Given;
 use rules::join_selectors;
 
-use crate::audit::Audit;
-use crate::clients::Client;
-use crate::clock::{steady_ms, wall_clock_us};
-
 pub use account::Account;
-
 pub(crate) use command_set::{CATEGORIES, CommandSet};
 pub(crate) use denied::CallOrigin;
 pub(crate) use file::File;
@@ -411,4 +411,24 @@ impl Acl {
         let context = place.name();
         self.log.add(Denial { reason, context, object, user, client: line, time_ms });
     }
+}
+
+/// The users, from the file that the options name, or else from `default_file` if it exists.
+pub(crate) fn open_users(
+    io: Arc<dyn Io>,
+    default_file: PathBuf,
+    options: &ServerOptions,
+) -> Result<Arc<Acl>, String> {
+    let path = options.acl_file.clone().unwrap_or(default_file);
+    let given = |wanted: &'static str| {
+        options.parameters.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value)
+    };
+    let lines: String = given("user").map(|user| format!("user {user}\n")).collect();
+    let acl = Acl::new(File::new(io, path));
+    acl.set_open_channels(given("acl-pubsub-default").any(|value| value == "allchannels"));
+    let password = options.password.as_deref().unwrap_or_default();
+    let has_file = options.acl_file.is_some() || acl.file().exists();
+    acl.start(has_file, lines.as_bytes(), password)
+        .map_err(|errors| errors.trim_end().to_owned())?;
+    Ok(Arc::new(acl))
 }

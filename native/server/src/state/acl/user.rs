@@ -13,12 +13,12 @@ use super::selector::Selector;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
     /// Whether the user can log in.
-    pub(super) enabled: bool,
+    pub(crate) enabled: bool,
     /// Any password is accepted (`nopass`).
     pub(super) open: bool,
     /// The `sanitize-payload` setting. It has no effect: RESTORE payloads are always checked.
     pub(super) sanitizes: Option<bool>,
-    pub(super) passwords: Vec<Password>,
+    pub(crate) passwords: Vec<Password>,
     pub(super) root: Selector,
     pub(super) selectors: Vec<Selector>,
 }

@@ -6,7 +6,6 @@
 //! command cannot run there (a key is only on disk), its client is woken to rerun it and keeps its
 //! queue position.
 
-pub(crate) mod acknowledge;
 #[cfg(test)]
 mod tests;
 
@@ -23,10 +22,10 @@ use ferric_resp::Protocol;
 use ferric_values::Kind;
 use parking_lot::Mutex;
 
-use crate::clients::Client;
-use crate::clock::{steady_ms, wall_clock_us};
-use crate::job::Waker;
-use crate::transactions::Queued;
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::job::Waker;
+use crate::state::clients::Client;
+use crate::state::transactions::Queued;
 
 /// How a wait ended.
 #[derive(Debug)]

@@ -8,11 +8,11 @@ use ferric_engine::Lsn;
 use ferric_test_support::eventually;
 use parking_lot::Mutex;
 
-use crate::control::Control;
-use crate::executor::Next;
-use crate::gate::{Gate, Replica, ReplicaWatcher};
-use crate::server::Server;
-use crate::session::Session;
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::node::gate::{Gate, Replica, ReplicaWatcher};
+use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// A blocked client.

@@ -1,9 +1,5 @@
 //! The registry of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
 
-mod buffers;
-pub(crate) mod commands;
-pub(crate) mod connection;
-mod forwarded;
 pub mod output_limits;
 pub(crate) mod pause;
 mod revocation;
@@ -18,11 +14,12 @@ use arc_swap::ArcSwap;
 use ferric_commands::{Args, table};
 use parking_lot::Mutex;
 
-use crate::acl::account::Account;
-use crate::clients::output_limits::OutputLimit;
-use crate::pubsub::mailbox::{MailNews, Mailbox, Message, Put};
-use crate::tracking::mode::Mode;
-use crate::uncommitted::{Commit, Hold, Holder};
+use crate::base::clock::steady_ms;
+use crate::state::acl::account::Account;
+use crate::state::pubsub::mailbox::{MailNews, Mailbox, Message, Put};
+use crate::state::tracking::mode::Mode;
+use crate::state::uncommitted::{Commit, Hold, Holder};
+use output_limits::OutputLimit;
 
 /// How a client reaches the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +63,7 @@ pub struct Client {
     pub id: u64,
     /// The connection's addresses and transport.
     pub peer: Peer,
-    /// When the client connected, by [`steady_ms`](crate::clock::steady_ms), like all times here.
+    /// When the client connected, by [`steady_ms`], like all times here.
     pub created_ms: u64,
     pub(crate) identity: Mutex<Identity>,
     /// The user that the client is logged in as.
@@ -88,7 +85,7 @@ pub struct Client {
     pub(crate) buffered: AtomicUsize,
     pub(crate) allocated: AtomicUsize,
     /// Bytes of input that the transport has read ahead.
-    queued: AtomicUsize,
+    pub(crate) queued: AtomicUsize,
     pub(crate) killed: AtomicBool,
     overflown: AtomicBool,
     /// See [`Client::abandon`].
@@ -110,7 +107,7 @@ pub struct Client {
     /// Undelivered messages.
     mailbox: Mailbox,
     /// Bytes of replies that the transport has not been able to send yet.
-    unsent: AtomicUsize,
+    pub(crate) unsent: AtomicUsize,
     /// Since when `unsent` has exceeded the soft limit, in milliseconds; 0 while it does not.
     slow_since_ms: AtomicU64,
     tracking: Mode,
@@ -396,6 +393,37 @@ impl Client {
             identity.library,
             identity.library_version,
         );
+    }
+
+    /// Records that the client has sent or read something, so it is not idle.
+    pub fn note_activity(&self) {
+        self.last_ms.store(steady_ms(), Relaxed);
+    }
+
+    /// Records that the peer closed the connection while a command was waiting. A popped element
+    /// could be lost, so no blocking command is served for this client from now on.
+    pub fn abandon(&self) {
+        self.abandoned.store(true, Relaxed);
+    }
+
+    /// Whether a blocking command must not take anything for this client.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.abandoned.load(Relaxed) || self.is_killed()
+    }
+
+    /// Records that the connection stays open only to send its last replies. Until then the client
+    /// is listed, can be killed, and is subject to the limits.
+    pub fn note_draining(&self) {
+        self.draining.store(true, Relaxed);
+    }
+
+    /// Bytes of input that have been read and not executed.
+    pub(crate) fn query_bytes(&self) -> usize {
+        self.buffered.load(Relaxed) + self.queued.load(Relaxed)
+    }
+
+    pub(crate) fn receives_messages(&self) -> bool {
+        self.is_subscriber() || self.monitor.load(Relaxed)
     }
 }
 

@@ -120,8 +120,8 @@ fn class(word: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::Control;
-    use crate::executor::Next;
+    use crate::base::control::Control;
+    use crate::base::progress::Next;
     use crate::testing::{Fixture, encode};
 
     fn changed(value: &str) -> Result<String, String> {

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ferric_engine::{Engine, ExpiryHold};
 use parking_lot::Mutex;
 
-use crate::clients::Client;
-use crate::job::Waker;
+use super::Client;
+use crate::base::job::Waker;
 
 /// How often a paused client polls, in milliseconds, in case the client that should wake it has
 /// gone.
@@ -35,7 +35,7 @@ pub(crate) struct Pause {
 
 #[derive(Default)]
 struct State {
-    /// The scope of the pause, and its end by [`steady_ms`](crate::clock::steady_ms).
+    /// The scope of the pause, and its end by [`steady_ms`](crate::base::clock::steady_ms).
     held: Option<(Scope, u64)>,
     /// Keeps expired keys in the store for as long as `held` is set.
     expiry: Option<ExpiryHold>,

@@ -11,10 +11,10 @@ use ferric_values::numbers::{parse_f64, parse_i64};
 
 use super::Config;
 use super::source::SourceSettings;
-use crate::clients::output_limits::OutputLimits;
+use crate::state::clients::output_limits::OutputLimits;
 
 /// Where the value of a parameter lives.
-pub(super) enum Binding {
+pub(crate) enum Binding {
     /// A number as `Kind::parse_redis` returns it: getter and setter.
     Number(fn(&Config) -> i64, fn(&Config, i64)),
     /// Text with a syntax of its own: getter and parser.
@@ -42,7 +42,7 @@ macro_rules! atomic {
 
 /// The binding of a parameter, by its current name. One that has none shows the value that the
 /// server was started with, or else the table's default.
-pub(super) fn of(parameter: &str) -> Option<Binding> {
+pub(crate) fn of(parameter: &str) -> Option<Binding> {
     use Binding::{Number, Shown, Text};
     Some(match parameter {
         // Of the two choices, `allchannels` and `argon2id` are the first.

@@ -1,12 +1,13 @@
-//! The parameters that a cluster replicates; see `crate::catalog`.
+//! The parameters that a cluster replicates; see `crate::node::catalog`.
 
 use std::sync::{Arc, LazyLock};
 
 use ferric_config::{Setting, table};
 use ferric_engine::io::PosixIo;
 
-use super::{Acl, Config, File};
-use crate::options::ServerOptions;
+use super::Config;
+use crate::base::options::ServerOptions;
+use crate::state::acl::{Acl, File};
 
 /// Each cluster-wide parameter except the password, with its name and its default as CONFIG GET
 /// shows it.

@@ -3,11 +3,10 @@
 //! The parameters are those of the table in `ferric_config`; `bindings` says where each value
 //! lives.
 
-mod bindings;
+pub(crate) mod bindings;
 mod cluster_wide;
 mod saved;
 mod source;
-pub mod startup;
 pub mod tunables;
 
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-use bindings::{Binding, Change};
 use ferric_commands::eviction::Eviction;
 use ferric_commands::limits::Limits;
 use ferric_commands::notifications::Wanted;
@@ -24,10 +22,11 @@ use ferric_engine::Durability;
 use ferric_values::thresholds::Thresholds;
 use parking_lot::RwLock;
 
-use crate::acl::{Acl, File};
-use crate::clients::output_limits::OutputLimits;
-use crate::config::tunables::Tunables;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::state::acl::Acl;
+use crate::state::clients::output_limits::OutputLimits;
+use bindings::{Binding, Change};
+use tunables::Tunables;
 
 /// The configuration of a running server.
 pub struct Config {
@@ -174,7 +173,11 @@ impl Config {
 
     /// The version of Redis that INFO and HELLO show: the setting `reported-redis-version`.
     pub fn redis_version(&self) -> &'static str {
-        if self.limits.reports_redis_8.get() == 0 { crate::options::REDIS_VERSION } else { "8.8.0" }
+        if self.limits.reports_redis_8.get() == 0 {
+            crate::base::options::REDIS_VERSION
+        } else {
+            "8.8.0"
+        }
     }
 
     /// Numeric settings that can be changed at run time.
@@ -327,7 +330,7 @@ mod tests {
     use ferric_config::Kind;
 
     use super::*;
-    use crate::acl::DEFAULT;
+    use crate::state::acl::DEFAULT;
     use crate::testing::users;
 
     fn config() -> Config {

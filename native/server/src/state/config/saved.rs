@@ -6,7 +6,8 @@
 
 use ferric_config::{Access, table, text};
 
-use super::{Config, File};
+use super::Config;
+use crate::state::acl::File;
 
 /// Separates the old value from the new one.
 const BECAME: &str = " -> ";
@@ -103,8 +104,8 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
-    use crate::options::ServerOptions;
+    use crate::base::options::ServerOptions;
+    use crate::state::config::Config;
     use crate::testing::users;
 
     fn config(max_clients: u32) -> Config {

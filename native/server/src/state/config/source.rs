@@ -1,4 +1,4 @@
-//! The settings for the connection to a migration's source; see [`crate::replicaof`].
+//! The settings for the connection to a migration's source; see [`crate::features::replicaof`].
 
 use super::Config;
 

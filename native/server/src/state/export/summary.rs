@@ -38,7 +38,7 @@ impl Error {
     }
 
     /// The error reply, without its `-`.
-    pub(super) fn reply(&self) -> String {
+    pub(crate) fn reply(&self) -> String {
         match self {
             Error::Unsupported(text) => format!("{}{text}", Error::UNSUPPORTED),
             Error::Failed(text) => format!("ERR {text}"),
@@ -55,14 +55,14 @@ impl Display for Error {
 
 /// The data that a target cannot hold: each kind with its number of keys and the first few keys.
 #[derive(Default)]
-pub(super) struct Losses(Vec<(Loss, u64, Vec<String>)>);
+pub(crate) struct Losses(Vec<(Loss, u64, Vec<String>)>);
 
 impl Losses {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, loss: Loss, db: u16, key: &[u8]) {
+    pub(crate) fn add(&mut self, loss: Loss, db: u16, key: &[u8]) {
         let at = self.0.iter().position(|(known, ..)| *known == loss).unwrap_or_else(|| {
             self.0.push((loss, 0, Vec::new()));
             self.0.len() - 1
@@ -74,7 +74,7 @@ impl Losses {
         }
     }
 
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         let line = |(loss, count, examples): &(Loss, u64, Vec<String>)| {
             let keys = if *count == 1 { "key" } else { "keys" };
             let more = if *count > examples.len() as u64 { ", ..." } else { "" };
@@ -85,7 +85,7 @@ impl Losses {
 }
 
 /// A key as printable ASCII.
-pub(super) fn key_name(db: u16, key: &[u8]) -> String {
+pub(crate) fn key_name(db: u16, key: &[u8]) -> String {
     let more = if key.len() > MAX_NAME { "..." } else { "" };
     format!("db {db} \"{}\"{more}", key[..key.len().min(MAX_NAME)].escape_ascii())
 }

@@ -1,4 +1,4 @@
-//! Reads frames from the archive after compaction has removed them from the log.
+//! Downloads frames from the archive after compaction has removed them from the log.
 //!
 //! A bucket may take seconds to respond, so the command is suspended while a pool thread downloads.
 //! A download holds far more than one reply, and is cached for the following calls.
@@ -6,39 +6,34 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ferric_archive::Phase;
 use ferric_engine::feed::Archived;
 use ferric_engine::history::Timeline;
 use parking_lot::Mutex;
 
-use crate::clock::steady_ms;
-use crate::context::{Context, Fault, Rerun};
-use crate::job::{Done, Job};
-use crate::server::Server;
+use crate::base::clock::steady_ms;
+use crate::base::job::Done;
 
 const MAX_THREADS: usize = 4;
 /// The cache's size limit, not counting the latest download, and the idle time before eviction.
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_MS: u64 = 30_000;
 
-const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has not answered yet");
-
 /// Reads frames; `None` if the archive does not have them. An error is temporary.
-type Download = Box<dyn FnOnce() -> Result<Option<Archived>, String> + Send>;
+pub(crate) type Download = Box<dyn FnOnce() -> Result<Option<Archived>, String> + Send>;
 
 /// Receives the frames of a download.
-type Slot = Arc<Mutex<Option<Arc<Archived>>>>;
+pub(crate) type Slot = Arc<Mutex<Option<Arc<Archived>>>>;
 
 type Request = (Download, Timeline, Slot, Done);
 
 /// The download that a command waits for.
 pub(crate) struct Fetch {
-    frame: u64,
-    slot: Slot,
+    pub(crate) frame: u64,
+    pub(crate) slot: Slot,
 }
 
 #[derive(Default)]
-pub(super) struct Fetcher(Mutex<State>);
+pub(crate) struct Fetcher(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -52,61 +47,6 @@ struct State {
     timeline: Timeline,
 }
 
-/// Prepares the download of the chunk with this frame, if there is an archive.
-fn download(server: &Server, frame: u64) -> Option<Download> {
-    let (archive, timeline) = (server.archive()?, server.archive_status()?.timeline);
-    // A slow bucket must not keep a closed engine in memory.
-    let engine = Arc::downgrade(server.engine());
-    Some(Box::new(move || {
-        let frames = match archive.read_frames(timeline, frame) {
-            Ok(frames) => frames,
-            Err(error) if error.is_loss() => {
-                log::warn!("change feed: frame {frame} is lost in the archive: {error}");
-                None
-            }
-            Err(error) => return Err(error.to_string()),
-        };
-        let engine = engine.upgrade().ok_or("the store was closed")?;
-        Ok(frames.and_then(|frames| engine.archived_frames(frames.bytes)))
-    }))
-}
-
-/// Archived frames that include this one; `None` if there is no archive, or it lacks the frame.
-///
-/// # Errors
-/// [`Rerun::Waiting`] during the download, and an error reply if the archive is unavailable.
-pub(super) fn frames(
-    ctx: &mut Context<'_, '_>,
-    frame: u64,
-) -> Result<Option<Arc<Archived>>, Fault> {
-    let (server, session) = (ctx.caller.server, &mut *ctx.caller.session);
-    let fetch = session.running.fetch.as_ref().filter(|fetch| fetch.frame == frame);
-    if let Some((fetch, job)) = fetch.zip(session.job()) {
-        let outcome = job.outcome().ok_or(Fault::Rerun(Rerun::Waiting))?;
-        outcome.map_err(|why| {
-            format!("TRYAGAIN cannot read the archive: {}", why.replace(['\r', '\n'], " "))
-        })?;
-        return Ok(fetch.slot.lock().clone().filter(|frames| frames.contains(frame)));
-    }
-    // A volume snapshot of a store may share the original's timeline but hold different changes. So
-    // only frames that the archiver has verified as this store's are read.
-    match server.archive_status().map(|status| (status.phase, status.frame)) {
-        None | Some((Phase::Stopped | Phase::Waiting, _)) => return Ok(None),
-        Some((_, last)) if frame > last => return Err(UNCHECKED),
-        Some(_) => {}
-    }
-    let (fetcher, timeline) = (&server.feed().archive, server.engine().timeline());
-    if let Some(frames) = fetcher.cached(timeline, frame) {
-        return Ok(Some(frames));
-    }
-    let Some(download) = download(server, frame) else { return Ok(None) };
-    let ((job, done), slot) = (Job::new(), Slot::default());
-    session.running.fetch = Some(Fetch { frame, slot: Arc::clone(&slot) });
-    session.set_job(job);
-    fetcher.start((download, timeline, slot, done));
-    Err(Fault::Rerun(Rerun::Waiting))
-}
-
 impl Fetcher {
     pub(super) fn release_unused(&self) {
         let (mut state, now_ms) = (self.0.lock(), steady_ms());
@@ -116,7 +56,7 @@ impl Fetcher {
         drop((state, unused));
     }
 
-    fn cached(&self, timeline: Timeline, frame: u64) -> Option<Arc<Archived>> {
+    pub(crate) fn cached(&self, timeline: Timeline, frame: u64) -> Option<Arc<Archived>> {
         let mut state = self.0.lock();
         if state.timeline != timeline {
             return None;
@@ -127,7 +67,7 @@ impl Fetcher {
         Some(frames)
     }
 
-    fn start(self: &Arc<Self>, request: Request) {
+    pub(crate) fn start(self: &Arc<Self>, request: Request) {
         let mut state = self.0.lock();
         state.queue.push_back(request);
         if state.threads == MAX_THREADS {

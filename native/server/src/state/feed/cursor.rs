@@ -4,16 +4,13 @@
 //! is the store's secret identity. It rejects mistyped cursors and those of other stores, and it
 //! keeps a client from pointing a reader into the middle of a record.
 
+use ferric_commands::{Fault, Rerun};
+use ferric_engine::Engine;
 use ferric_engine::feed::{FeedError, Position};
 use ferric_engine::history::Timeline;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use crate::context::{Context, Fault, Rerun};
-use crate::server::Server;
-
-/// Stands for the end of the committed log.
-const NOW: &[u8] = b"$";
 const SIGNATURE_BYTES: usize = 8;
 /// More than a cursor takes with every database flushed.
 const MAX_TEXT: usize = 2 << 20;
@@ -30,7 +27,7 @@ const EXPIRED: Fault =
 
 /// The position at which a consumer resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     pub timeline: Timeline,
     /// Events of the current frame have been returned, so its commit marker is still due.
     pub owes_commit: bool,
@@ -38,29 +35,6 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Parses and verifies a cursor argument.
-    ///
-    /// # Errors
-    /// The cursor is not from this store's history, or finding the end of the log would block.
-    pub(super) fn of_argument(ctx: &Context<'_, '_>, text: &[u8]) -> Result<Cursor, Fault> {
-        let server = ctx.caller.server;
-        let (signer, engine) = (Signer::of(server), server.engine());
-        if text == NOW {
-            // Writes that have been acknowledged are before the cursor, even if not yet synced.
-            let after = if server.config().is_async() { engine.written() } else { 0 };
-            let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
-            return Ok(Cursor { timeline: signer.timeline, owes_commit: false, position });
-        }
-        ctx.bound(text.len(), 16 << 10)?;
-        let bytes = from_hex(text).ok_or(INVALID)?;
-        let (signature, body) = bytes.split_first_chunk::<SIGNATURE_BYTES>().ok_or(INVALID)?;
-        let cursor = Cursor::decode(body).ok_or(INVALID)?;
-        if !bool::from(signer.signature(body).ct_eq(signature)) {
-            return Err(FOREIGN);
-        }
-        if cursor.timeline == signer.timeline { Ok(cursor) } else { Err(DIVERGED) }
-    }
-
     /// Parses a cursor that the store itself saved, without verifying it.
     pub(super) fn of_stored(text: &[u8]) -> Option<Cursor> {
         Cursor::decode(from_hex(text)?.get(SIGNATURE_BYTES..)?)
@@ -76,24 +50,35 @@ impl Cursor {
 }
 
 /// Signs the cursors of one store and timeline.
-pub(super) struct Signer {
+pub(crate) struct Signer {
     keyed: Sha256,
-    timeline: Timeline,
+    pub(crate) timeline: Timeline,
 }
 
 impl Signer {
-    pub(super) fn of(server: &Server) -> Signer {
-        let keyed = Sha256::new().chain_update(server.engine().identity().to_bytes());
-        Signer { keyed, timeline: server.engine().timeline() }
+    pub(crate) fn of(engine: &Engine) -> Signer {
+        let keyed = Sha256::new().chain_update(engine.identity().to_bytes());
+        Signer { keyed, timeline: engine.timeline() }
     }
 
     /// Returns the signed text of a cursor.
-    pub(super) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
+    pub(crate) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
         let mut body = self.timeline.0.to_le_bytes().to_vec();
         body.push(owes_commit.into());
         position.encode(&mut body);
         let digits = |byte: u8| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[it as usize]);
         self.signature(&body).into_iter().chain(body).flat_map(digits).collect()
+    }
+
+    /// Decodes a client's cursor, and checks that it belongs to this store and timeline.
+    pub(crate) fn verify(&self, text: &[u8]) -> Result<Cursor, Fault> {
+        let bytes = from_hex(text).ok_or(INVALID)?;
+        let (signature, body) = bytes.split_first_chunk::<SIGNATURE_BYTES>().ok_or(INVALID)?;
+        let cursor = Cursor::decode(body).ok_or(INVALID)?;
+        if !bool::from(self.signature(body).ct_eq(signature)) {
+            return Err(FOREIGN);
+        }
+        if cursor.timeline == self.timeline { Ok(cursor) } else { Err(DIVERGED) }
     }
 
     fn signature(&self, body: &[u8]) -> [u8; SIGNATURE_BYTES] {
@@ -111,7 +96,7 @@ fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The error for the client when the archive cannot supply the frame either.
-pub(super) fn fault_of(error: FeedError) -> Fault {
+pub(crate) fn fault_of(error: FeedError) -> Fault {
     match error {
         FeedError::WouldBlock => Fault::Rerun(Rerun::Long),
         FeedError::Missing => EXPIRED,

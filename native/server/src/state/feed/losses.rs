@@ -4,14 +4,13 @@ use std::collections::HashSet;
 
 use parking_lot::Mutex;
 
-use crate::clock::steady_ms;
-use crate::server::Server;
+use crate::base::clock::steady_ms;
 
 /// Minimum time between two log lines about expired cursors, since a client may retry in a loop.
 const LOG_INTERVAL_MS: u64 = 10_000;
 
 #[derive(Default)]
-pub(super) struct Losses(Mutex<State>);
+pub(crate) struct Losses(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -23,6 +22,14 @@ struct State {
 }
 
 impl Losses {
+    pub(crate) fn dropped(&self) -> u64 {
+        self.0.lock().dropped
+    }
+
+    pub(crate) fn expired(&self) -> u64 {
+        self.0.lock().expired
+    }
+
     /// Takes the name and lag of every consumer for which no log is kept, and reports the new ones.
     pub(super) fn set_behind(&self, consumers: &[(&[u8], u64)]) {
         let mut state = self.0.lock();
@@ -40,7 +47,7 @@ impl Losses {
     }
 
     /// Records that a client's cursor has expired because this frame is no longer kept.
-    pub(super) fn note_expired(&self, client: u64, frame: u64) {
+    pub(crate) fn note_expired(&self, client: u64, frame: u64) {
         let (mut state, now_ms) = (self.0.lock(), steady_ms());
         state.expired += 1;
         if state.logged_ms.is_none_or(|at| now_ms >= at + LOG_INTERVAL_MS) {
@@ -50,17 +57,5 @@ impl Losses {
                  no longer kept. That consumer has to copy the data again"
             );
         }
-    }
-}
-
-impl Server {
-    /// How many times log retention has been dropped for a named consumer of the change feed.
-    pub fn feed_dropped_consumers(&self) -> u64 {
-        self.feed().losses.0.lock().dropped
-    }
-
-    /// Reads of the change feed that have failed because their cursor had expired.
-    pub fn feed_expired_cursors(&self) -> u64 {
-        self.feed().losses.0.lock().expired
     }
 }

@@ -7,13 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use ferric_commands::{Fault, Rerun};
 use ferric_engine::{Access, Lsn};
 use ferric_values::string;
 
 use super::{Feed, consumers};
-use crate::clock::steady_ms;
-use crate::config::Config;
-use crate::context::{Fault, Rerun};
+use crate::base::clock::steady_ms;
+use crate::state::config::Config;
 
 /// The reserved key that holds the start address of the oldest leased segment.
 const KEY: &[u8] = b"feed lease";
@@ -22,7 +22,7 @@ const LEASE_MS: u64 = 60_000;
 const MAX_ATTEMPTS: u32 = 100;
 
 #[derive(Default)]
-pub(super) struct Leases {
+pub(crate) struct Leases {
     /// When each lease ends, by [`steady_ms`], under the address of its segment.
     pub ends_ms: BTreeMap<Lsn, u64>,
     /// The stored lease has been renewed since the store was opened.
@@ -43,7 +43,7 @@ impl Leases {
 }
 
 /// The segment from which the log is kept for a reader at `address`, if it is.
-pub(super) fn kept_from(access: &Access<'_>, config: &Config, address: Lsn) -> Option<Lsn> {
+pub(crate) fn kept_from(access: &Access<'_>, config: &Config, address: Lsn) -> Option<Lsn> {
     let limit = config.tunables().feed_retention.get().unsigned_abs();
     access.segment_start(address).filter(|_| access.log_after(address) < limit)
 }
@@ -55,7 +55,7 @@ impl Feed {
     }
 
     /// Keeps the log from `address` on for a minute.
-    pub(super) fn lease(&self, access: &Access<'_>, address: Lsn) {
+    pub(crate) fn lease(&self, access: &Access<'_>, address: Lsn) {
         if let Some(segment) = access.segment_start(address) {
             self.leases.lock().renew(segment);
         }

@@ -9,11 +9,10 @@ use std::sync::{Arc, Weak};
 use ferric_engine::Lsn;
 use parking_lot::Mutex;
 
-use crate::blocked::{Waiter, WakeReason};
-use crate::server::Server;
+use crate::state::blocked::{Waiter, WakeReason};
 
 #[derive(Default)]
-pub(super) struct Sleepers(Mutex<State>);
+pub(crate) struct Sleepers(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -30,30 +29,16 @@ impl State {
 }
 
 impl Sleepers {
-    /// Makes a client rerun its command when the committed log extends past `end`.
-    pub(super) fn add(
-        self: &Arc<Self>,
-        server: &Server,
-        waiter: &Arc<Waiter>,
-        from: Lsn,
-        end: Lsn,
-    ) {
-        let (mut state, awaited) = (self.0.lock(), Some((server.generation(), end)));
+    /// Registers a client that waits for the committed log to extend past `end`. Returns true if
+    /// the engine already has a waiter for that.
+    pub(crate) fn add(&self, generation: u64, waiter: &Arc<Waiter>, from: Lsn, end: Lsn) -> bool {
+        let (mut state, awaited) = (self.0.lock(), Some((generation, end)));
         // Prune before growing, so that the table is bounded by the number of waiting clients.
         if state.by_client.len() == state.by_client.capacity() {
             state.forget_ended();
         }
         state.by_client.insert(waiter.client.id, (Arc::downgrade(waiter), from));
-        let is_awaited = std::mem::replace(&mut state.awaited, awaited) == awaited;
-        drop(state);
-        let sleepers = Arc::clone(self);
-        let wake = Box::new(move |_| sleepers.wake_all());
-        // A replaced engine commits nothing more, and its blocked clients have been recalled.
-        if server.is_replaced()
-            || !is_awaited && server.engine().wait_commit_after(end, wake).is_some()
-        {
-            self.wake_all();
-        }
+        std::mem::replace(&mut state.awaited, awaited) == awaited
     }
 
     /// The addresses from which the clients that wait, or have just been woken, need the log.
@@ -63,7 +48,7 @@ impl Sleepers {
         state.by_client.values().map(|(_, from)| *from).collect()
     }
 
-    fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         let mut state = self.0.lock();
         state.awaited = None;
         let waiters: Vec<_> = state.by_client.values().filter_map(|it| it.0.upgrade()).collect();

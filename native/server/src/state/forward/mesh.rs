@@ -13,9 +13,9 @@ use parking_lot::{Mutex, RwLock};
 
 use super::outbox::Outbox;
 use super::wire::Message;
-use crate::pubsub::Topic;
-use crate::tracking::Written;
-use crate::uncommitted::Hold;
+use crate::state::pubsub::Topic;
+use crate::state::tracking::Written;
+use crate::state::uncommitted::Hold;
 
 /// On the leader, a forwarded client's ID has its own ID in these low bits and its link's number
 /// above.
@@ -97,7 +97,7 @@ impl Peer {
 }
 
 /// The ID that the client of a stream has on the leader.
-pub(super) fn client_id(link: u64, stream: u64) -> u64 {
+pub(crate) fn client_id(link: u64, stream: u64) -> u64 {
     link << STREAM_BITS | stream & ((1 << STREAM_BITS) - 1)
 }
 
@@ -129,7 +129,7 @@ impl Mesh {
     }
 
     /// Sends this node's interests on a new link, and registers the link for updates.
-    pub(super) fn add_outbound(&self, outbox: &Arc<Outbox>) {
+    pub(crate) fn add_outbound(&self, outbox: &Arc<Outbox>) {
         let mut own = self.own.lock();
         for kind in Interest::ALL {
             for (name, &count) in &own.counts[kind as usize] {
@@ -139,13 +139,13 @@ impl Mesh {
         own.outboxes.push(Arc::clone(outbox));
     }
 
-    pub(super) fn remove_outbound(&self, outbox: &Arc<Outbox>) {
+    pub(crate) fn remove_outbound(&self, outbox: &Arc<Outbox>) {
         self.own.lock().outboxes.retain(|other| !Arc::ptr_eq(other, outbox));
     }
 
     /// Adds a peer's link and returns its number. The peer's earlier link is closed: commands still
     /// in flight on it must not run after later ones.
-    pub(super) fn add_inbound(&self, name: &str, outbox: &Arc<Outbox>) -> u64 {
+    pub(crate) fn add_inbound(&self, name: &str, outbox: &Arc<Outbox>) -> u64 {
         let link = self.links.fetch_add(1, Ordering::Relaxed) % LINKS + 1;
         let (name, outbox) = (name.to_owned(), Arc::clone(outbox));
         self.change_peers(|peers| {
@@ -155,11 +155,11 @@ impl Mesh {
         link
     }
 
-    pub(super) fn remove_inbound(&self, link: u64) {
+    pub(crate) fn remove_inbound(&self, link: u64) {
         self.change_peers(|peers| peers.retain(|peer| peer.link != link));
     }
 
-    pub(super) fn set_remote(&self, link: u64, kind: Interest, name: &[u8], count: u64) {
+    pub(crate) fn set_remote(&self, link: u64, kind: Interest, name: &[u8], count: u64) {
         self.change_peers(|peers| {
             if let Some(peer) = peers.iter_mut().find(|peer| peer.link == link) {
                 set(&mut peer.counts, kind, name, count);

@@ -8,12 +8,12 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::Wake;
 use super::wire::{KEPT_BYTES, Message};
-use crate::uncommitted::{Commit, HeldQueue, Hold, Holder};
+use crate::state::uncommitted::{Commit, HeldQueue, Hold, Holder};
 
 /// Notifications are dropped while more than this many bytes of them are queued.
 const MAX_NOTIFICATION_BYTES: usize = 128 << 20;
 
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     state: Mutex<State>,
     wake: Wake,
 }
@@ -57,12 +57,12 @@ impl Holder for Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new(wake: Wake) -> Arc<Outbox> {
+    pub(crate) fn new(wake: Wake) -> Arc<Outbox> {
         Arc::new(Outbox { state: Mutex::default(), wake })
     }
 
     /// Adds a message without waking the link's thread. False if the link is closed.
-    pub(super) fn push(&self, message: Message<'_>) -> bool {
+    pub(crate) fn push(&self, message: Message<'_>) -> bool {
         let mut state = self.state.lock();
         if !state.is_closed {
             message.encode(&mut state.bytes);
@@ -70,7 +70,7 @@ impl Outbox {
         !state.is_closed
     }
 
-    pub(super) fn send(&self, message: Message<'_>) {
+    pub(crate) fn send(&self, message: Message<'_>) {
         self.push(message);
         self.wake();
     }
@@ -97,7 +97,7 @@ impl Outbox {
     }
 
     /// Puts the notifications that are committed ahead of the replies that follow.
-    pub(super) fn release(&self, commit: Commit) {
+    pub(crate) fn release(&self, commit: Commit) {
         self.state.lock().release(commit);
     }
 
@@ -116,16 +116,16 @@ impl Outbox {
         self.wake();
     }
 
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         (self.wake)();
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.state.lock().bytes.len()
     }
 
     /// Replaces the contents of `buffer` with all queued bytes.
-    pub(super) fn take(&self, buffer: &mut Vec<u8>) {
+    pub(crate) fn take(&self, buffer: &mut Vec<u8>) {
         buffer.clear();
         buffer.shrink_to(KEPT_BYTES);
         let mut state = self.state.lock();
@@ -136,12 +136,12 @@ impl Outbox {
         }
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         *self.state.lock() = State { is_closed: true, ..State::default() };
         self.wake();
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().is_closed
     }
 }

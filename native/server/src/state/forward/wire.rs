@@ -5,7 +5,6 @@
 
 use super::Broken;
 use super::mesh::Interest;
-use super::round::RemoteWatch;
 
 const HEADER: usize = 5;
 /// A buffer that has grown beyond this is not kept once it is empty.
@@ -52,7 +51,7 @@ impl<'a> Field<'a> for &'a [u8] {
 
 /// A flag that earlier releases do not send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Added(pub(super) bool);
+pub(crate) struct Added(pub(crate) bool);
 
 impl Field<'_> for Added {
     fn put(self, out: &mut Vec<u8>) {
@@ -81,7 +80,7 @@ macro_rules! choice {
 
 /// The role that a node announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Follows,
     Leads,
     /// The node has stopped leading, and everything that it has acknowledged is committed.
@@ -90,7 +89,7 @@ pub(super) enum Role {
 
 /// The progress of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// More replies follow.
     Partial,
     /// More replies follow after [`Message::Resume`].
@@ -121,12 +120,12 @@ macro_rules! messages {
         /// has been blocked before, `timeout_ms` is its remaining time and `since_us` its position
         /// among the blocked commands. Both are 0 otherwise.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(super) enum Message<'a> {
+        pub(crate) enum Message<'a> {
             $($(#[$doc])* $name { $($field: $type),* }),*
         }
 
         impl<'a> Message<'a> {
-            pub(super) fn encode(self, out: &mut Vec<u8>) {
+            pub(crate) fn encode(self, out: &mut Vec<u8>) {
                 let start = out.len();
                 out.extend_from_slice(&[0; HEADER]);
                 match self {
@@ -203,11 +202,11 @@ messages! {
 
 /// Received bytes that do not make a whole frame yet.
 #[derive(Default)]
-pub(super) struct Frames(Vec<u8>);
+pub(crate) struct Frames(Vec<u8>);
 
 impl Frames {
     /// Adds `bytes`, and passes every message that is complete to `handle`.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         bytes: &[u8],
         mut handle: impl FnMut(Message<'_>) -> Result<(), Broken>,
@@ -242,6 +241,16 @@ fn each(
         rest = after;
     }
     Ok(bytes.len() - rest.len())
+}
+
+/// Whether the leader watches keys for the client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RemoteWatch {
+    #[default]
+    None,
+    Active,
+    /// The leader's session that watched the keys is gone. The next transaction fails.
+    Lost,
 }
 
 #[cfg(test)]

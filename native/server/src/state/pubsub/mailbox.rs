@@ -12,8 +12,8 @@ use ferric_resp::{Encoder, Protocol};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use crate::clients::output_limits::OutputLimit;
-use crate::uncommitted::{Commit, HeldQueue, Hold};
+use crate::state::clients::output_limits::OutputLimit;
+use crate::state::uncommitted::{Commit, HeldQueue, Hold};
 
 /// Approximate memory that a message takes beyond its bytes: its queue entry.
 const OVERHEAD: usize = size_of::<Arc<[u8]>>();
@@ -234,7 +234,7 @@ impl Mailbox {
         if needed.lsn() > commit.lsn() { needed.lsn() } else { 0 }
     }
 
-    /// See [`Holder`](crate::uncommitted::Holder).
+    /// See [`Holder`](crate::state::uncommitted::Holder).
     pub(crate) fn release_registered(&self, commit: Commit) -> bool {
         let mut state = self.state.lock();
         self.move_released(&mut state, commit);

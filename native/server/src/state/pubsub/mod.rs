@@ -3,7 +3,6 @@
 //! A message is encoded once and put into the mailbox of each receiver, while the channel is
 //! locked: all subscribers of a channel see its messages in the same order.
 
-pub(crate) mod commands;
 pub(crate) mod mailbox;
 mod subscriptions;
 #[cfg(test)]
@@ -19,14 +18,13 @@ use ferric_resp::{Encoder, Protocol};
 use ferric_values::pattern;
 use parking_lot::{Mutex, RwLock};
 
-use crate::clients::Client;
-use crate::clients::output_limits::OutputLimit;
-use crate::forward::mesh::{Interest, Mesh};
-use crate::uncommitted::Hold;
-
+use crate::state::clients::Client;
+use crate::state::clients::output_limits::OutputLimit;
+use crate::state::forward::mesh::{Interest, Mesh};
+use crate::state::uncommitted::Hold;
 use mailbox::Message;
-pub use mailbox::{MailNews, MailNotice};
 
+pub use mailbox::{MailNews, MailNotice};
 pub(crate) use subscriptions::Subscriptions;
 
 /// The number of independently locked partitions of the channels.

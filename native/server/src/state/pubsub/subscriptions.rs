@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::{PubSub, Topic};
-use crate::clients::Client;
+use crate::state::clients::Client;
 
 /// Channels, patterns and shard channels of one client. Dropping it ends the subscriptions.
 pub(crate) struct Subscriptions {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::config::Config;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::state::config::Config;
 use crate::testing::{local_peer, users};
 
 fn client(id: u64) -> Arc<Client> {

@@ -4,23 +4,19 @@
 //! exists, the engine suspends expiry. `source/position` holds the progress, and is written with
 //! every batch. Both are RESP arrays of strings.
 
-use ferric_commands::slot;
+use ferric_commands::{Args, Fault, Outcome, slot};
 use ferric_engine::history::Timeline;
 use ferric_engine::{Access, Engine, Key, Locked, Op, ReadError, SOURCE_KEY};
 use ferric_resp::{Encoder, Protocol, Value};
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 use ferric_values::string;
 
-use super::shown;
-use crate::context::{Args, Fault, Outcome};
-use crate::server::Server;
-
 const POSITION_KEY: &[u8] = b"source/position";
 
 /// Bounds the record, and so the number of names to skip.
 const MAX_SOURCE_BYTES: usize = 1 << 20;
 
-pub(super) const SYNTAX: Fault = Fault::error("ERR syntax error");
+pub(crate) const SYNTAX: Fault = Fault::error("ERR syntax error");
 const UNREADABLE: Fault =
     Fault::error("ERR the migration's state is unreadable; end it with REPLICAOF NO ONE");
 
@@ -29,7 +25,7 @@ const RESTORED: &str = "the store has been restored or copied; FERRICSTORE.FOLLO
 
 /// The server to follow. Unset options come from the node's settings.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Source {
+pub(crate) struct Source {
     pub host: String,
     pub port: u16,
     pub user: Option<Vec<u8>>,
@@ -46,7 +42,7 @@ pub(super) struct Source {
 
 impl Source {
     /// Parses `host port [option ...]`. Also returns whether `REPLACE` is among the options.
-    pub(super) fn parse(args: Args<'_>) -> Result<(Source, bool), Fault> {
+    pub(crate) fn parse(args: Args<'_>) -> Result<(Source, bool), Fault> {
         let [host, port, options @ ..] = args else { return Err(SYNTAX) };
         let port = str::from_utf8(port).ok().and_then(|it| it.parse().ok()).filter(|it| *it != 0);
         let port = port.ok_or(Fault::error("ERR Invalid master port"))?;
@@ -97,19 +93,19 @@ impl Source {
         encode(&words)
     }
 
-    pub(super) fn skip(&mut self, pattern: Vec<u8>) {
+    pub(crate) fn skip(&mut self, pattern: Vec<u8>) {
         if !self.skips.contains(&pattern) {
             self.skips.push(pattern);
         }
     }
 
     /// Whether an item with this name may be skipped. An item without a name never may.
-    pub(super) fn is_skipped(&self, name: &str) -> bool {
+    pub(crate) fn is_skipped(&self, name: &str) -> bool {
         let matches = |pattern: &Vec<u8>| matches_ignoring_case(pattern, name.as_bytes());
         !name.is_empty() && self.skips.iter().any(matches)
     }
 
-    pub(super) fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         match self.host.contains(':') {
             true => format!("[{}]:{}", self.host, self.port),
             false => format!("{}:{}", self.host, self.port),
@@ -122,10 +118,10 @@ macro_rules! named {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $text:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        pub(super) enum $name { $($(#[$about])* $variant,)+ }
+        pub(crate) enum $name { $($(#[$about])* $variant,)+ }
 
         impl $name {
-            pub(super) fn name(self) -> &'static str {
+            pub(crate) fn name(self) -> &'static str {
                 match self { $($name::$variant => $text,)+ }
             }
 
@@ -153,7 +149,7 @@ named! {
 
 impl Data {
     /// Whether a full sync has begun to change the data, and has not finished.
-    pub(super) fn is_partial(self) -> bool {
+    pub(crate) fn is_partial(self) -> bool {
         matches!(self, Data::Partial | Data::Mixed)
     }
 }
@@ -186,7 +182,7 @@ named! {
 /// The store's replication position. It includes the progress, so that every node of a cluster can
 /// report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Position {
+pub(crate) struct Position {
     /// Changes with every migration command, which ends the link of the earlier ID.
     pub id: u64,
     /// The store's timeline at that command. A restored store has a different one.
@@ -210,7 +206,7 @@ pub(super) struct Position {
     pub partial_syncs: u64,
     /// Values and commands that were left out since the last full sync began.
     pub skipped: u64,
-    /// See [`super::End::Stopped`].
+    /// See [`crate::features::replicaof::End::Stopped`].
     pub blocked_by: String,
     pub error: String,
 }
@@ -260,13 +256,13 @@ impl Position {
     }
 
     /// Changes the state of the link, and clears the previous state's error.
-    pub(super) fn with_link(self, link: Link) -> Position {
+    pub(crate) fn with_link(self, link: Link) -> Position {
         Position { link, blocked_by: String::new(), error: String::new(), ..self }
     }
 }
 
 /// Encodes a command or a record as a RESP array.
-pub(super) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+pub(crate) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut out = Encoder::new(Protocol::Resp2);
     out.array(words.len());
     words.iter().for_each(|word| out.bulk(word.as_ref()));
@@ -280,26 +276,24 @@ fn decode(bytes: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// Both records.
 #[derive(Clone, Default)]
-pub(super) struct Records {
+pub(crate) struct Records {
     pub source: Source,
     pub position: Position,
 }
 
 /// The keys of both records, and the timeline that they are read in.
-pub(super) struct Keys([Key<'static>; 2], Timeline);
+pub(crate) struct Keys([Key<'static>; 2], Timeline);
 
 impl Keys {
-    pub(super) fn new(server: &Server, access: &Access<'_>) -> Keys {
-        let (space, shards) = (server.engine().reserved_space(), server.shards());
-        let key = |name| access.key(space, slot::shard_of(name, shards), name);
-        Keys([key(SOURCE_KEY), key(POSITION_KEY)], access.timeline())
+    pub(crate) fn new(access: &Access<'_>) -> Keys {
+        Keys([SOURCE_KEY, POSITION_KEY].map(|name| access.reserved_key(name)), access.timeline())
     }
 
-    pub(super) fn lock<'a, 'e>(&self, access: &'a mut Access<'e>) -> Result<Locked<'a, 'e>, Fault> {
+    pub(crate) fn lock<'a, 'e>(&self, access: &'a mut Access<'e>) -> Result<Locked<'a, 'e>, Fault> {
         Ok(access.acquire_all(&self.0)?)
     }
 
-    pub(super) fn read(&self, locked: &mut Locked<'_, '_>) -> Result<Option<Records>, Fault> {
+    pub(crate) fn read(&self, locked: &mut Locked<'_, '_>) -> Result<Option<Records>, Fault> {
         let Some(entry) = locked.get(&self.0[0])? else { return Ok(None) };
         let source = decode(&entry.image()).and_then(|words| Source::parse(&words).ok());
         let (source, _) = source.ok_or(UNREADABLE)?;
@@ -311,14 +305,14 @@ impl Keys {
         Ok(Some(Records { source, position }))
     }
 
-    pub(super) fn read_position(
+    pub(crate) fn read_position(
         &self,
         locked: &mut Locked<'_, '_>,
     ) -> Result<Option<Position>, Fault> {
         Ok(locked.get(&self.0[1])?.and_then(|entry| Position::decode(&entry.image())))
     }
 
-    pub(super) fn write_position(
+    pub(crate) fn write_position(
         &self,
         locked: &mut Locked<'_, '_>,
         position: Position,
@@ -328,7 +322,7 @@ impl Keys {
     }
 
     /// Writes both records, or deletes them.
-    pub(super) fn write(&self, locked: &mut Locked<'_, '_>, records: Option<Records>) -> Outcome {
+    pub(crate) fn write(&self, locked: &mut Locked<'_, '_>, records: Option<Records>) -> Outcome {
         let Some(Records { source, position }) = records else {
             return Ok(locked.write(&self.0.map(|key| Op::Delete { key }))?);
         };
@@ -342,41 +336,6 @@ impl Keys {
         // position.
         Ok(locked.write(&[put(1), put(0)])?)
     }
-}
-
-/// Reads the records and publishes them as the node's view. Only for threads that may block.
-pub(super) fn load(server: &Server) -> Option<Records> {
-    if !server.is_open() || !server.engine().has_source() {
-        if server.engine().follows() {
-            server.migration().publish(None);
-        }
-        return None;
-    }
-    let loaded = server.with_access(|access| {
-        let keys = Keys::new(server, access);
-        let mut locked = keys.lock(access)?;
-        let mut records = match keys.read(&mut locked) {
-            Err(Fault::Error(why)) => {
-                let error = why.trim_start_matches("ERR ").to_owned();
-                let position = Position { link: Link::Stopped, error, ..Position::default() };
-                Some(Records { source: Source::default(), position })
-            }
-            records => records?,
-        };
-        // The stored link state belongs to an earlier process or leader.
-        if let Some(Records { position, .. }) = &mut records
-            && position.link != Link::Stopped
-            && !server.engine().follows()
-        {
-            position.link = Link::Connecting;
-            if let Some(failure) = server.engine().failure() {
-                (position.link, position.error) = (Link::Stopped, shown(failure.as_bytes()));
-            }
-        }
-        server.migration().publish(records.clone());
-        Ok(records)
-    });
-    loaded.ok().flatten()
 }
 
 /// Whether a store that no server has open is in the middle of a full sync. Waits for the disk.

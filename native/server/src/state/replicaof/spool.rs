@@ -35,7 +35,7 @@ struct Part {
 }
 
 /// A queue of bytes between two threads.
-pub(super) struct Spool {
+pub(crate) struct Spool {
     queue: Mutex<Queue>,
     changed: Condvar,
 }
@@ -52,20 +52,20 @@ struct Queue {
 }
 
 impl Spool {
-    pub(super) fn new() -> Spool {
+    pub(crate) fn new() -> Spool {
         let (parts, last_arrival) = (VecDeque::new(), Instant::now());
         let queue = Queue { parts, memory: 0, disk: 0, current: None, last_arrival, end: None };
         Spool { queue: Mutex::new(queue), changed: Condvar::new() }
     }
 
     /// Ends the input. The reader gets the buffered bytes, and then the first reason as an error.
-    pub(super) fn end(&self, reason: String) {
+    pub(crate) fn end(&self, reason: String) {
         self.queue.lock().end.get_or_insert(reason);
         self.changed.notify_all();
     }
 
     /// The number of buffered bytes, and the age of the oldest in milliseconds.
-    pub(super) fn lag(&self) -> (u64, u64) {
+    pub(crate) fn lag(&self) -> (u64, u64) {
         let queue = self.queue.lock();
         let (len, arrived) = queue.current.unzip();
         let oldest = arrived.or(queue.parts.front().map(|part| part.arrived));
@@ -74,7 +74,7 @@ impl Spool {
     }
 
     /// The time since bytes last arrived.
-    pub(super) fn idle(&self) -> Duration {
+    pub(crate) fn idle(&self) -> Duration {
         self.queue.lock().last_arrival.elapsed()
     }
 
@@ -106,7 +106,7 @@ impl Spool {
 }
 
 /// The writing end of a spool.
-pub(super) struct Writer<'s> {
+pub(crate) struct Writer<'s> {
     spool: &'s Spool,
     directory: PathBuf,
     /// The file that is being filled, and its length.
@@ -115,14 +115,14 @@ pub(super) struct Writer<'s> {
 }
 
 impl<'s> Writer<'s> {
-    pub(super) fn new(spool: &'s Spool, directory: PathBuf) -> Writer<'s> {
+    pub(crate) fn new(spool: &'s Spool, directory: PathBuf) -> Writer<'s> {
         Writer { spool, directory, file: None, has_warned: false }
     }
 
     /// Adds bytes, and waits while there is no space for them. The files take at most as much space
     /// as they leave to the store, according to `usable_bytes`. Returns false if the spool has
     /// ended.
-    pub(super) fn push(&mut self, bytes: &[u8], usable_bytes: impl Fn() -> u64) -> bool {
+    pub(crate) fn push(&mut self, bytes: &[u8], usable_bytes: impl Fn() -> u64) -> bool {
         let arrived = Instant::now();
         let mut queue = self.spool.queue.lock();
         queue.last_arrival = arrived;
@@ -197,19 +197,19 @@ fn nameless_file(directory: &Path) -> io::Result<File> {
 }
 
 /// The reading end of a spool. It never reports EOF, only the reason for the end as an error.
-pub(super) struct Input<'s> {
+pub(crate) struct Input<'s> {
     spool: &'s Spool,
     part: Vec<u8>,
     at: usize,
 }
 
 impl<'s> Input<'s> {
-    pub(super) fn new(spool: &'s Spool) -> Input<'s> {
+    pub(crate) fn new(spool: &'s Spool) -> Input<'s> {
         Input { spool, part: Vec::new(), at: 0 }
     }
 
     /// Whether more bytes can be read without waiting for the source.
-    pub(super) fn has_more(&self) -> bool {
+    pub(crate) fn has_more(&self) -> bool {
         self.at < self.part.len() || !self.spool.queue.lock().parts.is_empty()
     }
 }

@@ -1,11 +1,12 @@
 //! The code and arguments of a script or function call.
 
+use ferric_commands::Args;
+
 use super::Script;
 use super::libraries::Member;
 use super::pool::Worker;
 use super::shebang::Flags;
 use super::source::Hints;
-use ferric_commands::Args;
 
 /// The code that a call runs.
 #[derive(Clone, Copy)]
@@ -17,14 +18,14 @@ pub(crate) enum Code<'a> {
 }
 
 impl<'a> Code<'a> {
-    pub(super) fn flags(self) -> Flags {
+    pub(crate) fn flags(self) -> Flags {
         match self {
             Code::Script(script) => script.flags,
             Code::Function(member) => member.function().flags,
         }
     }
 
-    pub(super) fn hints(self) -> &'a Hints {
+    pub(crate) fn hints(self) -> &'a Hints {
         match self {
             Code::Script(script) => &script.hints,
             Code::Function(member) => &member.function().hints,
@@ -32,7 +33,7 @@ impl<'a> Code<'a> {
     }
 
     /// The name that error messages use for the code.
-    pub(super) fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         match self {
             Code::Script(script) => script.digest.to_string(),
             Code::Function(member) => member.function().name.clone(),
@@ -41,7 +42,7 @@ impl<'a> Code<'a> {
 
     /// Whether an interpreter has the code, or can get it quickly: loading a library or compiling a
     /// long script may be slow.
-    pub(super) fn is_near(self, worker: &Worker) -> bool {
+    pub(crate) fn is_near(self, worker: &Worker) -> bool {
         match self {
             Code::Script(script) => worker.has_compiled(script),
             Code::Function(member) => worker.has(&member.library),

@@ -46,12 +46,12 @@ impl From<Registered> for Function {
 /// A function, and the library that it belongs to.
 #[derive(Clone)]
 pub(crate) struct Member {
-    pub(super) library: Arc<Library>,
+    pub(crate) library: Arc<Library>,
     index: usize,
 }
 
 impl Member {
-    pub(super) fn function(&self) -> &Function {
+    pub(crate) fn function(&self) -> &Function {
         &self.library.functions[self.index]
     }
 }
@@ -105,7 +105,7 @@ impl Libraries {
     ///
     /// # Errors
     /// The error line.
-    pub(super) fn check(&self, change: &LibraryChange<'_>) -> Result<(), Vec<u8>> {
+    pub(crate) fn check(&self, change: &LibraryChange<'_>) -> Result<(), Vec<u8>> {
         let (libraries, replace, clear) = match change {
             LibraryChange::Add { libraries, replace, clear } => (libraries, *replace, *clear),
             LibraryChange::Remove(name) if !self.has(name) => {
@@ -140,7 +140,7 @@ impl Libraries {
     }
 
     /// Applies a change that has been checked.
-    pub(super) fn apply(&mut self, change: LibraryChange<'_>) {
+    pub(crate) fn apply(&mut self, change: LibraryChange<'_>) {
         match change {
             LibraryChange::Remove(name) => self.remove(name),
             LibraryChange::Clear => self.clear(),

@@ -1,7 +1,8 @@
 //! Loads libraries: an interpreter runs them to discover their functions.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::{Engine, Lsn};
 use ferric_lua::Allowance;
@@ -18,7 +19,7 @@ impl Scripts {
     }
 
     /// Applies a change for all clients. Calls in progress continue with the old libraries.
-    pub(super) fn apply(&self, change: LibraryChange<'_>, position: Lsn) {
+    pub(crate) fn apply(&self, change: LibraryChange<'_>, position: Lsn) {
         let mut libraries = self.libraries.write();
         Arc::make_mut(&mut libraries.0).apply(change);
         libraries.1 = position;

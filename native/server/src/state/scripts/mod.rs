@@ -6,17 +6,13 @@
 //! writes are kept.
 
 mod call;
-pub(crate) mod commands;
-pub(crate) mod functions;
-mod host;
 mod known;
 pub(crate) mod libraries;
-mod limits;
+pub(crate) mod limits;
 mod load;
-mod pool;
-pub(crate) mod run;
+pub(crate) mod pool;
 mod running;
-mod shebang;
+pub(crate) mod shebang;
 mod source;
 pub(crate) mod stored;
 
@@ -29,12 +25,12 @@ use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
 use ferric_lua::Digest;
-use known::{Known, Recent};
 use parking_lot::RwLock;
+
+use crate::state::forward::mesh::Mesh;
+use known::{Known, Recent};
 use pool::Pool;
 use running::Running;
-
-use crate::forward::mesh::Mesh;
 
 pub(crate) use call::{Call, Code};
 pub(crate) use libraries::{Function, Libraries, LibraryChange};
@@ -51,11 +47,11 @@ pub(crate) struct Scripts {
     /// Counts uses of scripts.
     uses: AtomicU64,
     /// The function libraries, and the log position that their readers depend on.
-    libraries: RwLock<(Arc<Libraries>, Lsn)>,
-    pool: Pool,
-    running: Running,
+    pub(crate) libraries: RwLock<(Arc<Libraries>, Lsn)>,
+    pub(crate) pool: Pool,
+    pub(crate) running: Running,
     /// Whether scripts may call DEBUG, for tests of the replies that scripts receive.
-    may_debug: AtomicBool,
+    pub(crate) may_debug: AtomicBool,
     /// The other nodes get every script, so that EVALSHA works when one of them leads.
     mesh: Arc<Mesh>,
 }

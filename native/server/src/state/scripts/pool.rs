@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::Script;
 use super::libraries::Library;
 use super::limits::LONG;
-use crate::options::REDIS_VERSION;
+use crate::base::options::REDIS_VERSION;
 
 /// Maximum number of idle interpreters.
 const MAX_IDLE: usize = 16;
@@ -22,11 +22,11 @@ const MAX_CHUNKS: usize = 2_000;
 const MAX_MEMORY: usize = 16 << 20;
 
 /// An interpreter and the scripts that it has compiled.
-pub(super) struct Worker {
-    pub(super) interpreter: Interpreter,
+pub(crate) struct Worker {
+    pub(crate) interpreter: Interpreter,
     chunks: HashMap<Digest, Chunk, ByDigest>,
     /// Reusable buffers for the reply of a script and for the replies of its commands.
-    pub(super) replies: [Encoder; 2],
+    pub(crate) replies: [Encoder; 2],
     /// The functions of the loaded libraries, by library ID and function name.
     libraries: HashMap<u64, HashMap<String, Chunk>>,
     /// The pool's generation when the interpreter was created.
@@ -43,7 +43,7 @@ impl Worker {
     ///
     /// # Errors
     /// The error line.
-    pub(super) fn function(&mut self, library: &Library, name: &str) -> Result<Chunk, Vec<u8>> {
+    pub(crate) fn function(&mut self, library: &Library, name: &str) -> Result<Chunk, Vec<u8>> {
         if !self.has(library) {
             self.load_library(library.id, &library.code[library.start..], &LONG)?;
         }
@@ -81,7 +81,7 @@ impl Worker {
     ///
     /// # Errors
     /// The error line.
-    pub(super) fn chunk(&mut self, script: &Script) -> Result<Chunk, Vec<u8>> {
+    pub(crate) fn chunk(&mut self, script: &Script) -> Result<Chunk, Vec<u8>> {
         Ok(match self.chunks.entry(script.digest) {
             Entry::Occupied(entry) => *entry.get(),
             Entry::Vacant(entry) => *entry.insert(script.compile(&self.interpreter)?),
@@ -90,7 +90,7 @@ impl Worker {
 }
 
 /// Idle interpreters.
-pub(super) struct Pool {
+pub(crate) struct Pool {
     /// Whether scripts may be run at all.
     enabled: bool,
     idle: Mutex<Vec<Worker>>,
@@ -105,7 +105,7 @@ impl Pool {
 
     /// # Errors
     /// The error line: scripts are turned off.
-    pub(super) fn check_enabled(&self) -> Result<(), Vec<u8>> {
+    pub(crate) fn check_enabled(&self) -> Result<(), Vec<u8>> {
         if self.enabled {
             return Ok(());
         }
@@ -116,7 +116,7 @@ impl Pool {
     ///
     /// # Errors
     /// The error line: scripts are turned off.
-    pub(super) fn take(&self) -> Result<Worker, Vec<u8>> {
+    pub(crate) fn take(&self) -> Result<Worker, Vec<u8>> {
         self.check_enabled()?;
         if let Some(worker) = self.idle.lock().pop() {
             return Ok(worker);
@@ -133,7 +133,7 @@ impl Pool {
     }
 
     /// Returns an interpreter to the pool.
-    pub(super) fn put(&self, mut worker: Worker) {
+    pub(crate) fn put(&self, mut worker: Worker) {
         /// Maximum capacity that a reply buffer keeps, in bytes.
         const KEPT: usize = 16 << 10;
         worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT));

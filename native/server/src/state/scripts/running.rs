@@ -66,11 +66,11 @@ struct Entry {
 
 /// Scripts on dirty schedulers, in the order in which they have begun.
 #[derive(Default)]
-pub(super) struct Running(Mutex<Vec<Entry>>);
+pub(crate) struct Running(Mutex<Vec<Entry>>);
 
 impl Running {
     /// Registers a running script, until the guard is dropped.
-    pub(super) fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
+    pub(crate) fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
         let (watch, started) = (Arc::clone(watch), Instant::now());
         let (kind, function) = match call.code {
             Code::Script(_) => (Kind::Script, None),
@@ -116,7 +116,7 @@ fn describe(call: &Call<'_>, started: Instant) -> RunningFunction {
 }
 
 /// Unregisters a running script on drop.
-pub(super) struct Guard<'r> {
+pub(crate) struct Guard<'r> {
     running: &'r Running,
     watch: Arc<Watch>,
 }

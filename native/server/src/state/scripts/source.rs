@@ -14,7 +14,7 @@ const CHUNK: &str = "@user_script";
 pub(crate) struct Script {
     pub(crate) digest: Digest,
     pub(crate) flags: Flags,
-    pub(super) source: Box<[u8]>,
+    pub(crate) source: Box<[u8]>,
     /// The length of the shebang line, which is not Lua, or 0.
     start: usize,
     /// The script has been removed from the cache.
@@ -30,9 +30,9 @@ pub(crate) struct Script {
 #[derive(Default)]
 pub(crate) struct Hints {
     /// The script uses undeclared keys.
-    pub(super) wide: AtomicBool,
+    pub(crate) wide: AtomicBool,
     /// The script is slow.
-    pub(super) long: AtomicBool,
+    pub(crate) long: AtomicBool,
 }
 
 impl Script {

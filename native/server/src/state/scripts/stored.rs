@@ -96,7 +96,7 @@ fn patiently<'e, T>(
 ///
 /// # Errors
 /// Another client is changing them, `check` fails, or the store refuses the write.
-pub(super) fn write<C: ?Sized>(
+pub(crate) fn write<C: ?Sized>(
     ctx: &mut Context<'_, '_, C>,
     space: u16,
     libraries: &Libraries,

@@ -5,7 +5,8 @@
 //! [`KEYS`] of the samples is always among them.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, keys_of};

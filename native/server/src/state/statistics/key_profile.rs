@@ -4,7 +4,8 @@
 //! Misra-Gries summary: exact up to [`MAX_KEYS`] keys, and a lower bound beyond.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_commands::Args;
@@ -12,7 +13,7 @@ use ferric_commands::slot::slot_of;
 use ferric_commands::table::{CommandEntry, keys_of};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::platform::{Os, Platform};
+use crate::base::platform::{Os, Platform};
 
 /// Keys that a metric counts at a time, and bytes that are kept of a key.
 const MAX_KEYS: usize = 4096;

@@ -3,7 +3,7 @@
 //! All counters are relaxed atomics: each is exact, but two of them read together need not belong
 //! to the same instant.
 
-pub(crate) mod hot_keys;
+mod hot_keys;
 pub(crate) mod key_profile;
 pub(crate) mod latency;
 pub(crate) mod monitors;

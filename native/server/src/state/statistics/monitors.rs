@@ -11,11 +11,11 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag};
 use parking_lot::Mutex;
 
-use crate::clients::output_limits::OutputLimit;
-use crate::clients::{Client, Transport};
-use crate::forward::mesh::{Interest, Mesh};
-use crate::redaction;
-use crate::statistics::observation::Observation;
+use super::observation::Observation;
+use crate::base::redaction;
+use crate::state::clients::output_limits::OutputLimit;
+use crate::state::clients::{Client, Transport};
+use crate::state::forward::mesh::{Interest, Mesh};
 
 /// The clients in MONITOR mode.
 #[derive(Default)]

@@ -6,14 +6,14 @@ use std::time::Duration;
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag};
 
-use crate::clients::Client;
-use crate::config::tunables::Tunables;
-use crate::forward::mesh::Mesh;
-use crate::statistics::hot_keys::HotKeys;
-use crate::statistics::key_profile::{Cost, KeyProfile};
-use crate::statistics::latency::{LatencyMonitor, Sample};
-use crate::statistics::monitors::Monitors;
-use crate::statistics::slowlog::SlowLog;
+use super::hot_keys::HotKeys;
+use super::key_profile::{Cost, KeyProfile};
+use super::latency::{LatencyMonitor, Sample};
+use super::monitors::Monitors;
+use super::slowlog::SlowLog;
+use crate::state::clients::Client;
+use crate::state::config::tunables::Tunables;
+use crate::state::forward::mesh::Mesh;
 
 /// The logs and monitors that receive the observations.
 #[derive(Default)]

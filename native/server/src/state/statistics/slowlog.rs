@@ -7,8 +7,8 @@ use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use parking_lot::Mutex;
 
-use crate::clients::Client;
-use crate::redaction;
+use crate::base::redaction;
+use crate::state::clients::Client;
 
 /// Maximum arguments that are kept of a command, and maximum bytes of each, as in Redis.
 const MAX_WORDS: usize = 32;

@@ -9,7 +9,6 @@
 
 mod message;
 pub(crate) mod mode;
-mod registering;
 #[cfg(test)]
 mod tests;
 
@@ -19,15 +18,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use indexmap::IndexMap;
-use message::{Stale, push, redirection_broken};
 use parking_lot::{Mutex, RwLock};
 
-use crate::clients::output_limits::OutputLimit;
-use crate::clients::{Client, Clients};
-use crate::clock::steady_ms;
-use crate::config::Config;
-use crate::forward::mesh::{Interest, Mesh};
-use crate::uncommitted::Hold;
+use crate::base::clock::steady_ms;
+use crate::state::clients::output_limits::OutputLimit;
+use crate::state::clients::{Client, Clients};
+use crate::state::config::Config;
+use crate::state::forward::mesh::{Interest, Mesh};
+use crate::state::uncommitted::Hold;
+use message::{Stale, push, redirection_broken};
 
 pub use mode::{Mode, Options};
 

@@ -1,6 +1,7 @@
 //! The tracking mode of one client.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU64};
 
 const ON: u8 = 1;
 const BROADCAST: u8 = 1 << 1;

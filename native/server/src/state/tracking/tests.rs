@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ferric_resp::Value;
 
-use crate::server::Server;
-use crate::session::Session;
+use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode, local_peer};
 
 /// Runs lines of a client, with its messages among the replies.

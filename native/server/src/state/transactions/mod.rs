@@ -1,6 +1,5 @@
 //! MULTI: the queue of commands for EXEC.
 
-pub(crate) mod commands;
 pub(crate) mod watches;
 
 use ferric_commands::table::{CommandEntry, Trait};

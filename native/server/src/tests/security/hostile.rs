@@ -4,7 +4,7 @@
 use ferric_commands::table::{CommandEntry, Flag};
 
 use super::calls;
-use crate::executor::Next;
+use crate::base::progress::Next;
 use crate::testing::{Fixture, encode, local_peer};
 
 const NUMBERS: &[&str] = &[

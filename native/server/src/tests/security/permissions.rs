@@ -3,8 +3,8 @@
 use ferric_commands::table::{CommandEntry, Flag, keys_of};
 
 use super::calls;
-use crate::acl::account::Account;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::state::acl::account::Account;
 use crate::testing::{Fixture, encode};
 
 fn run(fixture: &mut Fixture, words: &[Vec<u8>]) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::statistics::latency::Series;
+use crate::state::statistics::latency::Series;
 
 /// The operator's remedy for an event.
 fn advice(event: &str) -> &'static str {

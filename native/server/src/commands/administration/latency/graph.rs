@@ -1,6 +1,6 @@
 //! LATENCY GRAPH: a column for each sample, with its age written below, as redis-server draws it.
 
-use crate::statistics::latency::Series;
+use crate::state::statistics::latency::Series;
 
 /// Samples per row of the graph, and the height of a column in lines.
 const COLUMNS: usize = 80;
@@ -63,7 +63,7 @@ fn age(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statistics::latency::{LatencyMonitor, Sample};
+    use crate::state::statistics::latency::{LatencyMonitor, Sample};
 
     #[test]
     fn columns_are_as_high_as_their_samples() {

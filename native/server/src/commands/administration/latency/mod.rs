@@ -6,7 +6,17 @@ mod graph;
 use ferric_commands::families::help;
 use ferric_commands::table::{self, CommandEntry};
 
-use crate::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+
+pub(crate) const FUNCTIONS: Functions = &[
+    ("latency|doctor", doctor),
+    ("latency|graph", graph),
+    ("latency|help", print_help),
+    ("latency|histogram", histogram),
+    ("latency|history", history),
+    ("latency|latest", latest),
+    ("latency|reset", reset),
+];
 
 const HELP: &[&str] = &[
     "DOCTOR",
@@ -23,7 +33,7 @@ const HELP: &[&str] = &[
     "    Clear the given events (default: all).",
 ];
 
-pub(super) fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "LATENCY", HELP)
 }
 
@@ -31,7 +41,7 @@ fn number(ctx: &mut Context<'_, '_>, value: u64) {
     ctx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
 }
 
-pub(super) fn latest(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn latest(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let events = ctx.caller.server.observation().latency.events();
     ctx.reply.array(events.len());
     for (event, series) in events {
@@ -45,7 +55,7 @@ pub(super) fn latest(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn history(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn history(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let series = ctx.caller.server.observation().latency.series(args[2]).unwrap_or_default();
     ctx.reply.array(series.samples.len());
     for sample in series.samples {
@@ -56,7 +66,7 @@ pub(super) fn history(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let names = &args[2..];
     let chosen = |event: &str| names.is_empty() || names.contains(&event.as_bytes());
     let forgotten = ctx.caller.server.observation().latency.reset(chosen);
@@ -64,7 +74,7 @@ pub(super) fn reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn graph(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn graph(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let Some(series) = ctx.caller.server.observation().latency.series(args[2]) else {
         let text = [b"ERR No samples available for event '", args[2], b"'"].concat();
         return Err(Fault::Bytes(text));
@@ -75,7 +85,7 @@ pub(super) fn graph(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let threshold = ctx.caller.server.config().tunables().latency_threshold.get();
     let events = ctx.caller.server.observation().latency.events();
     let text = doctor::report(threshold, &events, ctx.now_us / 1_000_000);
@@ -84,7 +94,7 @@ pub(super) fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 /// `LATENCY HISTOGRAM [command ...]`. A container command includes its subcommands.
-pub(super) fn histogram(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+fn histogram(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let entries: Vec<&CommandEntry> = match &args[2..] {
         [] => table::entries().iter().collect(),
         names => names

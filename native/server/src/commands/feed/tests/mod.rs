@@ -17,9 +17,11 @@ use ferric_engine::io::sim::SimIo;
 use ferric_resp::Value;
 use ferric_test_support::Receive;
 
-use crate::options::ServerOptions;
+use crate::base::control::Control;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
+use crate::node::session::Session;
 use crate::testing::{Fixture, encode};
-use crate::{Control, Next, Session};
 
 const SEGMENT: usize = 64 << 10;
 
@@ -102,7 +104,7 @@ fn proceed(store: &Store, session: &mut Session, mut input: &[u8]) -> Option<Val
 }
 
 /// Waits for the callback if `register` returns true.
-fn wait(register: impl FnOnce(crate::job::Waker) -> bool) {
+fn wait(register: impl FnOnce(crate::base::job::Waker) -> bool) {
     let (sender, woken) = mpsc::channel();
     if register(Box::new(move || _ = sender.send(()))) {
         woken.receive("the wake-up");

@@ -11,9 +11,8 @@ use ferric_test_support::Deadline;
 use ferric_values::StoredValue;
 use ferric_values::list::{End, List};
 
+use crate::node::context::Fault;
 use store::{LITTLE_MEMORY, Store};
-
-use crate::context::Fault;
 
 /// Adds `count` numbered elements of 1,000 bytes to the list or stream `key`.
 fn fill(store: &mut Store, command: &str, key: &str, count: usize) {

@@ -4,7 +4,6 @@
 //! `FERRIC_TEST_SEED` changes the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number.
 
 use fastrand::Rng;
-
 use ferric_test_support::seeds;
 
 use super::store::{LITTLE_MEMORY, Store};

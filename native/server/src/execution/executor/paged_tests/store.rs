@@ -6,8 +6,8 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, ManualClock, Stats};
 use ferric_test_support::{Deadline, Receive};
 
-use crate::executor::Next;
-use crate::options::ServerOptions;
+use crate::base::options::ServerOptions;
+use crate::base::progress::Next;
 use crate::testing::{Fixture, encode};
 
 /// Memory for the open segment, and little more.

@@ -3,7 +3,7 @@
 use ferric_engine::replica::Identity;
 
 use super::*;
-use crate::administration::maintenance::tests::run;
+use crate::commands::administration::maintenance::tests::run;
 
 fn job(fixture: &mut Fixture, command: &str) -> String {
     run(fixture, &command.split(' ').map(str::as_bytes).collect::<Vec<_>>())

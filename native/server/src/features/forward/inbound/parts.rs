@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::forward::wire::Message;
+use crate::state::forward::wire::Message;
 
 /// Maximum bytes of one reply that are sent ahead of another client's reply.
 const PART: usize = 128 << 10;

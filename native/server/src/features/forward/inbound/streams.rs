@@ -8,17 +8,17 @@ use ferric_engine::Missing;
 use ferric_resp::{Decoder, Protocol};
 
 use super::{Event, Inbound};
-use crate::blocked::WakeReason;
-use crate::clients::{Client, Peer, Transport};
-use crate::control::Control;
-use crate::executor::{Next, Progress};
-use crate::forward::Broken;
-use crate::forward::mesh::client_id;
-use crate::forward::round::{RemoteWatch, Wait, deadline_after, encode, time_until};
-use crate::forward::wire::{Message, Stage};
-use crate::server::Server;
-use crate::session::Session;
-use crate::transactions::Multi;
+use crate::base::control::Control;
+use crate::base::progress::{Next, Progress};
+use crate::node::forward::round::{Wait, deadline_after, encode, time_until};
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::blocked::WakeReason;
+use crate::state::clients::{Client, Peer, Transport};
+use crate::state::forward::Broken;
+use crate::state::forward::mesh::client_id;
+use crate::state::forward::wire::{Message, RemoteWatch, Stage};
+use crate::state::transactions::Multi;
 
 /// After this many bytes of replies, a round pauses until its client has taken them.
 const WINDOW: usize = 1 << 20;

@@ -7,9 +7,9 @@ use ferric_engine::Durability;
 
 use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
-use crate::clients::Transport;
-use crate::gate::UNKNOWN;
-use crate::tracking::{Sending, Written};
+use crate::node::gate::UNKNOWN;
+use crate::state::clients::Transport;
+use crate::state::tracking::{Sending, Written};
 
 const DOWN: &str = "CLUSTERDOWN This node cannot reach a leader";
 

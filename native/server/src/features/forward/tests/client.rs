@@ -2,15 +2,18 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 
 use ferric_resp::Value;
 
 use super::world::World;
-use crate::clients::{Peer, Transport};
-use crate::gate::UNKNOWN;
+use crate::base::control::Control;
+use crate::base::progress::{Next, Progress};
+use crate::node::gate::UNKNOWN;
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
 use crate::testing::{encode, local_peer};
-use crate::{Control, Next, Progress, Session};
 
 /// Exchanges after which a missing reply counts as lost.
 const MAX_EXCHANGES: usize = 100;

@@ -143,7 +143,7 @@ fn a_small_reply_overtakes_a_large_one_on_their_link() {
 fn a_node_without_a_leader_closes_the_connections_of_cluster_clients() {
     let mut world = World::new();
     let [mut plain, mut discovering] = [1, 1].map(|node| Client::socket(&world, node));
-    discovering.session.service = crate::discovery::Service::Monitored;
+    discovering.session.service = crate::node::discovery::Service::Monitored;
     assert!(world.servers[1].can_reach_leader());
     world.depose(false);
     world.pass(TIMEOUT_MS + 200);
@@ -162,7 +162,7 @@ fn the_cluster_port_counts_only_its_own_nodes_subscribers() {
     for (node, count) in [(0, 0), (1, 1), (2, 0)] {
         let mut client = Client::socket(&world, node);
         assert_eq!(client.run(&mut world, "PUBSUB NUMSUB c"), "[c 1]");
-        client.session.service = crate::discovery::Service::Cluster;
+        client.session.service = crate::node::discovery::Service::Cluster;
         assert_eq!(client.run(&mut world, "PUBSUB NUMSUB c"), format!("[c {count}]"));
     }
 }

@@ -8,12 +8,11 @@
 use std::collections::{HashMap, VecDeque};
 
 use fastrand::Rng;
-
 use ferric_test_support::seeds;
 
 use super::client::Client;
 use super::world::{NODES, World};
-use crate::clients::Transport;
+use crate::state::clients::Transport;
 
 const STEPS: usize = 2500;
 const CLIENTS: usize = 6;

@@ -1,16 +1,21 @@
 //! The nodes and their links. Replication is one simulated disk, which the leader opens.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, mpsc};
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, Options};
 use ferric_test_support::{Receive, TIMEOUT};
 
-use crate::forward::{Endpoint, Inbound, Outbound, Spawn, Wake};
-use crate::gate::Gate;
-use crate::{Server, ServerOptions};
+use crate::base::options::ServerOptions;
+use crate::features::forward::Endpoint;
+use crate::features::forward::inbound::{Inbound, Spawn};
+use crate::features::forward::outbound::Outbound;
+use crate::node::gate::Gate;
+use crate::node::server::Server;
+use crate::state::forward::Wake;
 
 pub(super) const NODES: usize = 3;
 pub(super) const TIMEOUT_MS: u64 = 5000;

@@ -1,0 +1,12 @@
+//! Layer 1: types and helpers that depend on nothing else in this crate.
+
+pub mod clock;
+pub(crate) mod codec;
+pub mod control;
+pub mod job;
+pub mod listeners;
+pub mod machine;
+pub mod options;
+pub mod platform;
+pub(crate) mod progress;
+pub(crate) mod redaction;

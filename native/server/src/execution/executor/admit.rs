@@ -1,0 +1,162 @@
+//! Decides whether a command runs, is queued for EXEC, or is refused.
+
+use ferric_commands::eviction::Room;
+use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_resp::Protocol;
+
+use super::batch::Batch;
+use super::find;
+use crate::base::clock::steady_ms;
+use crate::execution::once;
+use crate::execution::redirect;
+use crate::execution::sentinel;
+use crate::node::context::Args;
+use crate::node::discovery::Service;
+use crate::state::acl::CallOrigin;
+use crate::state::refusal::{self, Refusal};
+
+impl Batch<'_> {
+    /// Evicts keys before a command. Returns false if their names have to be read from disk on a
+    /// thread that may block.
+    #[cold]
+    pub(super) fn make_room(&mut self) -> bool {
+        if self.server.pause().is_in_effect(steady_ms()) {
+            return true;
+        }
+        self.access.keep_locked(false);
+        let eviction = self.server.config().eviction();
+        let room = eviction.make_room(&mut self.access, &self.events, self.long);
+        if self.access.has_changed() || !self.events.is_empty() {
+            self.follow_up(None);
+            // Keys that the client tracks may have been evicted. It gets those invalidations before
+            // the reply.
+            self.take_mail(usize::MAX);
+        }
+        room != Room::Cold || self.long
+    }
+
+    /// Whether the command may run, in Redis's order of checks.
+    pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
+        if let Some(text) = self.server.missing(args) {
+            return Err(Refusal { index: None, text });
+        }
+        let entry = find(args)?;
+        self.session.note_command(entry.index);
+        if self.session.service.is_sentinel() {
+            return sentinel::admit(self.server, self.session, entry, args).map(|()| entry);
+        }
+        if !entry.accepts(args.len()) {
+            return Err(refusal::arity(entry));
+        }
+        if !self.session.is_authenticated()
+            && !entry.has(Flag::NoAuth)
+            && self.server.acl().is_closed()
+        {
+            return Err(refusal::unauthenticated(entry));
+        }
+        if let Some(reason) = &self.failure
+            && (entry.has(Flag::Write) || entry.is(Trait::ChecksHealth))
+        {
+            return Err(refusal::read_only(entry, reason));
+        }
+        if entry.has(Flag::NoMulti) && self.session.multi().is_some() {
+            return Err(refusal::not_in_multi(entry));
+        }
+        let place =
+            if self.session.multi().is_some() { CallOrigin::Multi } else { CallOrigin::Top };
+        self.server
+            .permit(self.session, entry, args, place)
+            .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        if self.session.service == Service::Cluster {
+            redirect::check_slots(self.server, self.session, entry, args)
+                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        }
+        if let Some(multi) = self.session.multi() {
+            once::admit_queued(self.server, self.session, multi, (entry, args))
+                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+        }
+        if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
+            return Err(refusal::out_of_memory(entry));
+        }
+        if self.full && entry.is(Trait::ChecksHealth) {
+            return Err(refusal::read_only(entry, refusal::NO_SPACE));
+        }
+        if (self.is_only_copy || self.server.requires_replicas())
+            && self.leads
+            && self.server.lacks_replicas_for(self.session, entry, args)
+        {
+            return Err(refusal::no_replicas(entry));
+        }
+        if self.session.is_monitor() && refusal::is_about_keys(entry) {
+            return Err(refusal::monitoring(entry));
+        }
+        if self.session.is_subscriber()
+            && self.session.protocol() == Protocol::Resp2
+            && !refusal::is_for_subscribers(entry)
+        {
+            return Err(refusal::subscribed(entry));
+        }
+        Ok(entry)
+    }
+
+    /// Whether the command may add data, or add to the commands queued for EXEC.
+    #[cold]
+    pub(super) fn adds_data(&self, entry: &CommandEntry) -> bool {
+        let Some(multi) = self.session.multi() else { return entry.has(Flag::DenyOom) };
+        if entry.is(Trait::Wraps) || once::is_marked(multi) {
+            // ONCE decides, because it may only have to return a stored reply.
+            return false;
+        }
+        if entry.is(Trait::RunsTransaction) {
+            return multi.entries().any(|entry| entry.has(Flag::DenyOom));
+        }
+        !entry.is(Trait::Immediate)
+    }
+
+    /// Queues a command for EXEC.
+    pub(super) fn queue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
+        let limit = self.server.config().max_query();
+        let Some(multi) = self.session.multi_mut() else { return };
+        match multi.add(entry, args, limit) {
+            Ok(()) => {
+                self.reply.raw(b"+QUEUED\r\n");
+                if self.audited {
+                    self.server.audit().ran(entry, args, self.session.client());
+                }
+            }
+            Err(fault) => {
+                multi.refused = true;
+                // Nothing has run, so the fault cannot be a rerun.
+                self.settle(fault, None, self.reply.len());
+            }
+        }
+        self.session.end_turn();
+        self.session.note_multi();
+    }
+
+    /// Marks the transaction of a refused command as failed, so that EXEC aborts it. If EXEC itself
+    /// is refused, ends the transaction and returns the abort error.
+    #[cold]
+    pub(super) fn spoil_multi(&mut self, refused: refusal::Refusal) -> refusal::Refusal {
+        if refused.index.is_some_and(|index| table::entries()[index].is(Trait::RunsTransaction)) {
+            self.session.leave_multi();
+            return refusal::aborted(refused);
+        }
+        if let Some(multi) = self.session.multi_mut() {
+            multi.refused = true;
+        }
+        refused
+    }
+
+    #[cold]
+    pub(super) fn refuse(&mut self, refused: Refusal) {
+        // The command may have been waiting.
+        self.session.command_done();
+        self.access.keep_locked(false);
+        if let Some(index) = refused.index {
+            self.server.stats().rejected(index);
+        }
+        self.server.stats().error(&refused.text);
+        self.reply.error_bytes(&refused.text);
+    }
+}

@@ -1,0 +1,111 @@
+//! The entry point for callers that supply one command as a list of arguments.
+
+use ferric_engine::Missing;
+
+use super::batch::Batch;
+use super::{Ran, not_here};
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::control::Control;
+use crate::base::progress::{Next, Progress};
+use crate::node::context::Args;
+use crate::node::forward::drain::Permit;
+use crate::node::forward::replies::Resumed;
+use crate::node::forward::round::with_first;
+use crate::node::gate::UNKNOWN;
+use crate::node::server::Server;
+use crate::node::session::Session;
+
+impl Server {
+    /// Runs one command given as arguments. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
+    /// [`Next::Cold`] or [`Next::Waiting`] it has not finished and has to be submitted again.
+    pub fn call(
+        &self,
+        session: &mut Session,
+        args: &[&[u8]],
+        out: &mut Vec<u8>,
+        long: bool,
+    ) -> Progress {
+        if session.is_closing() {
+            return Progress::closed();
+        }
+        let (start, permit) = (out.len(), self.permit_call(session));
+        if !permit.routes {
+            if !self.serves() {
+                return not_here(out, start, Next::Read);
+            }
+            return self.call_now(session, &permit, args, out, long).0;
+        }
+        match self.resume_forwarded(session, permit.leads, out, false) {
+            Resumed::Ready => {}
+            Resumed::Answered => return Progress::of(Next::Read),
+            Resumed::Unknown => return unknown_outcome(out, start),
+            Resumed::Stopped(next) => {
+                if next == Next::Control(Control::Close) {
+                    session.close();
+                }
+                return Progress::of(next);
+            }
+        }
+        let again = std::mem::take(&mut session.forward.again);
+        if again.is_empty() {
+            return self.call_now(session, &permit, args, out, long).0;
+        }
+        // A command that has been blocked comes back with other arguments, such as XREAD's IDs.
+        let (progress, stopped) =
+            with_first(&again, |args| self.call_now(session, &permit, args, out, long));
+        if stopped {
+            session.forward.again = again;
+        }
+        progress
+    }
+
+    /// Also returns whether the command has stopped without any effect.
+    #[inline]
+    fn call_now(
+        &self,
+        session: &mut Session,
+        permit: &Permit<'_>,
+        args: Args<'_>,
+        out: &mut Vec<u8>,
+        long: bool,
+    ) -> (Progress, bool) {
+        let (start, now_us) = (out.len(), wall_clock_us());
+        let mut batch = Batch::new(self, session, permit, out, long, now_us);
+        let (next, stopped) = match batch.call_or_go_on(args) {
+            Ran::Done => (Next::Read, false),
+            Ran::Control(control) => (Next::Control(control), false),
+            Ran::Stopped(next) => (next, true),
+        };
+        let next = batch.send_round().unwrap_or(next);
+        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
+        let missing = match next {
+            Next::Cold if batch.session.resuming().is_some() => batch.missing_of_resumed(),
+            Next::Cold => batch.missing_of_command(args),
+            _ => Missing::default(),
+        };
+        let bytes = if stopped { 0 } else { args.iter().map(|arg| arg.len()).sum() };
+        let now_ms = steady_ms();
+        let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
+        session.touch(now_ms);
+        if !stopped {
+            session.freshness.end_call();
+        }
+        if needs_lease && !self.serves() && !(permit.routes && stopped) {
+            if !(permit.routes && has_only_read) {
+                return (unknown_outcome(out, start), false);
+            }
+            out.truncate(start);
+            return (Progress::of(Next::Again), true);
+        }
+        // A stopped command has no reply that could depend on the log.
+        (Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }, stopped)
+    }
+}
+
+/// Replaces `out` from `start` on with the reply to an embedded call that ran when another node may
+/// already have been the leader.
+pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
+    out.truncate(start);
+    out.extend_from_slice(format!("-{UNKNOWN}\r\n").as_bytes());
+    Progress { next: Next::Read, ..Progress::closed() }
+}

@@ -1,0 +1,172 @@
+//! The entry point for connections, which supply RESP bytes.
+
+use ferric_engine::Missing;
+use ferric_resp::Decoder;
+
+use super::batch::Batch;
+use super::limits::MAX_REPLY;
+use super::lookahead::Lookahead;
+use super::not_here;
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::control::Control;
+use crate::base::progress::{Lent, Next, Progress};
+use crate::node::forward::replies::Resumed;
+use crate::node::server::Server;
+use crate::node::session::Session;
+
+/// Maximum input bytes kept to repeat reads if this node turns out not to have been the leader.
+const MAX_REPEATED: usize = 256 << 10;
+
+impl Server {
+    /// Runs the commands in the session's buffered input and in `bytes`, appending replies to
+    /// `out`. `long` means that the calling thread may block (a dirty scheduler).
+    pub fn execute(
+        &self,
+        session: &mut Session,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+        long: bool,
+    ) -> Progress {
+        self.execute_at(session, bytes, out, long, wall_clock_us())
+    }
+
+    /// Like `execute`, at a given Unix time in microseconds.
+    pub fn execute_at(
+        &self,
+        session: &mut Session,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+        long: bool,
+        now_us: u64,
+    ) -> Progress {
+        self.execute_with(session, bytes, (out, None), long, now_us)
+    }
+
+    /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
+    /// value in the replies may be returned pinned instead of copied.
+    pub fn execute_lending(
+        &self,
+        session: &mut Session,
+        bytes: &[u8],
+        out: &mut Vec<u8>,
+    ) -> (Progress, Option<Lent<'_>>) {
+        let (mut lent, now_us) = (None, wall_clock_us());
+        let progress = self.execute_with(session, bytes, (out, Some(&mut lent)), false, now_us);
+        // The replies may have been withdrawn.
+        (progress, lent.filter(|lent| lent.at < out.len()))
+    }
+
+    fn execute_with<'s>(
+        &'s self,
+        session: &mut Session,
+        bytes: &[u8],
+        (out, lent): (&mut Vec<u8>, Option<&mut Option<Lent<'s>>>),
+        long: bool,
+        now_us: u64,
+    ) -> Progress {
+        if session.is_closing() {
+            return Progress::closed();
+        }
+        if session.exporting.is_streaming() {
+            return Progress::of(self.send_export(session, out));
+        }
+        let (start, permit) = (out.len(), self.permit_call(session));
+        let mut kept = None;
+        if permit.routes {
+            session.freshness.note_input(bytes.len());
+            let (resumed, limits) =
+                (self.resume_forwarded(session, permit.leads, out, true), self.limits(session));
+            match resumed {
+                Resumed::Ready | Resumed::Answered => session.requeue(&limits),
+                Resumed::Unknown | Resumed::Stopped(Next::Control(Control::Close)) => {
+                    session.close();
+                    return Progress::closed();
+                }
+                Resumed::Stopped(next) => {
+                    drop(session.input.decoder.feed(bytes, &limits));
+                    return Progress::of(next);
+                }
+            }
+            let pending = session.input.decoder.pending();
+            let may_repeat = permit.leads && out.len() == start && pending.len() <= MAX_REPEATED;
+            kept = may_repeat.then(|| pending.to_vec());
+        } else if !self.serves() {
+            return not_here(out, start, Next::Control(Control::Close));
+        }
+        if bytes.is_empty()
+            && let Some(progress) = self.deliver(session, out)
+        {
+            return progress;
+        }
+        // Take the input out of the session, so that the decoder can borrow it while commands
+        // change the session.
+        let mut input = std::mem::take(&mut session.input);
+        let limits = self.limits(session);
+        // The lookahead cannot decode input that starts in the middle of a command.
+        let mut ahead = Decoder::new();
+        let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
+        let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
+        let mut feed = input.decoder.feed(bytes, &limits);
+        let mut batch = Batch::new(self, session, &permit, out, long, now_us);
+        if lent.is_some() && !batch.measures {
+            batch.reply.allow_gap();
+        }
+        // Deliver messages first, so that no reply overtakes an earlier message. The exception is
+        // the reply to a blocked command, which may precede the messages that it caused.
+        let waited = batch.session.blocked().is_some();
+        let flooded = !waited && !batch.take_mail(MAX_REPLY);
+        let stopped = if flooded { Some(Next::Again) } else { batch.go_on() };
+        let resumed = stopped.is_some();
+        let next = stopped
+            .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));
+        ahead.end();
+        drop(feed);
+        let next = match next {
+            Next::Control(Control::Close) => next,
+            next => batch.send_round().unwrap_or(next),
+        };
+        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
+        let missing = match next {
+            Next::Cold if resumed => batch.missing_of_resumed(),
+            Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
+            _ => Missing::default(),
+        };
+        let now_ms = steady_ms();
+        if let Some(lent) = lent {
+            *lent = batch.take_lent(self);
+        }
+        let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
+        session.restore(input);
+        let crowded = || self.after_growth(session.client(), now_ms);
+        let next = match next {
+            Next::Read => crowded().map_or(Next::Read, Next::Control),
+            other => other,
+        };
+        // A client that only gets messages is idle.
+        if !bytes.is_empty() {
+            session.touch(now_ms);
+        }
+        let has_lapsed = needs_lease && !self.serves();
+        // A stopped read is still in the input, behind the reads that are kept for repetition.
+        if let Some(mut reads) = kept.filter(|_| has_only_read)
+            && matches!(next, Next::Read | Next::Again | Next::Cold | Next::Long)
+            && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
+            && bytes.len() <= MAX_REPEATED
+        {
+            reads.extend_from_slice(bytes);
+            reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));
+            session.forward.reads = Some(reads);
+        }
+        if has_lapsed {
+            // Another node may be the leader by now, so these reads may be stale. Writes may or may
+            // not survive, and an error reply would claim that they failed.
+            out.truncate(start);
+            return if session.repeat_reads() {
+                Progress::of(Next::Again)
+            } else {
+                Progress::closed()
+            };
+        }
+        Progress { wait, next, missing, took, exclusive }
+    }
+}

@@ -1,0 +1,210 @@
+//! Runs an admitted command, and turns its fault into an error reply or a reason to stop.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use ferric_commands::table::{self, CommandEntry, Flag};
+
+use super::batch::Batch;
+use super::limits::QUICK_WORDS;
+use super::{Ran, reads};
+use crate::base::control::Control;
+use crate::base::progress::Next;
+use crate::execution::run::{Surroundings, run};
+use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
+use crate::state::refusal::{self, Refusal};
+use crate::state::scripts::Kind;
+
+impl Batch<'_> {
+    /// Whether a command would pop something for a client that has hung up.
+    #[inline]
+    pub(super) fn is_for_nobody(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+        entry.has(Flag::Blocking)
+            && entry.has(Flag::Write)
+            && self.session.client().is_abandoned()
+            && table::wrapped(entry, args).is_none_or(|(inner, _)| inner.has(Flag::Blocking))
+    }
+
+    /// Runs an admitted command.
+    pub(super) fn execute(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        if !self.long && self.server.may_take_long(entry, args) {
+            return Ran::Stopped(Next::Long);
+        }
+        if self.is_for_nobody(entry, args) {
+            return Ran::Control(Control::Close);
+        }
+        if !entry.is_callable() {
+            // Only a container without subcommands gets here: it is not called by itself.
+            self.refuse(refusal::arity(entry));
+            return Ran::Done;
+        }
+        self.meter.begin(entry.index);
+        if let Some(stopped) = self.session.stopped() {
+            self.meter.resume(stopped);
+        }
+        let tracks = self.session.client().tracking().is_on();
+        if tracks {
+            self.server.track(self.session.client(), (entry, args), None);
+        }
+        let mark = self.reply.len();
+        let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
+        let read =
+            (self.reading == reads::Reading::Here).then(|| self.access.begin_follower_read());
+        // Even on a thread that may block, most commands are short. Only those that ask for it get
+        // snapshots of what they read.
+        if !entry.command.long {
+            self.access.keep_locked(entry.is_quick && args.len() <= QUICK_WORDS);
+            (outcome, control) = self.invoke(entry, args, false);
+        }
+        if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
+            self.access.keep_locked(false);
+            self.meter.tally.forget();
+            self.events.truncate(0);
+            self.reply.truncate(mark);
+            (outcome, control) = self.invoke(entry, args, true);
+        }
+        if let Some(read) = read {
+            outcome = self.validate(read, outcome);
+        }
+        let ran = match outcome {
+            Ok(()) => control.map_or(Ran::Done, Ran::Control),
+            Err(fault) => {
+                let fault = self.give_up_on_script(entry, fault);
+                self.settle(fault, control, mark)
+            }
+        };
+        if matches!(ran, Ran::Stopped(_)) {
+            self.access.keep_locked(false);
+            self.meter.stopped();
+            self.session.note_stop();
+            self.events.truncate(0);
+        } else {
+            let took = self.meter.end();
+            // A blocked command is measured when it is served.
+            if let Some(run) = took
+                && self.session.blocked().is_none()
+            {
+                self.note_time(entry, args, run);
+            }
+            if self.measures {
+                self.note_size(entry, args, took.unwrap_or_default(), mark);
+            }
+            self.sample(entry, args);
+            if self.server.observation().monitors.any() {
+                self.access.keep_locked(false);
+                self.show(entry, args);
+            }
+            self.session.command_done();
+            if self.audited {
+                self.access.keep_locked(false);
+                self.server.audit().ran(entry, args, self.session.client());
+            }
+            if tracks {
+                self.session.end_caching_choice(entry);
+            }
+        }
+        if self.access.has_changed() || !self.events.is_empty() || self.server.blocked().len() > 0 {
+            self.access.keep_locked(false);
+            self.follow_up(Some(self.session.id()));
+        }
+        ran
+    }
+
+    /// Calls a command's handler. Unless `long`, the handler must ask for a rerun instead of taking
+    /// long. A panic becomes a fault.
+    pub(super) fn invoke(
+        &mut self,
+        entry: &'static CommandEntry,
+        args: Args<'_>,
+        long: bool,
+    ) -> (Outcome, Option<Control>) {
+        self.access.set_replaying(self.session.is_replaying());
+        // A handler changes nothing after its single write, so a panic leaves consistent state: the
+        // reply is truncated, each session setting is set in one step, and the engine's locks are
+        // released by unwinding.
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let around = Surroundings {
+                access: &mut self.access,
+                reply: &mut self.reply,
+                tally: &self.meter.tally,
+                events: &self.events,
+                now_us: self.now_us,
+                long,
+                in_script: false,
+            };
+            let (server, functions) = (self.server, self.functions);
+            let session = &mut *self.session;
+            run(around, &mut Invocation { server, session, entry, functions }, args)
+        }));
+        self.access.set_replaying(false);
+        let running = &mut self.session.running;
+        self.sync |= std::mem::take(&mut running.sync);
+        self.has_held_messages |= running.has_held_messages;
+        self.served = self.served.max(running.mail_depends_on);
+        let control = self.session.running.control.take();
+        if outcome.is_err() {
+            self.access.roll_back();
+            self.events.truncate(0);
+            self.session.roll_back();
+        }
+        (outcome.unwrap_or(Err(Fault::error("ERR internal error"))), control)
+    }
+
+    /// Writes a fault as the error reply, or returns why the command has to wait.
+    #[cold]
+    pub(super) fn settle(&mut self, fault: Fault, control: Option<Control>, mark: usize) -> Ran {
+        self.reply.truncate(mark);
+        let text = match fault {
+            Fault::Rerun(Rerun::Busy) => return Ran::Stopped(Next::Busy),
+            Fault::Rerun(Rerun::Long) => return Ran::Stopped(Next::Long),
+            Fault::Rerun(Rerun::Contended) => return Ran::Stopped(self.after_contention(mark)),
+            Fault::Rerun(Rerun::Cold) => return Ran::Stopped(Next::Cold),
+            Fault::Rerun(Rerun::Waiting) => return Ran::Stopped(Next::Waiting),
+            Fault::Blocked(timeout) => return Ran::Control(Control::Block(timeout)),
+            Fault::Full if self.server.engine().was_refused_at_ceiling() => {
+                refusal::BACKLOG_FULL.into()
+            }
+            Fault::Full => refusal::misconf(refusal::NO_SPACE),
+            Fault::Rerun(Rerun::Paused) => {
+                return Ran::Stopped(control.map_or(Next::Again, Next::Control));
+            }
+            Fault::Failed => {
+                let reason = self.server.engine().failure();
+                let text = refusal::misconf(reason.as_deref().unwrap_or("the store is closed"));
+                self.failure = reason;
+                text
+            }
+            Fault::Error(text) => text.into_owned().into_bytes(),
+            Fault::Bytes(text) => text,
+            Fault::Ended(text) => text.as_bytes().to_vec(),
+            Fault::Counted(text) => {
+                self.meter.failed();
+                self.reply.error_bytes(&text);
+                return Ran::Done;
+            }
+        };
+        self.meter.failed();
+        self.server.stats().error(&text);
+        self.reply.error_bytes(&text);
+        Ran::Done
+    }
+
+    /// Fails a command with a BUSY error if a long-running script holds the lock that it needs.
+    /// Other commands still run.
+    #[cold]
+    fn give_up_on_script(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
+        let is_contended = fault == Fault::Rerun(Rerun::Contended);
+        let threshold = self.server.config().busy_threshold();
+        let script = is_contended.then(|| self.server.scripts().busy(threshold)).flatten();
+        let Some(text) = script.map(Kind::busy) else { return fault };
+        let refused = Refusal { index: Some(entry.index), text: text.into() };
+        // Clients treat any reply to EXEC as the end of their transaction.
+        Fault::Bytes(self.spoil_multi(refused).text)
+    }
+
+    /// Chooses the next step after a lock timeout. A call that has made progress yields, which lets
+    /// a preempted lock holder run. A call without progress moves to a dirty scheduler, where
+    /// waiting is harmless.
+    pub(super) fn after_contention(&self, mark: usize) -> Next {
+        if mark > self.start { Next::Again } else { Next::Long }
+    }
+}

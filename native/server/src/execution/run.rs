@@ -1,0 +1,114 @@
+//! Builds a command's context and calls its handler.
+
+use ferric_commands::field_expiry::FieldExpiry;
+use ferric_commands::limits::Limits;
+use ferric_commands::notifications::Events;
+use ferric_commands::table::Flag;
+use ferric_commands::tally::Tally;
+use ferric_commands::{Args, Outcome};
+use ferric_engine::Access;
+use ferric_resp::Encoder;
+
+use crate::node::context::{Context, Invocation};
+
+/// The part of a command's context that is independent of its caller.
+pub(crate) struct Surroundings<'c, 'e> {
+    pub(crate) access: &'c mut Access<'e>,
+    pub(crate) reply: &'c mut Encoder,
+    pub(crate) tally: &'c Tally,
+    pub(crate) events: &'c Events<'c>,
+    pub(crate) now_us: u64,
+    pub(crate) long: bool,
+    pub(crate) in_script: bool,
+}
+
+/// The only place that calls a command's handler.
+#[inline]
+pub(crate) fn run<'c>(
+    around: Surroundings<'c, '_>,
+    caller: &'c mut Invocation<'c>,
+    args: Args<'_>,
+) -> Outcome {
+    // On a full disk a transaction is refused if any of its commands may add data. A script's host
+    // decides for the script.
+    let adds_data = caller.entry.has(Flag::DenyOom);
+    if !around.in_script && (adds_data || !around.access.is_in_transaction()) {
+        around.access.set_adds_data(adds_data);
+    }
+    let (watches, session) = (caller.server.watches(), &*caller.session);
+    if watches.are_any() {
+        watches.before_command(session.db(), &caller.entry.full_name, args, session.watching());
+    }
+    if let Some(handler) = caller.entry.command.handler {
+        let about = About::of(caller);
+        return handler(&mut around.context(about, caller), args);
+    }
+    match caller.functions.get(caller.entry.index).copied().flatten() {
+        Some(handler) => handler(&mut around.of(caller), args),
+        // A container has no handler. Admission rejects calls of it.
+        None => Ok(()),
+    }
+}
+
+/// The part of a command's context that comes from its caller.
+struct About<'c> {
+    name: &'static str,
+    limits: &'c Limits,
+    field_expiry: &'c FieldExpiry,
+    db: u16,
+    shards: u16,
+    touches: bool,
+    seed: u64,
+}
+
+impl<'c> About<'c> {
+    #[inline]
+    fn of(caller: &Invocation<'c>) -> About<'c> {
+        let Invocation { server, session, entry, .. } = caller;
+        About {
+            name: entry.command.name,
+            limits: server.config().limits(),
+            field_expiry: server.field_expiry(),
+            db: session.db(),
+            shards: server.shards(),
+            touches: !session.no_touch(),
+            seed: session.seed(),
+        }
+    }
+}
+
+impl<'c, 'e> Surroundings<'c, 'e> {
+    /// Builds the context of a server command.
+    #[inline]
+    pub(crate) fn of(self, caller: &'c mut Invocation<'c>) -> Context<'c, 'e> {
+        let about = About::of(caller);
+        self.context(about, caller)
+    }
+
+    #[inline]
+    fn context<C: ?Sized>(
+        self,
+        about: About<'c>,
+        caller: &'c mut C,
+    ) -> ferric_commands::Context<'c, 'e, C> {
+        let Surroundings { access, reply, tally, events, now_us, long, in_script } = self;
+        let About { name, limits, field_expiry, db, shards, touches, seed } = about;
+        ferric_commands::Context {
+            access,
+            reply,
+            name,
+            tally,
+            events,
+            limits,
+            field_expiry,
+            db,
+            shards,
+            touches,
+            long,
+            in_script,
+            now_us,
+            seed,
+            caller,
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Runs scripts and functions, and the commands that they call.
+
+pub(crate) mod functions;
+mod host;
+pub(crate) mod run;
+
+use ferric_values::pattern::is_option;
+
+use crate::node::context::Args;
+use crate::node::session::Session;
+use crate::state::clients::Transport;
+
+/// Notes a refused request for the debugger, also one that an ACL rule refused. Embedded callers
+/// share sessions and do see the error.
+pub(crate) fn note_refused(session: &mut Session, args: Args<'_>) {
+    session.debugs_scripts |=
+        starts_debugger(args) && session.peer().transport != Transport::Embedded;
+}
+
+pub(crate) fn starts_debugger(args: Args<'_>) -> bool {
+    matches!(args, [script, debug, mode] if is_option(script, "SCRIPT")
+        && is_option(debug, "DEBUG")
+        && (is_option(mode, "YES") || is_option(mode, "SYNC")))
+}

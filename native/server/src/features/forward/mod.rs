@@ -1,0 +1,41 @@
+//! The two ends of a link between cluster nodes. See [`crate::node::forward`].
+
+pub(crate) mod inbound;
+pub(crate) mod outbound;
+#[cfg(test)]
+mod tests;
+
+use crate::state::forward::Broken;
+
+/// How often both ends of a link send something, and how often [`Server::review_leader`] is to be
+/// called, in milliseconds.
+///
+/// [`Server::review_leader`]: crate::Server::review_leader
+pub const HEARTBEAT_MS: u64 = 100;
+/// After this much silence, a peer's blocked clients are no longer served, a former leader's
+/// replies are no longer awaited, and a follower's tracking clients drop their caches.
+const SUSPECT_MS: u64 = 1000;
+
+/// One end of a link. Times come from [`steady_ms`](crate::base::clock::steady_ms). Dropping it
+/// closes the link.
+pub trait Endpoint {
+    /// Handles bytes from the peer.
+    ///
+    /// # Errors
+    /// See [`Broken`].
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken>;
+
+    /// Does any work that is due, and returns the milliseconds until the next call.
+    ///
+    /// # Errors
+    /// See [`Broken`].
+    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken>;
+
+    /// Replaces the contents of `buffer` by the bytes that are to be sent next.
+    fn take_output(&mut self, buffer: &mut Vec<u8>);
+
+    /// Prepares for the node to stop. Returns true once closing the link loses no reply.
+    fn wind_down(&mut self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,19 @@
+//! Layer 3: `Server`, `Session` and the context of a command, with the operations that span several
+//! registries. Nothing here runs a command.
+
+mod buffers;
+pub mod catalog;
+pub mod context;
+pub(crate) mod disconnect;
+pub mod discovery;
+pub(crate) mod forward;
+pub mod gate;
+mod housekeeping;
+pub(crate) mod min_replicas;
+pub(crate) mod observer;
+pub(crate) mod once;
+pub mod opening;
+pub mod server;
+pub mod session;
+mod tracking;
+mod uncommitted;

@@ -1,0 +1,15 @@
+//! The state that a server and a session keep for ONCE.
+
+pub(crate) mod count;
+
+use crate::state::transactions::Queued;
+
+/// The state of a ONCE around a blocking command.
+#[derive(Default)]
+pub(crate) struct Wait {
+    /// Set while the inner command runs and may block: the whole ONCE call, which blocks in its
+    /// place.
+    pub(crate) call: Option<Queued>,
+    /// The blocking command's timeout has elapsed.
+    pub(crate) has_timed_out: bool,
+}

@@ -1,0 +1,180 @@
+//! The state of the current command, which lasts across its reruns.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::Session;
+use crate::base::control::Control;
+use crate::base::job::{Job, Waker};
+use crate::node::forward::round::Answer;
+use crate::node::once;
+use crate::state::clients::pause::Turn;
+use crate::state::export::queue::Transfer;
+use crate::state::feed::Fetch;
+use crate::state::migrate::Migration;
+
+/// The step of SplitMix64 from one state to the next.
+const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The state of the running command, kept across its reruns.
+#[derive(Default)]
+pub(crate) struct Running {
+    /// When the command put its connection to sleep.
+    asleep: Option<Instant>,
+    /// How often the command has stopped for keys on disk.
+    cold: u32,
+    /// The time of the running script's first run, as Unix time in microseconds.
+    begun_us: Option<u64>,
+    /// The job that the command has started and waits for.
+    job: Option<Job>,
+    /// The frames that the change feed has asked the archive for.
+    pub(crate) fetch: Option<Fetch>,
+    /// The keys that MIGRATE has sent away.
+    pub(crate) migration: Option<Box<Migration>>,
+    /// The export to a file that the command waits for.
+    pub(crate) export: Option<Transfer>,
+    /// Set by ONCE around a blocking command.
+    pub(crate) once: once::Wait,
+    /// The MONITOR lines of nested commands.
+    pub(super) shown: Vec<Arc<[u8]>>,
+    /// When the command first stopped to be run again.
+    stopped: Option<Instant>,
+    /// How long the command, or a nested one, has slept.
+    slept: Duration,
+    /// The command's queue position during CLIENT PAUSE.
+    pub(super) turn: Option<Turn>,
+    /// The leader's answer, if the command has queried it.
+    pub(crate) answer: Option<Box<Answer>>,
+    /// The deadline of a wait that began under another leader.
+    pub(crate) deadline_ms: Option<u64>,
+    /// When that wait began, which determines its queue position; otherwise 0.
+    pub(crate) since_us: u64,
+    /// Set by a command that needs the transport to act.
+    pub(crate) control: Option<Control>,
+    /// Set by a command whose reply waits for the disk even when replies usually do not.
+    pub(crate) sync: bool,
+    /// Set by a command that has published messages which wait for a commit.
+    pub(crate) has_held_messages: bool,
+    /// The log position that the messages among its replies wait for, or 0.
+    pub(crate) mail_depends_on: u64,
+}
+
+impl Session {
+    /// The position for the MONITOR line of a nested command that begins now.
+    pub(crate) fn place_to_show(&self) -> usize {
+        self.running.shown.len()
+    }
+
+    /// Buffers a MONITOR line at that position until the running command is done.
+    pub(crate) fn show_later(&mut self, line: Option<Arc<[u8]>>, place: usize) {
+        let place = place.min(self.running.shown.len());
+        self.running.shown.splice(place..place, line);
+    }
+
+    /// Takes the buffered MONITOR lines.
+    pub(crate) fn take_shown(&mut self) -> Vec<Arc<[u8]>> {
+        std::mem::take(&mut self.running.shown)
+    }
+
+    /// Records that the running command has stopped and will be run again.
+    pub(crate) fn note_stop(&mut self) {
+        self.running.stopped.get_or_insert_with(Instant::now);
+    }
+
+    /// When the running command first stopped, if it has.
+    #[inline]
+    pub(crate) fn stopped(&self) -> Option<Instant> {
+        self.running.stopped
+    }
+
+    /// A command's total duration: its measured `run` plus its sleep. If the command had stopped,
+    /// `run` already includes the sleep.
+    pub(crate) fn took(&mut self, run: Duration) -> Duration {
+        let slept = self.take_slept();
+        if self.running.stopped.take().is_some() { run } else { run + slept }
+    }
+
+    /// Takes the time that a finished command has slept.
+    pub(crate) fn take_slept(&mut self) -> Duration {
+        std::mem::take(&mut self.running.slept)
+    }
+
+    /// Starts or ends the running command's sleep: a command that pauses its connection replies
+    /// when it is run again. Returns true if it was sleeping.
+    pub fn toggle_pause(&mut self) -> bool {
+        let Some(since) = self.running.asleep.take() else {
+            self.running.asleep = Some(Instant::now());
+            return false;
+        };
+        self.running.slept += since.elapsed();
+        true
+    }
+
+    /// Whether the running command has been sleeping.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.running.asleep.is_some()
+    }
+
+    /// The random seed of the running command (SplitMix64). A rerun gets the same seed: with a new
+    /// one it might need a different key from disk each time, forever.
+    pub(crate) fn seed(&self) -> u64 {
+        let mut mixed = self.random.wrapping_add(GOLDEN_GAMMA);
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    /// Counts a stop for keys on disk, and returns the previous count.
+    pub(crate) fn stopped_cold(&mut self) -> u32 {
+        let before = self.running.cold;
+        self.running.cold = before.saturating_add(1);
+        before
+    }
+
+    /// How often the command has stopped for keys on disk.
+    #[inline]
+    pub(crate) fn cold_stops(&self) -> u32 {
+        self.running.cold
+    }
+
+    /// The time that a script sees: that of its first run. Otherwise its commands might need
+    /// different keys from disk on each rerun.
+    pub(crate) fn first_run_at(&mut self, now_us: u64) -> u64 {
+        *self.running.begun_us.get_or_insert(now_us)
+    }
+
+    /// The job that an earlier run of the command has started.
+    pub(crate) fn job(&self) -> Option<&Job> {
+        self.running.job.as_ref()
+    }
+
+    /// Records the job that the command has started.
+    pub(crate) fn set_job(&mut self, job: Job) {
+        self.running.job = Some(job);
+    }
+
+    /// Registers `waker` to be called on another thread when the job or node that the command waits
+    /// for is done. Returns it uncalled if there is nothing to wait for.
+    pub fn wait_for_job(&self, waker: Waker) -> Option<Waker> {
+        if let Some(slot) = self.forward.awaited() {
+            return slot.wait(waker);
+        }
+        match self.freshness.awaited().or(self.running.job.as_ref()) {
+            Some(job) => job.wait(waker),
+            None => Some(waker),
+        }
+    }
+
+    /// Clears the state of the finished command, and advances the seed.
+    #[inline]
+    pub(crate) fn command_done(&mut self) {
+        self.running = Running::default();
+        self.next_seed();
+    }
+
+    /// Advances the seed for the next command, which may be a nested one.
+    #[inline]
+    pub(crate) fn next_seed(&mut self) {
+        self.random = self.random.wrapping_add(GOLDEN_GAMMA);
+    }
+}

@@ -1,0 +1,90 @@
+//! The state that a server and a session keep for [exports](crate::features::export).
+
+pub(crate) mod queue;
+pub(crate) mod summary;
+
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use ferric_resp::{Encoder, Protocol};
+
+use queue::{Event, Transfer};
+use summary::{Error, Summary};
+
+/// Each export has a copy of the index in memory.
+pub(crate) const MAX_EXPORTS: usize = 2;
+
+/// Which directories are in use.
+#[derive(Default)]
+pub(crate) struct Slots(pub(crate) [Arc<AtomicBool>; MAX_EXPORTS]);
+
+/// The export state of a session.
+#[derive(Default)]
+pub(crate) struct Exporting {
+    /// The options received through REPLCONF.
+    pub(crate) is_replica: bool,
+    pub(crate) reads_eof_mark: bool,
+    pub(crate) is_rdb_only: bool,
+    pub(crate) is_functions_only: bool,
+    pub(crate) stream: Option<Box<Stream>>,
+}
+
+impl Exporting {
+    /// Whether the connection carries an export instead of replies.
+    #[inline]
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.stream.is_some()
+    }
+}
+
+pub(crate) struct Stream {
+    pub(crate) transfer: Transfer,
+    pub(crate) framing: Framing,
+}
+
+pub(crate) enum Framing {
+    /// Bulk strings, then the summary or an error.
+    Replies,
+    /// The framing of a Redis master. `head` is taken when the first byte is ready.
+    Sync { head: Option<String>, tail: String },
+}
+
+pub(crate) fn put_summary(reply: &mut Encoder, summary: &Summary) {
+    reply.map(3);
+    for (name, count) in [("keys", summary.keys), ("libraries", summary.libraries)] {
+        reply.bulk_str(name);
+        reply.integer(count as i64);
+    }
+    reply.bulk_str("left-out");
+    reply.array(summary.left_out.len());
+    summary.left_out.iter().for_each(|line| reply.bulk_str(line));
+}
+
+impl Framing {
+    pub(crate) fn put(&mut self, event: &Event, out: &mut Vec<u8>, protocol: Protocol) {
+        let mut reply = Encoder::with_buffer(std::mem::take(out), protocol);
+        match (self, event) {
+            (Framing::Replies, Event::Length(_)) => {}
+            (Framing::Replies, Event::Chunk(chunk)) => reply.bulk(chunk),
+            (Framing::Replies, Event::End(Ok(summary))) => put_summary(&mut reply, summary),
+            (Framing::Replies | Framing::Sync { head: Some(_), .. }, Event::End(Err(error))) => {
+                reply.error(&Error::reply(error));
+            }
+            // The client detects the truncated file.
+            (Framing::Sync { head: None, .. }, Event::End(Err(_))) => {}
+            (Framing::Sync { head, .. }, Event::Length(length)) => {
+                let mut line = head.take().unwrap_or_default().into_bytes();
+                // Writing to a vector does not fail.
+                let _ = write!(line, "${length}\r\n");
+                reply.raw(&line);
+            }
+            (Framing::Sync { head, .. }, Event::Chunk(chunk)) => {
+                reply.raw(head.take().unwrap_or_default().as_bytes());
+                reply.raw(chunk);
+            }
+            (Framing::Sync { tail, .. }, Event::End(Ok(_))) => reply.raw(tail.as_bytes()),
+        }
+        *out = reply.into_inner();
+    }
+}

@@ -1,0 +1,21 @@
+//! The messages between cluster nodes, and their queues. See [`crate::node::forward`].
+
+pub(crate) mod mesh;
+pub(crate) mod outbox;
+pub(crate) mod wire;
+
+use std::sync::Arc;
+
+/// Asks for a call of `Endpoint::poll`. It is called while locks are held, so it must not wait.
+pub type Wake = Arc<dyn Fn() + Send + Sync>;
+
+/// Why a link has to be closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Broken {
+    /// The peer has sent something that is not part of the protocol.
+    Malformed,
+    /// The peer has sent nothing for too long.
+    Silent,
+    /// The server is gone, or the peer has opened a newer link.
+    Ended,
+}

@@ -1,0 +1,6 @@
+//! Tests of the server as a whole. Tests of one subject are beside its code.
+
+mod commands;
+mod cursors;
+mod older_store;
+mod security;
