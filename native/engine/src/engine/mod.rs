@@ -1,6 +1,6 @@
 //! The interface of an open store, and its threads.
 
-mod figures;
+mod stats;
 mod threads;
 
 use std::path::Path;
@@ -10,28 +10,28 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use crate::Lsn;
-use crate::access::{Access, Loan};
-use crate::agreement::LogEnd;
-use crate::backup::{Attachment, Backup, BackupDone, Companion};
-use crate::cloud::{self, CloudTier, Mover};
-use crate::core::Core;
-use crate::damage::DamagedKey;
-use crate::disk::Disk;
-use crate::error::{CloseError, OpenError};
-use crate::history::{History, TIMELINE_FILE};
-use crate::io::LockGuard;
+use crate::base::io::LockGuard;
+use crate::base::notices::Notice;
+use crate::features::backup::{Attachment, Backup, BackupDone, Companion};
+use crate::features::cloud::{self, CloudTier, Mover};
+use crate::features::history::{History, TIMELINE_FILE};
+use crate::format::error::{CloseError, OpenError};
+use crate::format::record::manifest::Identity;
+use crate::keyspace::missing::Missing;
+use crate::log::replication::LogEnd;
 use crate::log::{Committer, Files, Waiter, commit_here, run_committer};
-use crate::maintain::{LogEnded, Maintainer, Start, Worker};
-use crate::missing::Missing;
-use crate::notices::Notice;
-use crate::objects;
-use crate::options::{Durability, Options};
-use crate::pages;
-use crate::record::manifest::Identity;
-use crate::recovery::{self, Recovered, Report};
-use crate::scrub;
-use crate::stats::Stats;
-use crate::sweep::Sweeper;
+use crate::maintenance::disk::Disk;
+use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
+use crate::maintenance::recovery::{self, Recovered, Report};
+use crate::maintenance::scrub;
+use crate::maintenance::sweep::Sweeper;
+use crate::store::access::{Access, Loan};
+use crate::store::core::Core;
+use crate::store::damage::DamagedKey;
+use crate::store::objects;
+use crate::store::options::{Durability, Options};
+use crate::store::pages;
+use crate::store::stats::Stats;
 use threads::Threads;
 
 /// Reads that a fetching thread has in flight.
@@ -469,7 +469,7 @@ impl Engine {
         }
     }
 
-    pub(crate) fn disk_budget(&self) -> crate::disk::Budget {
+    pub(crate) fn disk_budget(&self) -> crate::maintenance::disk::Budget {
         self.maintainer.disk.budget()
     }
 

@@ -6,7 +6,7 @@ use std::thread::{Builder, JoinHandle};
 
 use parking_lot::Mutex;
 
-use crate::io::LockGuard;
+use crate::base::io::LockGuard;
 
 /// Stack of the engine's own threads.
 const STACK_BYTES: usize = 2 << 20;

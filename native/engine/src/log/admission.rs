@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::error::WriteError;
-use crate::stats::Counters;
+use crate::format::error::WriteError;
+use crate::store::stats::Counters;
 
 /// A write that has not been tried again for this long is no longer waiting.
 const DEMAND_LIFETIME: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::Log;
 use super::waiters::{Waiter, Waiters};
-use crate::error::Failure;
+use crate::format::error::Failure;
 
 /// No barrier has been passed.
 const NEVER: u64 = u64::MAX;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use memmap2::{MmapOptions, MmapRaw};
 
 use super::recycling::BufferPool;
-use crate::platform::{Os, Platform};
+use crate::base::platform::{Os, Platform};
 
 /// Page-aligned memory outside the allocator, written through raw pointers. Zeroed, unless it comes
 /// from a [`BufferPool`].

@@ -13,14 +13,14 @@ use super::files::Source;
 use super::handover::Rest;
 use super::tail::Sealed;
 use super::{Files, Log, Mark, Memory};
-use crate::clock::Clock;
-use crate::error::{Failure, WriteError};
-use crate::format::Format;
-use crate::io::{File, is_full, lacks_descriptors};
-use crate::options::Durability;
-use crate::record::frame::{self, BLOCK, Frame, Incarnation};
-use crate::record::manifest::Manifest;
-use crate::record::{HEADER, Header, align_up, checksum};
+use crate::base::clock::Clock;
+use crate::base::io::{File, is_full, lacks_descriptors};
+use crate::format::error::{Failure, WriteError};
+use crate::format::record::frame::{self, BLOCK, Frame, Incarnation};
+use crate::format::record::manifest::Manifest;
+use crate::format::record::{HEADER, Header, align_up, checksum};
+use crate::format::version::Format;
+use crate::store::options::Durability;
 
 /// Time between attempts to write a frame that lacked disk space or a descriptor.
 const RETRY: Duration = Duration::from_millis(100);

@@ -6,8 +6,8 @@
 use crossbeam_epoch::Guard;
 
 use super::{Log, Tier};
-use crate::record::in_memory::RecordRef;
-use crate::record::{HEADER, total_len};
+use crate::format::record::in_memory::RecordRef;
+use crate::format::record::{HEADER, total_len};
 
 /// Maximum length of an extended record, including padding: the size of one read of a change.
 const MAX_EXTENDED: u64 = 4 << 10;
@@ -51,10 +51,9 @@ impl Log {
         }
         claim.count_updated();
         let (value_len, tag, expiry_ms) = (longer as u32, with.tag, with.expiry_ms);
-        let header = crate::record::Header { value_len, tag, expiry_ms, ..old }.encode();
-        // SAFETY: the record has just been given the `to - from` bytes after it. `claim` excludes
-        // the committer, and the caller's lock excludes other writers and readers. The overwrite
-        // lies within the value, as checked above.
+        let header = crate::format::record::Header { value_len, tag, expiry_ms, ..old }.encode();
+        // SAFETY: the record has just been given `to - from` bytes behind it; `claim` keeps the committer away, the caller
+        // other writers and readers. What is different within the value is within it: that was looked at above.
         unsafe {
             std::ptr::copy_nonoverlapping(header[4..].as_ptr(), at.add(4), HEADER - 4);
             let value = at.add(HEADER + key_len);

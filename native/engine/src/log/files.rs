@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 
-use crate::address::{MERGED, Region, position, region};
-use crate::cloud::{CloudTier, NEW_CACHE, NEW_STUB};
-use crate::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
-use crate::platform::{Os, Platform};
-use crate::record::segment_header::SegmentHeader;
+use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
+use crate::base::platform::{Os, Platform};
+use crate::features::cloud::{CloudTier, NEW_CACHE, NEW_STUB};
+use crate::format::address::{MERGED, Region, position, region};
+use crate::format::record::segment_header::SegmentHeader;
 
 /// A zero-filled file that waits to become the next segment.
 pub(crate) const SPARE: &str = "spare";
@@ -460,7 +460,7 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::sim::SimIo;
+    use crate::base::io::sim::SimIo;
 
     #[test]
     fn a_spare_file_that_is_being_taken_is_not_replaced() {

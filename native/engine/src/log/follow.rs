@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use super::committer::{Committer, Durable, FrameKind};
 use super::tail::Sealed;
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
-use crate::agreement::FrameAt;
-use crate::io::{File, is_full, lacks_descriptors};
-use crate::record::frame::{self, BLOCK, Frame};
-use crate::replica::ReceiveError;
+use crate::base::io::{File, is_full, lacks_descriptors};
+use crate::features::replica::ReceiveError;
+use crate::format::record::frame::{self, BLOCK, Frame};
+use crate::log::replication::FrameAt;
 
 /// A frame of another store that is on this one's disk.
 pub(crate) struct Received {

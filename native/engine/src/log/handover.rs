@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::sync::{AtomicBool, Ordering, Sleeper, fence};
+use crate::base::sync::{AtomicBool, Ordering, Sleeper, fence};
 
 /// The signals between the committer and the writers.
 #[derive(Default)]

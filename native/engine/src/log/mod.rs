@@ -10,12 +10,16 @@ mod barrier;
 mod buffer;
 mod committer;
 mod confirm;
+pub(crate) mod expiry_hold;
+pub(crate) mod expiry_mark;
 mod extend;
+pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
 mod handover;
 mod publish;
 mod recycling;
+pub(crate) mod replication;
 mod reservation;
 pub(crate) mod reserve;
 mod runway;
@@ -33,7 +37,7 @@ use std::time::Duration;
 use crossbeam_epoch::Guard;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::agreement::Agreement;
+use crate::log::replication::Agreement;
 use admission::Admission;
 pub(crate) use admission::{Grant, TIERS, Tier};
 use barrier::Barriers;
@@ -59,17 +63,17 @@ pub use waiters::Waiter;
 use waiters::Waiters;
 
 use crate::Lsn;
-use crate::address::{ALIGN, MAX_LOG, is_in_log};
-use crate::error::{Failure, WriteError};
-use crate::expiry_hold::ExpiryHolds;
-use crate::format::FormatGate;
-use crate::options::{Durability, Options};
-use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER, Incarnation};
-use crate::record::segment_header::MAX_COVERED;
-use crate::record::{self, HEADER, Header, Kind, align_up};
-use crate::spaces::PAGES;
-use crate::stats::Counters;
-use crate::trash::Trash;
+use crate::base::deferred_free::Trash;
+use crate::format::address::{ALIGN, MAX_LOG, is_in_log};
+use crate::format::error::{Failure, WriteError};
+use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER, Incarnation};
+use crate::format::record::segment_header::MAX_COVERED;
+use crate::format::record::{self, HEADER, Header, Kind, align_up};
+use crate::format::spaces::PAGES;
+use crate::format::version::FormatGate;
+use crate::log::expiry_hold::ExpiryHolds;
+use crate::store::options::{Durability, Options};
+use crate::store::stats::Counters;
 
 /// Values from this size on are never updated in place, so that readers need not keep the shard
 /// locked.

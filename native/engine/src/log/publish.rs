@@ -1,17 +1,16 @@
 //! Publishes the durable position and notifies its waiters. No other code does.
 //!
-//! On a single server a frame is durable when the local disk has it. In a replicated log it takes a
-//! majority that includes this store, so frames written here wait for an
-//! [`Agreement`](crate::agreement::Agreement).
+//! A store by itself says so when its own disk has a frame. Where several stores have the same log, it takes most of
+//! them, this one included: then frames that are written here wait for an [`Agreement`](crate::log::replication::Agreement).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use super::{Log, Mark, Waiter};
 use crate::Lsn;
-use crate::agreement::FrameAt;
-use crate::record::frame::{Frame, Incarnation};
-use crate::stats::Counters;
+use crate::format::record::frame::{Frame, Incarnation};
+use crate::log::replication::FrameAt;
+use crate::store::stats::Counters;
 
 /// See [`Log::on_advance`].
 pub(super) type Advanced = Box<dyn Fn() + Send + Sync>;

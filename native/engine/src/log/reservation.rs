@@ -42,7 +42,7 @@
 //! and then the lock's holder overwrites it: 2^16 writers with 2^12 bytes never reach its highest
 //! bit. A position recurs only if a holder changes nothing.
 
-use crate::sync::{AtomicU64, CachePadded, Ordering, pause};
+use crate::base::sync::{AtomicU64, CachePadded, Ordering, pause};
 
 /// Set in `next` while it is held: for the duration of the lock, and also near the end of a segment
 /// and when the log is closed.

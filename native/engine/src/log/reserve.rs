@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use super::Files;
-use crate::io::OpenMode;
+use crate::base::io::OpenMode;
 
 pub(crate) const RESERVE_PREFIX: &str = "reserve-";
 /// A small file that is given up only after a flush. Releasing segments takes a new list of them,

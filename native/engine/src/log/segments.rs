@@ -15,12 +15,12 @@ use crossbeam_epoch::{self as epoch, Atomic, Guard, Owned};
 use parking_lot::Mutex;
 
 use super::buffer::{Buffer, page_size};
-use crate::address::{Region, position, region};
-use crate::cloud::{RemoteFile, stored_len};
-use crate::io::{File, Mapping};
-use crate::record::summary::Summary;
-use crate::record::{HEADER, Header};
-use crate::trash::Trash;
+use crate::base::deferred_free::Trash;
+use crate::base::io::{File, Mapping};
+use crate::features::cloud::{RemoteFile, stored_len};
+use crate::format::address::{Region, position, region};
+use crate::format::record::summary::Summary;
+use crate::format::record::{HEADER, Header};
 
 /// The memory of an open segment is released in granules, 2^5 to a segment. With the default
 /// segment size a granule is a huge page.

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 
 use super::{Log, Tail, Tier};
 use crate::Lsn;
-use crate::error::{Failure, WriteError};
-use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER};
+use crate::format::error::{Failure, WriteError};
+use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER};
 
 pub(super) const NO_SPACE: &str = "No space left on device";
 const NO_MAJORITY: &str = "a majority of nodes has not stored the write; their disks may be full";

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use super::reservation::End;
-use crate::record::align_up;
-use crate::record::frame::{BLOCK, HEADER as FRAME_HEADER};
+use crate::format::record::align_up;
+use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER};
 
 /// A frame that takes no more records and waits to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

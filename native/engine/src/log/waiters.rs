@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 
 use crate::Lsn;
-use crate::error::Failure;
+use crate::format::error::Failure;
 
 /// Called once, on the committer's thread: the durable position, or why there will be none.
 pub type Waiter = Box<dyn FnOnce(Result<Lsn, Failure>) + Send>;

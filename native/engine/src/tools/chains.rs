@@ -2,17 +2,17 @@
 
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
-use crate::address::{ChainPlace, is_in_log};
-use crate::chains::follow::{Broken, Followed, Start, follow, missing};
-use crate::core::Core;
-use crate::error::WriteError;
-use crate::index::Slot;
+use crate::format::address::{ChainPlace, is_in_log};
+use crate::format::error::WriteError;
+use crate::format::meta::{End, Meta};
+use crate::format::record::compressed::decompress;
+use crate::format::record::delta::{Base, DeltaHead, Deltas, Member, changes};
+use crate::format::record::{Header, Kind, MAX_VALUE, View, total_len};
+use crate::keyspace::chains::follow::{Broken, Followed, Start, follow, missing};
+use crate::keyspace::index::Slot;
+use crate::keyspace::object::{Codec, Object};
 use crate::log::{Place, Write};
-use crate::meta::{End, Meta};
-use crate::object::{Codec, Object};
-use crate::record::compressed::decompress;
-use crate::record::delta::{Base, DeltaHead, Deltas, Member, changes};
-use crate::record::{Header, Kind, MAX_VALUE, View, total_len};
+use crate::store::core::Core;
 
 /// Chains that are followed at a time.
 const BATCH: usize = 1024;

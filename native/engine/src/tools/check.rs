@@ -6,7 +6,7 @@ use super::inspect::inspect;
 use super::layout::expect_store;
 use super::meter::Meter;
 use super::{CheckReport, Settings, lock};
-use crate::error::OpenError;
+use crate::format::error::OpenError;
 
 /// Reads everything in the data directory `dir` and reports corruption. Writes nothing, except an
 /// empty lock file if there is none.

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
-use crate::address::lasting_record;
-use crate::checkpoint::{Footer, SectionReader, read_footer};
-use crate::index::Slot;
-use crate::io::{Io, OpenMode};
+use crate::base::io::{Io, OpenMode};
+use crate::format::address::lasting_record;
+use crate::format::spaces::is_hidden;
+use crate::keyspace::index::Slot;
 use crate::log::files::CHECKPOINT_PREFIX;
-use crate::spaces::is_hidden;
+use crate::maintenance::checkpoint::{Footer, SectionReader, read_footer};
 
 /// The summary of an intact checkpoint.
 #[derive(Clone, Copy, Debug)]
@@ -115,8 +115,8 @@ fn ranges(layout: &Layout, footer: &Footer) -> Vec<Range<u64>> {
             start..start + segment.covered(layout.shift)
         })
         .filter(|range| {
-            let in_tail =
-                crate::address::is_in_log(range.start) && range.end > footer.of.mark.position;
+            let in_tail = crate::format::address::is_in_log(range.start)
+                && range.end > footer.of.mark.position;
             in_tail || named.contains(&(range.start >> layout.shift))
         })
         .collect();

@@ -16,17 +16,17 @@ use super::meter::Meter;
 use super::report::{CheckReport, Meaning};
 use super::segment::{Chain, Reader, Run, Seen, Visit, Walked, key_hash};
 use super::window::Window;
-use crate::chains::follow::Start;
-use crate::cloud::RemoteFile;
-use crate::error::OpenError;
-use crate::io::Io;
+use crate::base::io::Io;
+use crate::features::cloud::RemoteFile;
+use crate::format::error::OpenError;
+use crate::format::record::delta::Member;
+use crate::format::record::frame::BLOCK;
+use crate::format::record::hint::{Frames, Hint, HintHeader, LEN as HINT_HEADER};
+use crate::format::record::summary::Summary;
+use crate::format::record::{HEADER as RECORD_HEADER, Header, Kind};
+use crate::format::spaces::{PAGES, SpaceTable, is_hidden};
+use crate::keyspace::chains::follow::Start;
 use crate::log::files::LIST;
-use crate::record::delta::Member;
-use crate::record::frame::BLOCK;
-use crate::record::hint::{Frames, Hint, HintHeader, LEN as HINT_HEADER};
-use crate::record::summary::Summary;
-use crate::record::{HEADER as RECORD_HEADER, Header, Kind};
-use crate::spaces::{PAGES, SpaceTable, is_hidden};
 
 /// Maximum number of keyspace generations that are tracked. Each flush creates one.
 const MAX_SPACES: usize = 1 << 20;

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::report::{CheckReport, Meaning};
-use crate::address::{MERGED, Region};
-use crate::cloud::{NEW_CACHE, NEW_STUB, OWNERSHIP_FILES, RemoteFile, is_stub};
-use crate::error::OpenError;
-use crate::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
-use crate::io::{File, Io, OpenFiles, OpenMode};
+use crate::base::io::{File, Io, OpenFiles, OpenMode};
+use crate::features::cloud::{NEW_CACHE, NEW_STUB, OWNERSHIP_FILES, RemoteFile, is_stub};
+use crate::format::address::{MERGED, Region};
+use crate::format::error::OpenError;
+use crate::format::record::frame::BLOCK;
+use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
+use crate::format::record::segment_header::SegmentHeader;
+use crate::format::record::segments_file::{Listed, SegmentsFile};
+use crate::log::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
 use crate::log::files::{self, merged_path, segment_path};
-use crate::record::frame::BLOCK;
-use crate::record::manifest::{LEN as MANIFEST_LEN, Manifest};
-use crate::record::segment_header::SegmentHeader;
-use crate::record::segments_file::{Listed, SegmentsFile};
-use crate::recovery::{LOCK_FILE, MANIFEST_FILE, NEW_MANIFEST_FILE};
+use crate::maintenance::recovery::{LOCK_FILE, MANIFEST_FILE, NEW_MANIFEST_FILE};
 
 /// Unfinished and spare files, which hold no data of the store.
 const MEANINGLESS: [&str; 9] = [
@@ -34,7 +34,7 @@ const MEANINGLESS: [&str; 9] = [
 /// Whether `name` is a file that an open store creates but that holds none of its data.
 pub fn is_auxiliary_file(name: &str) -> bool {
     MEANINGLESS.contains(&name)
-        || name == crate::scrub::PROGRESS_FILE
+        || name == crate::maintenance::scrub::PROGRESS_FILE
         || name == EXTENT_FILE
         || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
 }
@@ -143,10 +143,10 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
         } else if MEANINGLESS.contains(&name.as_str()) {
             report.note(format!("{name}: unfinished or spare file, ignored"));
         } else if name != LOCK_FILE
-            && name != crate::replica::OWNER_FILE
-            && name != crate::history::TIMELINE_FILE
+            && name != crate::features::replica::OWNER_FILE
+            && name != crate::features::history::TIMELINE_FILE
             && !OWNERSHIP_FILES.contains(&name.as_str())
-            && name != crate::scrub::PROGRESS_FILE
+            && name != crate::maintenance::scrub::PROGRESS_FILE
             && name != EXTENT_FILE
             && !name.starts_with(crate::log::reserve::RESERVE_PREFIX)
         {
@@ -225,7 +225,7 @@ impl Layout {
         });
         for Shortfall { file, len, what, .. } in shortfalls {
             if report.damages.iter().all(|known| known.file != file) {
-                let is_segment = crate::scrub::start_of(&file, self.shift).is_some();
+                let is_segment = crate::maintenance::scrub::start_of(&file, self.shift).is_some();
                 if is_segment {
                     let bytes = (1u64 << self.shift).saturating_sub(len);
                     report.loss.ranges += 1;

@@ -7,9 +7,9 @@ use super::inspect::Inspection;
 use super::layout::{Layout, SegmentFile};
 use super::segment::{Reader, Run};
 use super::window::Window;
-use crate::record::frame::HEADER as FRAME_HEADER;
-use crate::record::hint::Hint;
-use crate::record::{HEADER, Header, checksum, u32_at};
+use crate::format::record::frame::HEADER as FRAME_HEADER;
+use crate::format::record::hint::Hint;
+use crate::format::record::{HEADER, Header, checksum, u32_at};
 
 /// Bytes of a corrupt record that are searched for a flipped bit.
 const MAX_SEARCHED_BYTES: u64 = 16 << 20;

@@ -22,12 +22,12 @@ mod window;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::clock::{Clock, SystemClock};
-use crate::cloud::CloudTier;
-use crate::error::OpenError;
-use crate::io::{Io, LockGuard};
-use crate::object::{Codec, NoObjects};
-use crate::recovery::LOCK_FILE;
+use crate::base::clock::{Clock, SystemClock};
+use crate::base::io::{Io, LockGuard};
+use crate::features::cloud::CloudTier;
+use crate::format::error::OpenError;
+use crate::keyspace::object::{Codec, NoObjects};
+use crate::maintenance::recovery::LOCK_FILE;
 
 pub use check::check;
 pub use layout::is_auxiliary_file;
@@ -93,7 +93,7 @@ impl<'s> Settings<'s> {
 /// # Errors
 /// The store is in use or being restored, or the lock cannot be taken.
 fn lock(io: &dyn Io, dir: &Path) -> Result<Option<Box<dyn LockGuard>>, OpenError> {
-    crate::history::refuse_unfinished_restore(io, dir)?;
+    crate::features::history::refuse_unfinished_restore(io, dir)?;
     let path = dir.join(LOCK_FILE);
     match io.lock(&path) {
         Ok(guard) => Ok(Some(guard)),

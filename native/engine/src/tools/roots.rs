@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use super::inspect::Inspection;
 use super::segment::key_hash;
-use crate::object::Object;
-use crate::paged::PageId;
-use crate::pages::keys;
-use crate::spaces::PAGES;
+use crate::format::spaces::PAGES;
+use crate::keyspace::object::Object;
+use crate::keyspace::paged::PageId;
+use crate::store::pages::keys;
 
 /// A value as it is written to the new store.
 pub(super) struct Root {

@@ -21,13 +21,13 @@ use super::segment::{Reader, Seen, key_hash};
 use super::target::Target;
 use super::window::Window;
 use super::{Settings, lock};
-use crate::chains::follow::Start;
-use crate::error::{OpenError, WriteError};
-use crate::meta::Meta;
-use crate::object::{Codec, Object};
-use crate::record::delta::Member;
-use crate::record::{Header, Kind};
-use crate::spaces::{HIDDEN, PAGES, SpaceTable, is_hidden};
+use crate::format::error::{OpenError, WriteError};
+use crate::format::meta::Meta;
+use crate::format::record::delta::Member;
+use crate::format::record::{Header, Kind};
+use crate::format::spaces::{HIDDEN, PAGES, SpaceTable, is_hidden};
+use crate::keyspace::chains::follow::Start;
+use crate::keyspace::object::{Codec, Object};
 use crate::{Durability, Engine, Options};
 
 /// Time between two syncs of the new store.

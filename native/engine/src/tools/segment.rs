@@ -5,14 +5,16 @@ use std::ops::Range;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::window::{Unreadable, Window};
-use crate::address::ALIGN;
-use crate::io::File;
-use crate::record::compressed::decompress;
-use crate::record::delta::{Base, DeltaHead};
-use crate::record::frame::{BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Incarnation};
-use crate::record::hint::Frames;
-use crate::record::segment_header::LEN as HEADER_LEN;
-use crate::record::{HEADER, Header, Kind, MAX_VALUE, u32_at};
+use crate::base::io::File;
+use crate::format::address::ALIGN;
+use crate::format::record::compressed::decompress;
+use crate::format::record::delta::{Base, DeltaHead};
+use crate::format::record::frame::{
+    BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Incarnation,
+};
+use crate::format::record::hint::Frames;
+use crate::format::record::segment_header::LEN as HEADER_LEN;
+use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, u32_at};
 
 /// Maximum size of a keyspace table: 65,536 ids and the number before them.
 const MAX_TABLE: u64 = 4 * 65_537;

@@ -8,9 +8,9 @@ use super::meter::Meter;
 use super::segment::Reader;
 use super::window::Window;
 use super::{CheckReport, Settings, StatReport};
-use crate::error::OpenError;
-use crate::record::hint::Hint;
-use crate::record::{Header, Kind};
+use crate::format::error::OpenError;
+use crate::format::record::hint::Hint;
+use crate::format::record::{Header, Kind};
 
 /// Describes the store in the data directory `dir`, from headers and hints where they exist and
 /// otherwise from the records. Verifies little, writes nothing and takes no lock, so the statistics

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::explore;
-use crate::index::{HASH_BITS, Index, IndexReader, Slot};
-use crate::sync::{Guard, pin};
-use crate::trash::Trash;
+use crate::keyspace::index::{HASH_BITS, Index, IndexReader, Slot};
+use crate::base::sync::{Guard, pin};
+use crate::base::deferred_free::Trash;
 
 /// A key: its number and its hash.
 #[derive(Clone, Copy)]

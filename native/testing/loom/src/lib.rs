@@ -5,18 +5,13 @@
 // Some of the engine's items are not needed by any model.
 #![allow(dead_code, unused_imports)]
 
-#[path = "../../../engine/src/address.rs"]
-mod address;
+mod base;
+mod format;
 pub mod handover_models;
-mod index;
 pub mod index_models;
+mod keyspace;
 mod log;
-mod meta;
-#[path = "../../../engine/src/prefetch.rs"]
-mod prefetch;
 pub mod reservation_models;
-mod sync;
-mod trash;
 
 /// Explores every interleaving of `model` with at most `preemptions` preemptions.
 fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {

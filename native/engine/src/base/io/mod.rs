@@ -1,0 +1,264 @@
+//! The only module that touches files.
+//!
+//! All other code uses [`Io`] and [`File`], so that the same log writer, recovery and compaction
+//! run on the kernel (`posix`, `uring`) and on a simulated disk (`sim`), which drops, tears and
+//! reorders unsynced writes and can fail the n-th call.
+
+use std::any::Any;
+use std::io::Result;
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+mod batch;
+#[cfg(test)]
+mod conformance;
+mod errors;
+mod mapping;
+mod open_files;
+mod posix;
+mod probe;
+pub mod sim;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(crate) mod uring;
+mod volume;
+
+pub use batch::{BatchReader, Read, Waker};
+pub use errors::{Unreadable, is_full, is_unreadable, lacks_descriptors};
+#[cfg(test)]
+pub(crate) use ferric_test_support::TempDir;
+pub use mapping::Mapping;
+pub use open_files::OpenFiles;
+pub use posix::PosixIo;
+pub use probe::{Backend, UnknownBackend, open_backend};
+pub use volume::Volume;
+
+/// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
+/// many.
+pub(crate) const SYNC_PIECE: u64 = 1 << 20;
+
+/// How [`Io::open`] opens a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenMode {
+    /// Existing file, reads only.
+    Read,
+    /// Existing file, reads and writes.
+    Write,
+    /// New file; it is an error if the name exists.
+    Create,
+}
+
+/// [`File::write_durable`] for background work: in chunks, so that syncs of the log can run in
+/// between.
+pub(crate) fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
+    let offsets = (offset..).step_by(SYNC_PIECE as usize);
+    let mut pieces = bytes.chunks(SYNC_PIECE as usize).zip(offsets);
+    pieces.try_for_each(|(piece, offset)| file.write_durable(piece, offset))
+}
+
+/// A directory tree: names, and the files behind them.
+///
+/// A name that was created, renamed or removed survives a crash only after [`Io::sync_dir`] of its
+/// directory.
+pub trait Io: Send + Sync + 'static {
+    /// The back end's name as shown to operators: `io_uring`, `posix` or `sim`.
+    fn name(&self) -> &'static str;
+
+    /// Creates a directory and its parents; fine if it is there.
+    fn create_dir(&self, dir: &Path) -> Result<()>;
+
+    /// Paths of the files in `dir`, in no particular order.
+    fn list(&self, dir: &Path) -> Result<Vec<PathBuf>>;
+
+    /// Opens or creates a file.
+    fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>>;
+
+    /// Atomically gives `from` the name `to`, replacing what had that name. Nothing happens when
+    /// both are names of one file.
+    fn rename(&self, from: &Path, to: &Path) -> Result<()>;
+
+    /// Atomically creates `to` as a hard link to `from`.
+    ///
+    /// # Errors
+    /// `AlreadyExists` when the name `to` is taken, `NotFound` without `from`.
+    fn hard_link(&self, from: &Path, to: &Path) -> Result<()>;
+
+    /// Removes a name. Open files and mappings of it stay usable.
+    fn remove(&self, path: &Path) -> Result<()>;
+
+    /// Removes an empty directory.
+    ///
+    /// # Errors
+    /// `DirectoryNotEmpty`, or `NotFound`.
+    fn remove_dir(&self, dir: &Path) -> Result<()>;
+
+    /// Makes the names in `dir` durable.
+    fn sync_dir(&self, dir: &Path) -> Result<()>;
+
+    /// Takes the exclusive lock on `path` (created if missing), held until the guard drops.
+    ///
+    /// # Errors
+    /// `WouldBlock` when another process (or another guard of this one) holds it.
+    fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>>;
+
+    /// Bytes that an unprivileged writer could still allocate below `dir`.
+    fn free_space(&self, dir: &Path) -> Result<u64>;
+
+    /// The size and properties of the file system that holds `dir`.
+    fn volume(&self, dir: &Path) -> Result<Volume> {
+        self.free_space(dir).map(Volume::with_free)
+    }
+
+    /// Distinguishes the file at `path` from its copies. By default all files are alike.
+    fn identity(&self, _path: &Path) -> Result<FileIdentity> {
+        Ok(FileIdentity::default())
+    }
+
+    /// Makes a file system that frees the space of removed files lazily do so now.
+    fn settle_removals(&self, _dir: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    /// A reader that has up to `depth` reads in flight (at least 1; there is an upper limit).
+    ///
+    /// # Errors
+    /// The system refuses a resource: a thread, descriptors, memory.
+    fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>>;
+}
+
+/// See [`Io::identity`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct FileIdentity {
+    /// The inode number.
+    pub inode: u64,
+    /// When the file was created, in Unix nanoseconds; 0 if the file system does not say.
+    pub birth_ns: u64,
+    /// The device number, which can change when the file system is mounted again.
+    pub device: u64,
+}
+
+/// Holds a lock taken by [`Io::lock`]; dropping it releases the lock.
+pub trait LockGuard: Send + Sync {}
+
+/// One open file. All offsets and lengths are bytes. Implementations handle short transfers and
+/// `EINTR`: an `Ok` means the whole transfer happened.
+pub trait File: Any + Send + Sync {
+    /// Current length.
+    fn len(&self) -> Result<u64>;
+
+    /// True when the length is zero.
+    fn is_empty(&self) -> Result<bool> {
+        Ok(self.len()? == 0)
+    }
+
+    /// Fills `buf` from `offset`.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` when the file ends inside the range.
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()>;
+
+    /// [`File::read_exact_at`] from the device itself where the file system allows that, so that
+    /// the page cache neither hides corruption nor is displaced. For large, infrequent reads.
+    fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        self.read_exact_at(buf, offset)
+    }
+
+    /// Writes all of `buf` at `offset`; durable only after [`File::sync_data`].
+    fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()>;
+
+    /// Writes all of `buf` at `offset` and returns once it is on stable storage, together with
+    /// every earlier write to this file that had returned.
+    fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()>;
+
+    /// Makes all earlier writes to this file durable, with the metadata needed to read them back
+    /// (fdatasync).
+    fn sync_data(&self) -> Result<()>;
+
+    /// Makes the file `len` bytes long with every byte *written* as zero, durably, so that later
+    /// writes inside that range need no metadata update when they are synced.
+    fn fill_zero(&self, len: u64) -> Result<()>;
+
+    /// Extends the file with zeros to at least `len` bytes and reserves disk space for all of it,
+    /// so that later writes inside do not fail for lack of space. Durable only after
+    /// [`File::sync_data`]. On failure the length is unchanged.
+    ///
+    /// Reserving is cheap, but unlike after [`File::fill_zero`] the first write to each part
+    /// changes metadata. A copy-on-write file system cannot guarantee a reservation.
+    ///
+    /// # Errors
+    /// An error for which [`is_full`] holds when there is not enough space.
+    fn allocate(&self, len: u64) -> Result<()>;
+
+    /// Maps the first `len` bytes for reading and brings them into memory. Use [`Mapping::read`]
+    /// instead: this method does not report unreadable blocks.
+    ///
+    /// The caller guarantees that bytes read through the mapping are no longer written and that the
+    /// file is never truncated.
+    ///
+    /// # Errors
+    /// Some file systems have no mappings.
+    fn map(&self, len: u64) -> Result<Mapping>;
+
+    /// The kernel's descriptors; `None` for a simulated file, or one that is opened on demand.
+    fn descriptors(&self) -> Option<Descriptors<'_>>;
+
+    /// The same file, open for as long as the result lives, if this one is not always open; see
+    /// [`OpenFiles::file`].
+    ///
+    /// # Errors
+    /// It cannot be opened.
+    fn opened(&self) -> Result<Option<Arc<dyn File>>> {
+        Ok(None)
+    }
+
+    /// Keeps the file open from now on, so that it can be read after it has been removed.
+    ///
+    /// # Errors
+    /// It cannot be opened.
+    fn pin(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Implements the remaining methods of [`File`] for a read-only file.
+macro_rules! read_only_file {
+    () => {
+        fn write_all_at(&self, _: &[u8], _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn write_durable(&self, _: &[u8], _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn sync_data(&self) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn fill_zero(&self, _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn allocate(&self, _: u64) -> std::io::Result<()> {
+            Err(std::io::ErrorKind::Unsupported.into())
+        }
+
+        fn map(&self, _: u64) -> std::io::Result<$crate::base::io::Mapping> {
+            Err(std::io::Error::from_raw_os_error(libc::ENODEV))
+        }
+
+        fn descriptors(&self) -> Option<$crate::base::io::Descriptors<'_>> {
+            None
+        }
+    };
+}
+pub(crate) use read_only_file;
+
+/// An open file's descriptors, both of which can be read.
+#[derive(Clone, Copy, Debug)]
+pub struct Descriptors<'a> {
+    /// Goes through the page cache.
+    pub buffered: BorrowedFd<'a>,
+    /// Bypasses the page cache (O_DIRECT), where the file system allows that.
+    pub direct: Option<BorrowedFd<'a>>,
+}

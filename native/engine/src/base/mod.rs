@@ -1,0 +1,10 @@
+//! Layer 1: files, the operating system, clocks and memory primitives. Nothing here knows a store.
+
+pub(crate) mod clock;
+pub(crate) mod deferred_free;
+pub mod io;
+pub(crate) mod notices;
+pub(crate) mod platform;
+pub(crate) mod prefetch;
+pub(crate) mod sync;
+pub(crate) mod zeroed;

@@ -1,0 +1,148 @@
+//! Linux, with glibc or musl.
+
+use std::fs::{File, OpenOptions};
+use std::io::{Error, ErrorKind, Result};
+use std::mem::MaybeUninit;
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
+
+use memmap2::{Advice, MmapMut, MmapRaw, RemapOptions, UncheckedAdvice};
+
+use super::{Platform, is_unsupported};
+use crate::base::io::uring::UringIo;
+use crate::base::io::{Io, Volume};
+
+/// Values of `f_type` in statfs(2).
+const BTRFS: u32 = 0x9123_683e;
+const BCACHEFS: u32 = 0xca45_1a4e;
+const TMPFS: u32 = 0x0102_1994;
+const ZFS: u32 = 0x2fc1_2fc1;
+
+pub(crate) struct Linux;
+
+impl Platform for Linux {
+    const LOST_DATA: &[i32] =
+        &[libc::EIO, libc::ENODATA, libc::EILSEQ, libc::EBADMSG, libc::EUCLEAN, libc::EREMOTEIO];
+
+    fn open_uring() -> Result<Arc<dyn Io>> {
+        Ok(Arc::new(UringIo::new()?))
+    }
+
+    fn sync_data(file: &File) -> Result<()> {
+        file.sync_data()
+    }
+
+    fn sync_dir(dir: &File) -> Result<()> {
+        // Not every file system covers a directory's names with fdatasync, but all do with fsync.
+        ignore_missing_dir_sync(dir.sync_all())
+    }
+
+    fn settle_removals(dir: &File) -> Result<()> {
+        // SAFETY: the call takes no pointers, and the descriptor is open while `dir` is borrowed.
+        succeeded(unsafe { libc::syncfs(dir.as_raw_fd()) })
+    }
+
+    fn allocate(file: &File, len: u64) -> Result<()> {
+        let len = libc::off_t::try_from(len)
+            .map_err(|_| Error::new(ErrorKind::InvalidInput, "file length out of range"))?;
+        // SAFETY: the call takes no pointers, and the descriptor is open while `file` is borrowed.
+        succeeded(unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, len) })
+    }
+
+    fn open_direct(file: &File) -> Option<File> {
+        // The file may have another name by now, or none, so it is found by its descriptor.
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+        OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path).ok()
+    }
+
+    fn volume(stat: &libc::statfs) -> Volume {
+        let block = if stat.f_frsize > 0 { stat.f_frsize } else { stat.f_bsize };
+        // The types of these fields differ between C libraries.
+        #[allow(clippy::unnecessary_cast)]
+        let (block, kind) = (block as u64, stat.f_type as u32);
+        Volume {
+            total: stat.f_blocks.saturating_mul(block),
+            free: stat.f_bavail.saturating_mul(block),
+            copy_on_write: [BTRFS, BCACHEFS, ZFS].contains(&kind),
+            preallocates: kind != ZFS,
+        }
+    }
+
+    fn fills_mapped_holes(file: &File) -> bool {
+        let mut stat = MaybeUninit::<libc::statfs>::uninit();
+        // SAFETY: `stat` has space for one statfs, and is read only if the call has filled it. The
+        // descriptor is open while `file` is borrowed.
+        let stat = unsafe {
+            (libc::fstatfs(file.as_raw_fd(), stat.as_mut_ptr()) == 0).then(|| stat.assume_init())
+        };
+        stat.is_some_and(|stat| stat.f_type as u32 == TMPFS)
+    }
+
+    fn populate(_mapping: &[u8]) {}
+
+    fn prefer_huge_pages(map: &MmapMut) {
+        let _ = map.advise(Advice::HugePage);
+    }
+
+    fn avoid_huge_pages(map: &MmapMut) {
+        // A kernel without huge pages refuses the advice.
+        let _ = map.advise(Advice::NoHugePage);
+    }
+
+    fn grow_mapping(map: &mut MmapMut, len: usize) -> bool {
+        // SAFETY: the mapping is anonymous, so all of it is backed, and no other code has its
+        // address.
+        unsafe { map.remap(len, RemapOptions::new().may_move(true)) }.is_ok()
+    }
+
+    unsafe fn discard_pages(map: &MmapRaw, range: Range<usize>) -> Result<()> {
+        // SAFETY: the caller guarantees that the contents are no longer used.
+        unsafe { map.unchecked_advise_range(UncheckedAdvice::DontNeed, range.start, range.len()) }
+    }
+
+    fn trim_memory() {
+        #[cfg(target_env = "gnu")]
+        // SAFETY: the function may be called at any time and from any thread.
+        unsafe {
+            libc::malloc_trim(0);
+        }
+    }
+}
+
+fn succeeded(status: libc::c_int) -> Result<()> {
+    if status == 0 { Ok(()) } else { Err(Error::last_os_error()) }
+}
+
+/// SMB and some FUSE file systems cannot sync a directory. Their entries are as durable as they
+/// will ever be once they exist.
+fn ignore_missing_dir_sync(outcome: Result<()>) -> Result<()> {
+    match outcome {
+        Err(e) if is_unsupported(&e) || e.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_directory_sync_is_told_from_a_failed_one() {
+        let outcome = |errno| ignore_missing_dir_sync(Err(Error::from_raw_os_error(errno)));
+        for errno in [libc::EINVAL, libc::EOPNOTSUPP, libc::ENOSYS] {
+            assert!(outcome(errno).is_ok(), "{errno}");
+        }
+        for errno in [libc::EIO, libc::ENOSPC, libc::EDQUOT] {
+            assert!(outcome(errno).is_err(), "{errno}");
+        }
+    }
+
+    #[test]
+    fn a_file_systems_checksum_error_is_lost_data() {
+        for errno in [libc::ENODATA, libc::EUCLEAN] {
+            assert!(crate::base::io::is_unreadable(&Error::from_raw_os_error(errno)), "{errno}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The statistics of an open store.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::Engine;
+use crate::format::spaces::{PAGES, is_hidden};
+use crate::store::stats::Stats;
+
+impl Engine {
+    /// Collects the store's statistics. Locks each shard briefly.
+    pub fn stats(&self) -> Stats {
+        let core = &*self.core;
+        let counters = &core.log.counters;
+        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let (unfreed, freed) = core.objects.heap.freed();
+        let usage = core.log.segments.usage(core.log.written());
+        let mut stats = Stats {
+            tail: core.log.written(),
+            durable: core.log.durable(),
+            groups: get(&counters.groups),
+            group_bytes: get(&counters.group_bytes),
+            group_records: get(&counters.group_records),
+            record_bytes: get(&counters.record_bytes),
+            syncs: get(&counters.syncs),
+            coalesced: core.log.coalesced(),
+            expired: get(&counters.expired),
+            segments: usage.segments,
+            merged_segments: usage.merged,
+            buffer_bytes: usage.buffer_bytes,
+            mapped_bytes: usage.mapped_bytes,
+            last_sync_s: get(&counters.last_sync_s),
+            recovery_ms: get(&counters.recovery_ms),
+            cold_segments: usage.cold,
+            max_memory: core.memory.max(),
+            cache_bytes: core.chunks.allocated(),
+            cache_hits: core.chunks.hits(),
+            fetch_reads: get(&core.fetcher.counters.reads),
+            fetch_bytes: get(&core.fetcher.counters.bytes),
+            index_bytes: core.naming.bytes(),
+            damaged: get(&counters.damaged),
+            damaged_keys: core.damaged_keys(),
+            corrupt_files: core.corruption().len() as u64,
+            clock_steps: core.time.steps(),
+            scrub: core.scrub_status(),
+            object_bytes: core.objects.heap.bytes(),
+            objects_loaded: get(&counters.loaded),
+            objects_evicted: get(&counters.evicted),
+            objects_over_budget: get(&core.objects.oversized),
+            objects_unfreed: unfreed,
+            objects_freed: freed,
+            pages_written: get(&core.pages.written),
+            folds: get(&counters.folds),
+            recovery: self.report.kind,
+            recovery_note: self.report.note.clone(),
+            replayed: self.report.replayed,
+            io: self.io,
+            data_bytes: core.data_bytes(),
+            ..Stats::default()
+        };
+        self.maintainer.add_to(&mut stats);
+        for shard in &core.shards {
+            let shard = shard.read();
+            let cache = shard.cache.counts();
+            stats.fetched += cache.insertions;
+            stats.names_fetched += shard.names.inserted();
+            stats.index_bytes += shard.names.bytes();
+            stats.cache_evictions += cache.evictions;
+            for space in &shard.spaces {
+                stats.keys += if is_hidden(space.id) { 0 } else { space.index.len() };
+                stats.page_records += if space.id == PAGES { space.index.len() } else { 0 };
+                stats.expires += space.ends.given;
+                stats.index_bytes += space.index.bytes() + space.chains.table_bytes();
+                stats.chains += space.chains.len() as u64;
+                stats.objects += space.chains.objects();
+            }
+        }
+        self.measured.lock().clone_from(&stats);
+        stats
+    }
+
+    /// The last result of [`Engine::stats`]. For callers that hold shard locks, which collecting
+    /// would wait for.
+    pub fn last_stats(&self) -> Stats {
+        self.measured.lock().clone()
+    }
+}

@@ -1,0 +1,495 @@
+//! Online backup: a point-in-time copy of an open store, in another directory.
+//!
+//! Sealed segments are never written again, so a hard link is a copy that costs nothing. The last
+//! segment of the log is always copied, up to the durable position: the store continues to write to
+//! it, and a store opened on the backup will write to the backup's copy. If either store later
+//! appends a hint to a linked file, the hint lies after the data that counts, and has the same
+//! content.
+//!
+//! The manifest gets its name last. A directory with segments and without a manifest is refused when
+//! it is opened, so what a crash leaves of a backup never passes for one. Its
+//! [extent](crate::log::extent) does the same for a copy that was cut short.
+
+use std::fmt::{Display, Formatter};
+use std::io::{ErrorKind, Result as IoResult};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use crate::Lsn;
+use crate::base::io::{File, Io, OpenMode};
+use crate::features::cloud::{RemoteFile, RemoteSegments, remains_of, whole_file};
+use crate::format::record::frame::BLOCK;
+use crate::format::record::manifest::Manifest;
+use crate::format::record::segments_file::SegmentsFile;
+use crate::format::version::Format;
+use crate::log::extent::{EXTENT_FILE, Extent};
+use crate::log::files::{CHECKPOINT_PREFIX, LIST};
+use crate::log::{Files, SegmentState};
+use crate::maintenance::recovery::{MANIFEST_FILE, NEW_MANIFEST_FILE};
+use crate::maintenance::scrub::Corruption;
+use crate::store::core::Core;
+
+/// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
+const PIECE: u64 = 1 << 20;
+const SYNC_EVERY: u64 = 16 << 20;
+
+/// Called once with a backup's summary, or the reason why it failed.
+pub type BackupDone = Box<dyn FnOnce(Result<BackupSummary, String>) + Send>;
+
+/// A backup that is complete and durable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupSummary {
+    /// Its directory.
+    pub path: PathBuf,
+    /// The backup contains the log at least up to this position.
+    pub position: Lsn,
+    /// Number of files in the backup.
+    pub files: u64,
+    /// Bytes shared with the store through hard links.
+    pub linked_bytes: u64,
+    /// Bytes that were copied.
+    pub copied_bytes: u64,
+    /// Copied bytes that could not be read and are zeros in the backup: it has the same corruption
+    /// as the store.
+    pub unreadable_bytes: u64,
+    /// Keys whose values are known to be damaged, in the backup as in the store.
+    pub damaged_keys: u64,
+    /// Files that are known to be corrupt, in the backup as in the store.
+    pub corrupt_files: u64,
+    /// Segments of which the backup has only stubs. Empty, except for
+    /// [`crate::Engine::backup_committed`].
+    pub remote: RemoteSegments,
+    /// How long it took.
+    pub elapsed: Duration,
+}
+
+impl BackupSummary {
+    fn is_damaged(&self) -> bool {
+        self.damaged_keys > 0 || self.corrupt_files > 0 || self.unreadable_bytes > 0
+    }
+}
+
+impl Display for BackupSummary {
+    fn fmt(&self, out: &mut Formatter<'_>) -> std::fmt::Result {
+        let BackupSummary { path, files, linked_bytes, copied_bytes, .. } = self;
+        let path = path.display();
+        write!(out, "backup written to {path}: {files} files, ")?;
+        write!(out, "{linked_bytes} bytes linked and {copied_bytes} copied")?;
+        if self.unreadable_bytes > 0 {
+            write!(out, "; {} bytes could not be read and are missing", self.unreadable_bytes)?;
+        }
+        if self.damaged_keys > 0 {
+            write!(out, "; {} damaged keys are in it", self.damaged_keys)?;
+        }
+        if self.corrupt_files > 0 {
+            write!(out, "; {} of the store's files are corrupt", self.corrupt_files)?;
+        }
+        Ok(())
+    }
+}
+
+/// An optional file that is not part of a store but is backed up with it: its path, and its name in
+/// the backup.
+pub type Companion = (PathBuf, &'static str);
+
+/// A file that exists only in a backup: its name there, and its bytes.
+pub type Attachment = (&'static str, Vec<u8>);
+
+/// A backup under way.
+pub(crate) struct Backup {
+    core: Arc<Core>,
+    files: Arc<Files>,
+    path: PathBuf,
+    companions: Vec<Companion>,
+    pub(crate) attachments: Vec<Attachment>,
+    /// The backup is for this process only, so it may be anywhere and is not logged.
+    pub(crate) is_temporary: bool,
+    /// Whether stubs may stand for remote segments. Else these are downloaded.
+    pub(crate) links_remote: bool,
+    /// Files made so far.
+    names: Vec<PathBuf>,
+    /// Whether this backup created the directory.
+    made: bool,
+    summary: BackupSummary,
+}
+
+/// A file that could not be linked, or must not be.
+struct Copy {
+    file: Arc<dyn File>,
+    to: PathBuf,
+    /// Bytes that are copied, and the length of the copy.
+    bytes: u64,
+    len: u64,
+    /// The store can be opened or salvaged even if parts of this file are missing.
+    may_have_gaps: bool,
+}
+
+impl Backup {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        files: Arc<Files>,
+        path: PathBuf,
+        companions: Vec<Companion>,
+    ) -> Backup {
+        let summary = BackupSummary { path: path.clone(), ..BackupSummary::default() };
+        let (attachments, names, is_temporary) = Default::default();
+        Backup {
+            core,
+            files,
+            path,
+            companions,
+            attachments,
+            is_temporary,
+            links_remote: false,
+            names,
+            made: false,
+            summary,
+        }
+    }
+
+    /// Waits until the log is durable up to `awaited`, and takes the backup.
+    ///
+    /// # Errors
+    /// Describes the failure. The partial backup is removed as far as possible.
+    pub(crate) fn run(mut self, awaited: Lsn) -> Result<BackupSummary, String> {
+        let started = Instant::now();
+        self.prepare()?;
+        if let Err(error) = self.fill(awaited) {
+            self.discard();
+            return Err(error);
+        }
+        self.summary.files = self.names.len() as u64;
+        self.summary.elapsed = started.elapsed();
+        self.summary.damaged_keys = self.core.damaged_keys();
+        self.summary.corrupt_files = self.core.corruption().len() as u64;
+        if !self.is_temporary {
+            self.core.notices.push(self.summary.is_damaged(), self.summary.to_string());
+        }
+        Ok(self.summary)
+    }
+
+    fn io(&self) -> &dyn Io {
+        &*self.files.io
+    }
+
+    /// Creates the directory, unless it exists and is empty.
+    fn prepare(&mut self) -> Result<(), String> {
+        let shown = self.path.display().to_string();
+        if !self.is_temporary && !self.path.is_absolute() {
+            return Err(format!("{shown}: the backup path must be absolute"));
+        }
+        if !self.is_temporary && self.path.starts_with(&self.files.dir) {
+            return Err(format!("{shown}: a backup cannot be inside its store"));
+        }
+        let parent = self.path.parent().ok_or_else(|| format!("{shown}: not a usable path"))?;
+        let io = &*self.files.io;
+        match io.list(&self.path) {
+            Ok(files) if files.is_empty() => return Ok(()),
+            Ok(_) => return Err(format!("{shown}: the directory is not empty")),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(format!("{shown}: {error}")),
+        }
+        io.list(parent).map_err(|error| format!("{}: {error}", parent.display()))?;
+        io.create_dir(&self.path).map_err(|error| format!("{shown}: {error}"))?;
+        self.made = true;
+        Ok(())
+    }
+
+    fn fill(&mut self, awaited: Lsn) -> Result<(), String> {
+        self.core.log.await_durable(awaited)?;
+        let failed = |error: std::io::Error| format!("writing the backup: {error}");
+        let log_end = self.frames_end();
+        let copies = self.take_hold().map_err(failed)?;
+        for copy in copies {
+            self.copy(&copy).or_else(|error| self.copy_remains(copy, error))?;
+        }
+        for (name, bytes) in std::mem::take(&mut self.attachments) {
+            self.write(name, &bytes).map_err(failed)?;
+        }
+        // The other kinds never leave this process whole, and are verified as they are read.
+        if !self.links_remote {
+            self.record_extent(log_end).map_err(failed)?;
+        }
+        let io = &*self.files.io;
+        self.files.sync_dir(&self.path).map_err(failed)?;
+        let (unfinished, manifest) =
+            (self.path.join(NEW_MANIFEST_FILE), self.path.join(MANIFEST_FILE));
+        io.rename(&unfinished, &manifest).map_err(failed)?;
+        self.names.push(manifest);
+        self.names.retain(|name| *name != unfinished);
+        self.files.sync_dir(&self.path).map_err(failed)
+    }
+
+    /// Where the durable frames end.
+    fn frames_end(&self) -> Lsn {
+        let mark = self.core.log.mark();
+        let segment = self.core.log.segments.number_of(mark.position.saturating_sub(1));
+        let is_unused =
+            segment.is_some_and(|it| self.core.log.segments.start(it) + BLOCK == mark.position);
+        if is_unused { mark.previous_end } else { mark.position }
+    }
+
+    fn write(&mut self, name: &str, bytes: &[u8]) -> IoResult<()> {
+        let path = self.path.join(name);
+        let file = self.files.open(&path, OpenMode::Create)?;
+        self.names.push(path);
+        file.write_all_at(bytes, 0).and_then(|()| file.sync_data())
+    }
+
+    /// Lists the files, and flags the manifest as that of a backup which has this list.
+    fn record_extent(&mut self, log_end: Lsn) -> IoResult<()> {
+        let unfinished = self.path.join(NEW_MANIFEST_FILE);
+        let mut extent = Extent { log_id: self.files.log_id, log_end, files: Vec::new() };
+        for path in self.names.iter().filter(|path| **path != unfinished) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            extent.files.push((name, self.files.open(path, OpenMode::Read)?.len()?));
+        }
+        self.write(EXTENT_FILE, &extent.encode())?;
+        let file = self.files.open(&unfinished, OpenMode::Write)?;
+        let mut bytes = vec![0; file.len()?.min(BLOCK) as usize];
+        file.read_exact_at(&mut bytes, 0)?;
+        let (manifest, version) = Manifest::decode(&bytes).map_err(std::io::Error::other)?;
+        let format = if version >= Format::V5 as u32 { Format::V5 } else { Format::V4 };
+        file.write_durable(&manifest.encode_for_backup(format), 0)
+    }
+
+    /// Links the files that can be linked, and opens those that must be copied. No file of the
+    /// store is deleted meanwhile, and the open ones stay readable for as long as needed.
+    fn take_hold(&mut self) -> IoResult<Vec<Copy>> {
+        let core = Arc::clone(&self.core);
+        let files = Arc::clone(&self.files);
+        let _layout = core.layout.lock();
+        let mut copies = Vec::new();
+        let (mut segments, last_in_log) = self.segments()?;
+        // Read after the list: all log segments but the last are complete, and the durable part of
+        // the last is no older than the list.
+        let position = core.log.durable();
+        self.summary.position = position;
+        let first_copied = if core.log.is_shared() {
+            self.keep_committed(&mut segments, position)
+        } else {
+            last_in_log
+        };
+        for state in &segments {
+            let Some(file) = core.log.segments.file(state.number) else { continue };
+            let from = files.path_of(state.number);
+            let covered = u64::from(state.span) * core.log.segments.size();
+            if self.is_in_log(state.number) && first_copied.is_some_and(|it| state.number >= it) {
+                let start = core.log.segments.start(state.number);
+                let to = self.path.join(from.file_name().unwrap_or_default());
+                let len = file.len()?.min(covered);
+                let bytes = position.saturating_sub(start).clamp(BLOCK, len.max(BLOCK));
+                copies.push(Copy { file, to, bytes, len, may_have_gaps: false });
+            } else if state.is_remote {
+                self.add_remote(&from, file, &mut copies)?;
+            } else {
+                // A hint is complete once there is a summary.
+                let complete = state.summary.map_or(covered, |_| u64::MAX);
+                self.link_or_copy(&from, file, complete, &mut copies)?;
+            }
+        }
+        for name in self.other_files()? {
+            let from = files.dir.join(&name);
+            let file = files.open(&from, OpenMode::Read)?;
+            // Without a checkpoint opening takes longer.
+            let may_have_gaps = name.starts_with(CHECKPOINT_PREFIX);
+            let name = if name == MANIFEST_FILE { NEW_MANIFEST_FILE } else { &name };
+            let (to, len) = (self.path.join(name), file.len()?);
+            copies.push(Copy { file, to, bytes: len, len, may_have_gaps });
+        }
+        for (from, name) in &self.companions {
+            let file = match files.open(from, OpenMode::Read) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                file => file?,
+            };
+            let (to, len) = (self.path.join(name), file.len()?);
+            copies.push(Copy { file, to, bytes: len, len, may_have_gaps: false });
+        }
+        Ok(copies)
+    }
+
+    /// The store's current segments (those in its list, and later log segments), and the number of
+    /// the last log segment.
+    fn segments(&self) -> IoResult<(Vec<SegmentState>, Option<u64>)> {
+        let list = self.list()?;
+        let belongs = |state: &SegmentState| match &list {
+            Some(list) => {
+                let listed = list.segments.iter().any(|listed| listed.number == state.number);
+                listed || self.is_in_log(state.number) && state.number >= list.log_next
+            }
+            None => true,
+        };
+        let states = self.core.log.segments.states().into_iter();
+        let states: Vec<SegmentState> =
+            states.filter(|state| state.has_file && belongs(state)).collect();
+        let in_log = states.iter().filter(|state| self.is_in_log(state.number));
+        let last = in_log.map(|state| state.number).max();
+        Ok((states, last))
+    }
+
+    /// Leaves out the segments of a replicated log that begin behind the commit `position`, and
+    /// returns the first one that must be copied: a new leader may overwrite all that follows the
+    /// last committed frame, in that frame's segment too.
+    fn keep_committed(&self, segments: &mut Vec<SegmentState>, position: Lsn) -> Option<u64> {
+        let start = |number: u64| self.core.log.segments.start(number);
+        segments.retain(|state| !self.is_in_log(state.number) || start(state.number) < position);
+        let in_log = segments.iter().map(|state| state.number).filter(|it| self.is_in_log(*it));
+        let committed = in_log.clone().filter(|number| start(*number) + BLOCK < position);
+        committed.max().or(in_log.min())
+    }
+
+    fn is_in_log(&self, number: u64) -> bool {
+        crate::format::address::is_in_log(self.core.log.segments.start(number))
+    }
+
+    fn list(&self) -> IoResult<Option<SegmentsFile>> {
+        read_list(&self.files)
+    }
+
+    /// Names of the files other than segments: the checkpoints that the list names, the list, and
+    /// the manifest.
+    fn other_files(&self) -> IoResult<Vec<String>> {
+        let mut names = Vec::new();
+        if let Some(list) = self.list()? {
+            let ids = [list.newest, list.older];
+            let checkpoint = |id: &u64| format!("{CHECKPOINT_PREFIX}{id:012x}");
+            names.extend(ids.iter().filter(|id| **id != 0).map(checkpoint));
+            names.push(LIST.to_owned());
+        }
+        names.push(MANIFEST_FILE.to_owned());
+        Ok(names)
+    }
+
+    /// An outage must fail the backup, not corrupt it, so a failed download does not count as a
+    /// gap.
+    fn add_remote(
+        &mut self,
+        from: &Path,
+        file: Arc<dyn File>,
+        copies: &mut Vec<Copy>,
+    ) -> IoResult<()> {
+        let to = self.path.join(from.file_name().unwrap_or_default());
+        if let Some((cloud, remote)) = self.core.cloud.as_ref().zip(RemoteFile::of(&*file))
+            && self.links_remote
+        {
+            self.summary.remote.add(&cloud.tier, remote);
+            return self.link_or_copy(from, remote.stub(), u64::MAX, copies);
+        }
+        let file = whole_file(file);
+        let len = file.len()?;
+        copies.push(Copy { file, to, bytes: len, len, may_have_gaps: false });
+        Ok(())
+    }
+
+    fn link_or_copy(
+        &mut self,
+        from: &Path,
+        file: Arc<dyn File>,
+        most: u64,
+        copies: &mut Vec<Copy>,
+    ) -> IoResult<()> {
+        let to = self.path.join(from.file_name().unwrap_or_default());
+        let len = file.len()?;
+        match self.files.io.hard_link(from, &to) {
+            Ok(()) => {
+                self.names.push(to);
+                self.summary.linked_bytes += len;
+            }
+            // The causes include another file system, one without links, and too many links. In
+            // each case try a copy, which reports its own error if it fails too.
+            Err(_) => {
+                let len = len.min(most);
+                copies.push(Copy { file, to, bytes: len, len, may_have_gaps: true });
+            }
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, copy: &Copy) -> Result<(), String> {
+        let failed = |error: std::io::Error| format!("{}: {error}", copy.to.display());
+        let to = self.files.open(&copy.to, OpenMode::Create).map_err(failed)?;
+        self.names.push(copy.to.clone());
+        let mut buffer = vec![0; PIECE.min(copy.bytes) as usize];
+        let mut at = 0;
+        while at < copy.bytes {
+            if self.core.stopped.load(Ordering::Relaxed) {
+                return Err("the store is being closed".into());
+            }
+            let piece = &mut buffer[..PIECE.min(copy.bytes - at) as usize];
+            match copy.file.read_exact_at(piece, at) {
+                Err(error) if copy.may_have_gaps => {
+                    let missing = read_around_gaps(&*copy.file, piece, at);
+                    self.summary.unreadable_bytes += missing;
+                    if missing > 0 {
+                        let (file, what) = (copy.to.clone(), error.to_string());
+                        self.core.report(&self.files, Corruption { file, offset: at, what });
+                    }
+                }
+                read => read.map_err(failed)?,
+            }
+            to.write_all_at(piece, at).map_err(failed)?;
+            at += piece.len() as u64;
+            if at.is_multiple_of(SYNC_EVERY) {
+                to.sync_data().map_err(failed)?;
+            }
+        }
+        if copy.len > copy.bytes {
+            // Preallocated like the store's own segment, for writes once the backup is in use.
+            to.allocate(copy.len).map_err(failed)?;
+        }
+        to.sync_data().map_err(failed)?;
+        self.summary.copied_bytes += copy.bytes;
+        Ok(())
+    }
+
+    /// Copies a remote segment again if it has failed because its object is lost.
+    fn copy_remains(&mut self, failed: Copy, error: String) -> Result<(), String> {
+        let Some(file) = remains_of(&*failed.file) else { return Err(error) };
+        let len = self.io().remove(&failed.to).and_then(|()| file.len());
+        let len = len.map_err(|error| format!("{}: {error}", failed.to.display()))?;
+        self.names.pop();
+        self.summary.unreadable_bytes += failed.bytes;
+        let what = "its object in the cloud tier is missing or truncated".to_owned();
+        self.core.report(&self.files, Corruption { file: failed.to.clone(), offset: BLOCK, what });
+        self.copy(&Copy { file, bytes: len, len, ..failed })
+    }
+
+    /// Removes the files written so far, the manifest first.
+    fn discard(&self) {
+        let io = self.io();
+        for name in self.names.iter().rev() {
+            drop(io.remove(name));
+        }
+        if self.made {
+            drop(io.remove_dir(&self.path));
+        } else {
+            drop(self.files.sync_dir(&self.path));
+        }
+    }
+}
+
+/// The list of segments as it is on disk, if there is one.
+pub(crate) fn read_list(files: &Files) -> IoResult<Option<SegmentsFile>> {
+    let file = match files.open(&files.list_path(), OpenMode::Read) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
+}
+
+/// Reads `bytes` block by block after a whole read has failed. Fills unreadable blocks with zeros
+/// and returns their total length.
+fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
+    let mut missing = 0;
+    for (block, at) in bytes.chunks_mut(BLOCK as usize).zip((from..).step_by(BLOCK as usize)) {
+        if file.read_exact_at(block, at).is_err() {
+            block.fill(0);
+            missing += block.len() as u64;
+        }
+    }
+    missing
+}

@@ -1,0 +1,354 @@
+//! The thread that moves segments to the bucket and back.
+
+use std::collections::HashMap;
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{Builder, scope};
+use std::time::{Duration, Instant};
+
+use ferric_bucket::Error as BucketError;
+
+use super::Cloud;
+use super::client::Session;
+use super::leases::Lease;
+use super::placement::{Candidate, Placement};
+use super::remote_file::RemoteFile;
+use super::stub::{Contents, NEW_STUB, create_afresh};
+use super::tier::Failure;
+use crate::base::io::{File, write_in_pieces};
+use crate::format::record::frame::BLOCK;
+use crate::format::record::summary::Summary;
+use crate::log::Files;
+use crate::maintenance::compaction::is_mostly_dead;
+use crate::maintenance::disk::{Budget, Disk};
+use crate::maintenance::scrub::is_loss;
+use crate::store::core::{Core, HintState};
+
+/// Time between two checks for work.
+const ROUND: Duration = Duration::from_millis(200);
+/// The pause after a failure doubles between these.
+const MIN_BACKOFF: Duration = Duration::from_millis(25);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// After this many failures in a row, writers stop waiting for uploads.
+const MAX_FAILURES: u32 = 5;
+/// The half-life of a segment's count of reads.
+const HEAT_HALF_LIFE: Duration = Duration::from_secs(60);
+/// How long a segment whose object is missing or corrupt is skipped.
+const CORRUPT_PAUSE: Duration = Duration::from_secs(600);
+
+/// Maximum concurrent uploads. Each has its segment in memory, so none is added once they take
+/// `1 / UPLOAD_MEMORY_PART` of the memory budget.
+const MAX_UPLOADS: usize = 4;
+const UPLOAD_MEMORY_PART: u64 = 8;
+
+/// Whether a transfer should be given up.
+fn is_cancelled(core: &Core, cloud: &Cloud) -> bool {
+    core.stopped.load(Ordering::Relaxed) || !cloud.is_available()
+}
+
+/// Stops writers from waiting for this thread once it ends, even by a panic.
+struct Ended<'c>(&'c Cloud);
+
+impl Drop for Ended<'_> {
+    fn drop(&mut self) {
+        self.0.is_failing.store(true, Ordering::Relaxed);
+    }
+}
+
+pub(crate) struct Mover<'m> {
+    core: &'m Core,
+    cloud: &'m Cloud,
+    files: &'m Files,
+    disk: &'m Disk,
+    /// Remote segments that could not be read whole, and when.
+    corrupt: HashMap<u64, Instant>,
+}
+
+impl Mover<'_> {
+    /// Runs until the store is closed.
+    pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
+        let Some(cloud) = &core.cloud else { return };
+        let _ended = Ended(cloud);
+        let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::new() };
+        let (mut failures, mut retry_at, mut cooled_at) = (0, Instant::now(), Instant::now());
+        while !core.stopped.load(Ordering::Relaxed) {
+            cloud.cache.set_capacity(cloud.cache_capacity(core, &disk.budget()));
+            if cooled_at.elapsed() > HEAT_HALF_LIFE {
+                cooled_at = Instant::now();
+                core.log.segments.halve_reads();
+                mover.corrupt.retain(|_, at| at.elapsed() < CORRUPT_PAUSE);
+            }
+            let owner = cloud.tier.id.load(Ordering::Relaxed);
+            let pause = retry_at.saturating_duration_since(Instant::now());
+            if owner == 0 || cloud.tier.client.outage().is_some() || !pause.is_zero() {
+                cloud.work.wait(if pause.is_zero() { ROUND } else { pause.min(ROUND) });
+                continue;
+            }
+            let outcome = mover.step(owner);
+            cloud.is_transferring.store(false, Ordering::Relaxed);
+            failures = if outcome.is_ok() { 0 } else { failures + 1 };
+            mover.report(failures, outcome.as_ref().err());
+            match outcome {
+                Ok(true) => _ = disk.refresh(),
+                Ok(false) => _ = cloud.work.wait(ROUND),
+                Err(_) => {
+                    let backoff = MIN_BACKOFF * (1 << failures.min(10));
+                    retry_at = Instant::now() + backoff.min(MAX_BACKOFF);
+                    cloud.tier.client.suspicion.raise();
+                }
+            }
+        }
+        cloud.cache.set_capacity(0);
+    }
+
+    fn report(&self, failures: u32, error: Option<&Failure>) {
+        let (tier, is_failing) = (&self.cloud.tier, failures >= MAX_FAILURES);
+        self.cloud.is_failing.store(is_failing, Ordering::Relaxed);
+        let error = error.filter(|_| is_failing).map(ToString::to_string);
+        if let Some(error) = error.as_ref().filter(|_| failures == MAX_FAILURES) {
+            let location = &tier.location;
+            tier.notices.push(true, format!("segments cannot move to or from {location}: {error}"));
+        }
+        tier.errors.lock()[1] = error;
+    }
+
+    /// Does the most urgent task. False if there is none.
+    fn step(&mut self, owner: u64) -> Result<bool, Failure> {
+        let (core, cloud) = (self.core, self.cloud);
+        let is_cancelled = || is_cancelled(core, cloud);
+        let session = cloud.tier.client.session(&is_cancelled);
+        let budget = self.disk.budget();
+        let placement = cloud.placement(core, &budget);
+        let uploads = placement.next_uploads(core.memory.max() / UPLOAD_MEMORY_PART);
+        let uploads: Vec<Candidate> = uploads.take(MAX_UPLOADS).cloned().collect();
+        let moved = if uploads.is_empty() {
+            let moved = self.move_remote(session, owner, &placement, &budget);
+            drop(placement);
+            moved
+        } else {
+            // The placement's open files would keep the space of segments that compaction removes.
+            drop(placement);
+            self.offload_all(owner, uploads).map(|()| true)
+        };
+        // Each runs even if the other fails: a full bucket needs the deletions.
+        let collected = cloud.tier.collector.lock().step(core, &cloud.tier, session, owner);
+        match (moved?, collected) {
+            (true, _) => Ok(true),
+            (false, collected) => collected,
+        }
+    }
+
+    /// Brings back, repairs or adopts one remote segment. False if none needs it.
+    fn move_remote(
+        &mut self,
+        session: Session<'_>,
+        owner: u64,
+        placement: &Placement,
+        budget: &Budget,
+    ) -> Result<bool, Failure> {
+        let repairs = self.cloud.repairs.lock().clone();
+        let hottest_first = placement.remote.iter().rev();
+        for segment in hottest_first.filter(|it| !self.corrupt.contains_key(&it.state.number)) {
+            let Some(remote) = RemoteFile::of(&*segment.file) else { continue };
+            let number = segment.state.number;
+            let needs_repair = repairs.contains(&number);
+            let returns = placement.has_place_for(segment, budget) && !self.is_garbage(segment);
+            if !needs_repair && !returns && remote.header.object.owner == owner {
+                continue;
+            }
+            self.cloud.is_transferring.store(true, Ordering::Relaxed);
+            let outcome = match (returns, needs_repair) {
+                (true, _) => self.bring_back(segment, remote),
+                (false, true) => self.rebuild_stub(segment, remote),
+                (false, false) => self.adopt(session, owner, segment, remote),
+            };
+            match outcome {
+                Err(Failure::Corrupt) => {
+                    self.corrupt.insert(number, Instant::now());
+                    self.core.suspect(self.core.log.segments.start(number));
+                }
+                outcome => outcome?,
+            }
+            self.cloud.repairs.lock().retain(|other| *other != number);
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Whether compaction will take a remote segment, so that it need not come back whole.
+    fn is_garbage(&self, segment: &Candidate) -> bool {
+        let share = self.core.shares(std::slice::from_ref(&segment.state))[0];
+        let is_pending = self.core.spaces.uncounted.load(Ordering::Relaxed) > 0;
+        // A segment with only tombstones may have to stay for a long time.
+        let has_values = |it: &Summary| it.records > 2 * it.tombstones;
+        is_pending
+            || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))
+    }
+
+    /// Uploads segments concurrently and makes them remote. Fails only if all of them do: the
+    /// others are chosen again.
+    fn offload_all(&self, owner: u64, segments: Vec<Candidate>) -> Result<(), Failure> {
+        let (core, cloud) = (self.core, self.cloud);
+        cloud.is_transferring.store(true, Ordering::Relaxed);
+        // Counting the objects needs space on a file system that copies on write.
+        self.disk.provide(4 * BLOCK);
+        let upload = |segment: Candidate| {
+            let is_cancelled = || is_cancelled(core, cloud);
+            let session = cloud.tier.client.session(&is_cancelled);
+            let uploaded = cloud.tier.upload(session, owner, &*segment.file);
+            (segment, uploaded)
+        };
+        scope(|scope| {
+            let mut threads = Vec::new();
+            for segment in segments {
+                let builder = Builder::new().name("ferric-upload".into());
+                threads.push(builder.spawn_scoped(scope, move || upload(segment)));
+            }
+            let outcomes = threads.into_iter().map(|thread| {
+                let (segment, uploaded) = thread?.join().unwrap_or_else(|it| resume_unwind(it));
+                self.finish_upload(&segment, uploaded)?;
+                drop(segment);
+                self.disk.refresh();
+                Ok(())
+            });
+            outcomes.reduce(Result::or).unwrap_or(Ok(()))
+        })
+    }
+
+    fn finish_upload(
+        &self,
+        segment: &Candidate,
+        uploaded: Result<(Lease, Contents), Failure>,
+    ) -> Result<(), Failure> {
+        let (segments, number) = (&self.core.log.segments, segment.state.number);
+        let end = segment.state.summary.map(|summary| summary.end - segments.start(number));
+        let error = match uploaded {
+            Ok((lease, contents)) if Some(contents.object_len) == end => {
+                return self.write_stub(segment, &lease, &contents);
+            }
+            Ok(_) => Failure::Corrupt,
+            Err(Failure::Io(error)) if is_loss(&error) => Failure::Corrupt,
+            Err(error) => error,
+        };
+        if !matches!(error, Failure::Corrupt) {
+            return Err(error);
+        }
+        // It stays local, where the scrub and the search for damaged keys are cheap.
+        segments.set_damaged(number);
+        self.core.notices.suspect(number);
+        self.core.suspect(segments.start(number));
+        Ok(())
+    }
+
+    /// Downloads a segment's object and verifies it.
+    fn download(&self, remote: &RemoteFile) -> Result<(Vec<u8>, Contents), Failure> {
+        let is_closed = || self.core.stopped.load(Ordering::Relaxed);
+        let bytes = match remote.download(0..remote.object_len(), Instant::now(), &is_closed) {
+            Err(error) if is_loss(&error) => return Err(Failure::Corrupt),
+            bytes => bytes?,
+        };
+        let is_same = |it: &Contents| {
+            (it.header, it.object_len) == (remote.header.segment, remote.object_len())
+        };
+        let contents = Contents::of_segment(&bytes).filter(is_same).ok_or(Failure::Corrupt)?;
+        Ok((bytes, Contents { was_hinted: remote.header.was_hinted, ..contents }))
+    }
+
+    fn bring_back(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
+        let (bytes, contents) = self.download(remote)?;
+        let write = |file: &dyn File| {
+            write_in_pieces(file, &bytes, 0)?;
+            let hint = if contents.was_hinted { &contents.hint[..] } else { &[] };
+            write_in_pieces(file, hint, remote.header.covered())
+        };
+        self.replace(segment, write, |file| file)?;
+        self.cloud.tier.counters.returned_segments.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn rebuild_stub(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
+        let (_, contents) = self.download(remote)?;
+        remote.lease().map_or(Ok(()), |lease| self.write_stub(segment, lease, &contents))
+    }
+
+    /// Gives a segment whose object belongs to another copy of the store an object of its own.
+    fn adopt(
+        &self,
+        session: Session<'_>,
+        owner: u64,
+        segment: &Candidate,
+        remote: &RemoteFile,
+    ) -> Result<(), Failure> {
+        let Some(contents) = remote.contents()? else { return self.rebuild_stub(segment, remote) };
+        let (tier, old) = (&self.cloud.tier, remote.header.object);
+        let lease = tier.new_object(owner, old.segment)?;
+        let copied = session.copy(old.to_string(), lease.name.to_string(), remote.object_len());
+        let is_lost = matches!(copied, Err(BucketError::NotFound(_)));
+        // A hold for a missing object would suspend the other copy's deletions forever.
+        remote.lease().inspect(|lease| lease.set_lost(is_lost));
+        if is_lost {
+            return Err(Failure::Corrupt);
+        }
+        copied?;
+        if tier.confirm(session, self.core.log_id)? != owner {
+            return Ok(());
+        }
+        self.write_stub(segment, &lease, &contents)
+    }
+
+    fn write_stub(
+        &self,
+        segment: &Candidate,
+        lease: &Lease,
+        contents: &Contents,
+    ) -> Result<(), Failure> {
+        let header = contents.stub_header(lease.name);
+        self.disk.provide(header.stub_len() + 2 * BLOCK);
+        self.replace(
+            segment,
+            |file| contents.write_stub(file, lease.name),
+            |stub| Arc::new(RemoteFile::new(stub, header, Some(&self.cloud.tier))),
+        )
+    }
+
+    /// Replaces a segment's file by one that `write` fills, unless compaction has removed the
+    /// segment. `open` wraps the new file for use as the segment.
+    fn replace(
+        &self,
+        segment: &Candidate,
+        write: impl FnOnce(&dyn File) -> std::io::Result<()>,
+        open: impl FnOnce(Arc<dyn File>) -> Arc<dyn File>,
+    ) -> Result<(), Failure> {
+        let (core, files, number) = (self.core, self.files, segment.state.number);
+        let unfinished = files.dir.join(NEW_STUB);
+        let replace = || -> std::io::Result<()> {
+            let written = create_afresh(&*files.io, &unfinished)?;
+            write(&*written)?;
+            let _layout = core.layout.lock();
+            if core.log.segments.state(number).is_none() {
+                return files.io.remove(&unfinished);
+            }
+            // Readers that have the old file would open the new one by its name.
+            segment.file.pin()?;
+            let new = open(files.sealed(number, Some(&*written)));
+            files.io.rename(&unfinished, &files.path_of(number))?;
+            core.log.segments.set_file(number, Arc::clone(&new));
+            let mut hints = core.naming.hints.lock();
+            let keeps_hint = RemoteFile::of(&*new).is_some();
+            if !keeps_hint || !matches!(hints.get(&number), Some(HintState::Loaded(_))) {
+                hints.remove(&number);
+            }
+            drop(hints);
+            if RemoteFile::of(&*new).is_some() {
+                core.snapshots.follow_to_tier(&files.path_of(number), &new);
+            }
+            files.sync_dir(&files.dir).inspect_err(|_| {
+                // A crash may bring the old file back, so its object stays until the next start.
+                let old = RemoteFile::of(&*segment.file).and_then(RemoteFile::lease);
+                self.cloud.tier.kept.lock().extend(old.cloned());
+            })
+        };
+        Ok(replace().inspect_err(|_| drop(files.remove_if_there(&unfinished)))?)
+    }
+}

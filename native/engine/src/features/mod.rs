@@ -1,0 +1,7 @@
+//! Layer 8: optional features. None imports another, and no lower layer names any of them.
+
+pub(crate) mod backup;
+pub(crate) mod cloud;
+pub mod feed;
+pub mod history;
+pub mod replica;

@@ -1,0 +1,446 @@
+//! The work queue of the thread that loads objects.
+//!
+//! Callers leave requests with a callback; [`crate::store::objects`] has the thread that works on them.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+use parking_lot::{Condvar, Mutex};
+
+use super::load::Load;
+use super::{ColdValue, HeapGauge};
+use crate::keyspace::fetch::{Flights, Waiter};
+
+/// Bytes being loaded at once are limited to this fraction (1/n) of the object budget, and to
+/// `MOST_LOADING`, unless a single object is larger.
+const LOADING_PART: u64 = 4;
+const MOST_LOADING: u64 = 64 << 20;
+/// Chains without an object may take this fraction (1/n) of the object budget. Beyond that, small
+/// images are always rewritten.
+const IDLE_PART: u64 = 8;
+/// The boost decays by this fraction (1/n) in each round.
+const BOOST_DECAY: u64 = 8;
+/// Objects other than the kept ones get at least this fraction (1/n) of the capacity.
+const OTHERS_PART: u64 = 8;
+
+/// The outcome of a base rewrite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Folded {
+    /// The base has been written.
+    Done,
+    /// There is no such chain any more.
+    Gone,
+    /// The object is needed to produce the image.
+    NotInMemory,
+    /// The log takes no writes now, the value is corrupt, or the store is closed.
+    Refused,
+    /// More is to be written.
+    NotYet,
+    /// More is to be written when the log has space.
+    Busy,
+}
+
+/// Where to look for chains without an object.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct IdleCursor {
+    /// Index of a shard's part of a key space, counted shard by shard.
+    pub part: usize,
+    pub handle: u32,
+}
+
+/// Called with the outcome of writing a new base.
+pub(crate) type FoldDone = Box<dyn FnOnce(Folded) + Send>;
+
+/// The thread's queue, and statistics for other threads.
+pub(crate) struct Objects {
+    state: Mutex<State>,
+    wake: Condvar,
+    /// Memory of all objects.
+    pub heap: HeapGauge,
+    /// Accesses to objects since the store was opened.
+    pub uses: AtomicU64,
+    /// Memory limit for objects, in bytes.
+    limit: AtomicU64,
+    /// Extra bytes above the limit, for commands that need more at once. Decays over time.
+    boost: AtomicU64,
+    /// Memory limit for objects and records together, in bytes.
+    capacity: AtomicU64,
+    /// Bytes of the objects that are kept even if they exceed the limit.
+    kept: AtomicU64,
+    /// Held while the kept objects are chosen.
+    pub choosing: Mutex<()>,
+    /// How many objects in memory each exceed the whole budget.
+    pub oversized: AtomicU64,
+    /// Earliest time of the next warning about an oversized object, in seconds.
+    pub next_warning_s: AtomicU32,
+    /// Warnings that wait for `next_warning_s`.
+    pub warnings: Mutex<VecDeque<String>>,
+    /// The log position at which the running base rewrite began; `u64::MAX` if there is none.
+    folding_from: AtomicU64,
+    /// The thread has ended.
+    ended: AtomicBool,
+    waiters_called: Arc<dyn Fn() + Send + Sync>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Callbacks by the value that they wait for.
+    flights: Flights<ColdValue>,
+    wanted: VecDeque<ColdValue>,
+    /// Loads whose records are being read, by number, and the bytes of all of them.
+    reading: HashMap<u64, Arc<Load>>,
+    bytes: u64,
+    next_load: u64,
+    /// Loads whose records have been read.
+    landed: VecDeque<Arc<Load>>,
+    folds: VecDeque<FoldJob>,
+    /// The log had no space for the base that is being written.
+    waits_for_room: bool,
+    /// Objects may have to be evicted.
+    trim: bool,
+    /// Chains without an object take too much memory: some have to be replaced by plain records.
+    tidy: bool,
+    /// How many such chains are being rewritten, and where to look for more.
+    tidied: usize,
+    tidy_from: IdleCursor,
+    running: bool,
+    stopped: bool,
+}
+
+/// A base to be written.
+pub(crate) struct FoldJob {
+    pub value: ColdValue,
+    /// The callback, if the base was requested: then it is always written, and the object is loaded
+    /// first if need be.
+    done: Option<FoldDone>,
+    /// How often the object has been brought into memory for it.
+    pub loads: u32,
+}
+
+impl FoldJob {
+    /// Whether the base was requested, and not merely due.
+    pub(crate) fn is_asked_for(&self) -> bool {
+        self.done.is_some()
+    }
+
+    pub(crate) fn end(self, outcome: Folded) {
+        if let Some(done) = self.done {
+            done(outcome);
+        }
+    }
+}
+
+/// Requests that are unfinished when the thread ends.
+#[derive(Default)]
+struct Left {
+    waiters: Vec<Waiter>,
+    folds: VecDeque<FoldJob>,
+}
+
+impl State {
+    fn abandon(&mut self) -> Left {
+        self.wanted.clear();
+        self.landed.clear();
+        self.reading.clear();
+        Left { waiters: self.flights.abandon(), folds: std::mem::take(&mut self.folds) }
+    }
+}
+
+/// Ends all requests when the thread ends, even by a panic.
+pub(crate) struct Ended<'a>(&'a Objects);
+
+impl Drop for Ended<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        (state.stopped, state.running) = (true, false);
+        self.0.ended.store(true, Ordering::Release);
+        let left = state.abandon();
+        drop(state);
+        self.0.give_up(left);
+    }
+}
+
+/// The thread's next task.
+pub(crate) enum Job {
+    Finish(Arc<Load>),
+    Begin(ColdValue),
+    Fold(FoldJob),
+    /// Continues the running base rewrite.
+    GoOn,
+    Trim,
+    Tidy,
+}
+
+impl Objects {
+    /// Calls `waiters_called` each time waiters were called.
+    pub(crate) fn new(heap: HeapGauge, waiters_called: Arc<dyn Fn() + Send + Sync>) -> Objects {
+        Objects {
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            heap,
+            uses: AtomicU64::new(0),
+            limit: AtomicU64::new(u64::MAX),
+            boost: AtomicU64::new(0),
+            capacity: AtomicU64::new(u64::MAX),
+            kept: AtomicU64::new(0),
+            choosing: Mutex::default(),
+            oversized: AtomicU64::new(0),
+            next_warning_s: AtomicU32::new(0),
+            warnings: Mutex::default(),
+            folding_from: AtomicU64::new(u64::MAX),
+            ended: AtomicBool::new(false),
+            waiters_called,
+        }
+    }
+
+    /// Whether the thread has ended, so that nothing on disk becomes an object any more.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::Acquire)
+    }
+
+    /// Whether another object fits without an eviction.
+    pub(crate) fn has_room(&self) -> bool {
+        self.heap.used() < self.limit()
+    }
+
+    /// Bytes that objects may take at the moment.
+    pub(crate) fn limit(&self) -> u64 {
+        let limit = self.limit.load(Ordering::Relaxed);
+        let limit = match self.kept() {
+            0 => limit,
+            kept => limit.max(kept + self.capacity() / OTHERS_PART),
+        };
+        limit.saturating_add(self.boost.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn capacity(&self) -> u64 {
+        self.capacity.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_capacity(&self, bytes: u64) {
+        self.capacity.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn kept(&self) -> u64 {
+        self.kept.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_kept(&self, bytes: u64) {
+        self.kept.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Sets the limit in bytes, once in each round of the budget. Objects beyond it are evicted.
+    pub(crate) fn set_limit(&self, limit: u64) {
+        let boost = self.boost.load(Ordering::Relaxed);
+        let less = boost - boost.div_ceil(BOOST_DECAY);
+        // If a command has set a larger boost meanwhile, that stays.
+        let _ = self.boost.compare_exchange(boost, less, Ordering::Relaxed, Ordering::Relaxed);
+        self.limit.store(limit, Ordering::Relaxed);
+        let (trim, tidy) = (!self.has_room(), self.is_untidy());
+        if trim || tidy {
+            let mut state = self.state.lock();
+            (state.trim, state.tidy) = (trim, tidy);
+            drop(state);
+            self.wake.notify_one();
+        }
+    }
+
+    /// Whether chains without an object exceed their share of the budget.
+    pub(crate) fn is_untidy(&self) -> bool {
+        self.heap.idle() > self.limit() / IDLE_PART
+    }
+
+    /// Temporarily raises the limit by `bytes`.
+    pub(crate) fn add_boost(&self, bytes: u64) {
+        self.boost.fetch_max(bytes, Ordering::Relaxed);
+    }
+
+    /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its
+    /// parts, which belong to no chain yet, lie after this position. Compaction checks it after
+    /// choosing segments, and skips those that extend beyond it.
+    pub(crate) fn folding_from(&self) -> u64 {
+        self.folding_from.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_folding_from(&self, position: u64) {
+        self.folding_from.store(position, Ordering::Release);
+    }
+
+    /// Makes objects of `values`, and calls `waiter` when each of them is in memory or has turned
+    /// out to be unreadable. After [`Objects::stop`] it is called at once.
+    pub(crate) fn load(&self, values: Vec<ColdValue>, waiter: Waiter) {
+        let mut state = self.state.lock();
+        if state.stopped {
+            drop(state);
+            return self.call(vec![waiter]);
+        }
+        let new = state.flights.add(values, |value| *value, waiter);
+        state.wanted.extend(new);
+        drop(state);
+        self.wake.notify_one();
+    }
+
+    /// Queues a base rewrite that is due, without a callback.
+    pub(crate) fn fold_later(&self, value: ColdValue) {
+        self.push_fold(FoldJob { value, done: None, loads: 0 });
+    }
+
+    /// Queues writing a new base of the value, whose object need not be in memory; `done` is called
+    /// once.
+    pub(crate) fn fold(&self, value: ColdValue, done: FoldDone) {
+        self.push_fold(FoldJob { value, done: Some(done), loads: 0 });
+    }
+
+    pub(crate) fn push_fold(&self, job: FoldJob) {
+        let mut state = self.state.lock();
+        if state.stopped {
+            drop(state);
+            return job.end(Folded::Refused);
+        }
+        state.folds.push_back(job);
+        drop(state);
+        self.wake.notify_one();
+    }
+
+    /// The load with this number whose records are being read.
+    pub(crate) fn reading(&self, number: u64) -> Option<Arc<Load>> {
+        self.state.lock().reading.get(&number).cloned()
+    }
+
+    /// Ends the thread after its current job, and calls all waiters.
+    pub(crate) fn stop(&self) {
+        let mut state = self.state.lock();
+        state.stopped = true;
+        let left = if state.running { Left::default() } else { state.abandon() };
+        drop(state);
+        self.wake.notify_one();
+        self.give_up(left);
+    }
+
+    fn give_up(&self, left: Left) {
+        left.folds.into_iter().for_each(|job| job.end(Folded::Refused));
+        self.call(left.waiters);
+    }
+
+    fn call(&self, waiters: Vec<Waiter>) {
+        if waiters.is_empty() {
+            return;
+        }
+        waiters.into_iter().for_each(|waiter| waiter());
+        (self.waiters_called)();
+    }
+
+    /// Calls the waiters for a value.
+    pub(crate) fn finish(&self, value: ColdValue) {
+        let waiters = self.state.lock().flights.finish([value]);
+        self.call(waiters);
+    }
+
+    /// Waits for the next job; `None` when stopped. `folding` says that a base is being written.
+    pub(crate) fn next(&self, folding: bool) -> Option<Job> {
+        let mut state = self.state.lock();
+        loop {
+            if state.stopped {
+                return None;
+            }
+            if let Some(job) = self.take(&mut state, folding) {
+                return Some(job);
+            }
+            self.wake.wait(&mut state);
+        }
+    }
+
+    /// Jobs that a command waits for come first.
+    fn take(&self, state: &mut State, folding: bool) -> Option<Job> {
+        if let Some(load) = state.landed.pop_front() {
+            return Some(Job::Finish(load));
+        }
+        let most = (self.limit() / LOADING_PART).min(MOST_LOADING);
+        if state.bytes < most.max(1)
+            && let Some(value) = state.wanted.pop_front()
+        {
+            return Some(Job::Begin(value));
+        }
+        if std::mem::take(&mut state.trim) {
+            return Some(Job::Trim);
+        }
+        if folding {
+            return (!state.waits_for_room).then_some(Job::GoOn);
+        }
+        let fold = state.folds.pop_front().map(Job::Fold);
+        let tidy = fold.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);
+        if tidy { Some(Job::Tidy) } else { fold }
+    }
+
+    /// Notes that all reads of a load have completed or failed.
+    pub(crate) fn landed(&self, number: u64) {
+        let mut state = self.state.lock();
+        if let Some(load) = state.reading.remove(&number) {
+            state.landed.push_back(load);
+        }
+        drop(state);
+        self.wake.notify_one();
+    }
+
+    /// Marks the thread as running until the result is dropped.
+    pub(crate) fn begin(&self) -> Ended<'_> {
+        self.state.lock().running = true;
+        Ended(self)
+    }
+
+    /// Allocates a number for a load.
+    pub(crate) fn next_load(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.next_load += 1;
+        state.next_load
+    }
+
+    /// Counts a load until it is [`finished`](Objects::finished).
+    pub(crate) fn begun(&self, load: &Load) {
+        self.state.lock().bytes += load.len();
+    }
+
+    /// Keeps a numbered load until it can continue: at once if it needs no reads, or else when the
+    /// records of its window have [`landed`](Objects::landed).
+    pub(crate) fn keep(&self, number: u64, load: Arc<Load>, is_complete: bool) {
+        let mut state = self.state.lock();
+        if is_complete {
+            state.landed.push_back(load);
+        } else {
+            state.reading.insert(number, load);
+        }
+    }
+
+    /// Ends a load and calls its waiters.
+    pub(crate) fn finished(&self, load: &Load) {
+        self.state.lock().bytes -= load.len();
+        self.finish(load.value);
+    }
+
+    /// Continues the search for chains without an object, which `find` does from the cursor on.
+    /// Counts those that it returns as being rewritten.
+    pub(crate) fn tidy<T>(&self, find: impl FnOnce(&mut IdleCursor) -> Vec<T>) -> Vec<T> {
+        let mut from = self.state.lock().tidy_from;
+        let found = find(&mut from);
+        let mut state = self.state.lock();
+        (state.tidied, state.tidy_from) = (found.len(), from);
+        found
+    }
+
+    /// Notes that the rewrite of one such chain has finished or failed.
+    pub(crate) fn tidied(&self, outcome: Folded) {
+        let mut state = self.state.lock();
+        state.tidied -= 1;
+        // If the log takes no writes, the next round of the budget retries.
+        state.tidy |= outcome == Folded::Done && self.is_untidy();
+    }
+
+    /// Sets whether the running base rewrite waits for space in the log.
+    pub(crate) fn wait_for_room(&self, waits: bool) {
+        self.state.lock().waits_for_room = waits;
+        if !waits {
+            self.wake.notify_one();
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The values of a shard that are known to be corrupt.
+
+use std::collections::{HashMap, VecDeque};
+
+use super::{Name, Shard, Space};
+use crate::format::address::ChainPlace;
+use crate::format::meta::Meta;
+use crate::keyspace::index::Slot;
+
+/// Maximum number of corrupt entries that a shard remembers. Beyond that the oldest are forgotten,
+/// and found again when they are read.
+const MOST: usize = 1 << 15;
+
+/// A value that cannot be read.
+#[derive(Clone, Debug)]
+pub(crate) struct Damage {
+    /// Keyspace generation, and the bits of the key's hash that the index keeps.
+    pub space: u32,
+    pub hash: u32,
+    /// The stamp of the value's chain, if the entry points to a chain table; otherwise 0.
+    pub stamp: u64,
+    /// Address of the record that cannot be read.
+    pub record: u64,
+    /// A description of the problem.
+    pub what: Box<str>,
+    /// The bytes are as written but invalid, so reading them again cannot help.
+    pub is_lasting: bool,
+    pub name: Option<Name>,
+    /// The name comes from the corrupt record. The hash confirms the key, but not the metadata.
+    pub is_meta_doubtful: bool,
+    /// Unix milliseconds.
+    pub since_ms: u64,
+    /// The corruption has been logged.
+    pub told: bool,
+    /// Number of rechecks so far, and the time of the next.
+    pub looks: u32,
+    pub next_look_ms: u64,
+}
+
+impl Damage {
+    /// Corruption of the record at `record`, which the entry with this keyspace and hash needs.
+    pub(crate) fn new((space, hash): (u32, u32), record: u64, what: &str, now_ms: u64) -> Damage {
+        Damage {
+            space,
+            hash,
+            stamp: 0,
+            record,
+            what: what.into(),
+            is_lasting: false,
+            name: None,
+            is_meta_doubtful: false,
+            since_ms: now_ms,
+            told: false,
+            looks: 0,
+            next_look_ms: now_ms,
+        }
+    }
+
+    /// Attributes the corruption to the chain with this stamp, whose key is known.
+    pub(crate) fn of_chain(self, stamp: u64, key: &[u8], meta: Meta) -> Damage {
+        Damage { stamp, name: Some(Name { key: key.into(), meta }), ..self }
+    }
+
+    /// Sets whether the corruption is permanent.
+    pub(crate) fn lasting(self, is_lasting: bool) -> Damage {
+        Damage { is_lasting, ..self }
+    }
+
+    /// Type, flags and expiry of the entry, as far as they are known.
+    pub(crate) fn meta(&self, slot: Slot) -> Meta {
+        let expiry_ms = u64::from(slot.expiry_s()) * 1000;
+        self.name.as_ref().map_or(Meta { expiry_ms, ..Meta::default() }, |name| name.meta)
+    }
+
+    /// Whether the value may belong to `key`. While its key is unknown, any key with the same hash
+    /// matches.
+    pub(crate) fn may_be(&self, key: &[u8]) -> bool {
+        self.name.as_ref().is_none_or(|name| *name.key == *key)
+    }
+
+    /// The entry with the address `at`, if that still leads to this value.
+    pub(crate) fn find<'s>(&self, shard: &'s Shard, at: u64) -> Option<(usize, &'s Space, Slot)> {
+        let number = shard.spaces.iter().position(|space| space.id == self.space)?;
+        let space = &shard.spaces[number];
+        let (_, slot) = space.index.find_slot(self.hash, |slot| slot.address() == at)?;
+        let same = match ChainPlace::of(at) {
+            Some(ChainPlace::Handle(handle)) => space
+                .chains
+                .get(handle)
+                .is_some_and(|chain| chain.stamp() == self.stamp && chain.damaged),
+            _ => true,
+        };
+        same.then_some((number, space, slot))
+    }
+}
+
+/// The corrupt entries of a shard, by address.
+#[derive(Default)]
+pub(crate) struct Damages {
+    pub by_entry: HashMap<u64, Damage>,
+    /// Insertion order. May include entries that have been removed.
+    order: VecDeque<u64>,
+}
+
+impl Damages {
+    /// Notes that the value of the entry with the address `at` cannot be read.
+    pub(crate) fn note(&mut self, at: u64, damage: Damage) {
+        if let Some(known) = self.by_entry.get_mut(&at)
+            && (known.space, known.hash, known.stamp) == (damage.space, damage.hash, damage.stamp)
+        {
+            known.is_lasting |= damage.is_lasting;
+            return;
+        }
+        while self.by_entry.len() >= MOST
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.by_entry.remove(&oldest);
+        }
+        if self.order.len() >= 2 * MOST {
+            self.order.retain(|at| self.by_entry.contains_key(at));
+        }
+        self.by_entry.insert(at, damage);
+        self.order.push_back(at);
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, at: u64) -> Option<&Damage> {
+        if self.by_entry.is_empty() { None } else { self.by_entry.get(&at) }
+    }
+
+    /// Called when the entry is removed or points elsewhere.
+    #[inline]
+    pub(crate) fn forget(&mut self, at: u64) {
+        if !self.by_entry.is_empty() {
+            self.by_entry.remove(&at);
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.by_entry.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_entry.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn damage(hash: u32) -> Damage {
+        Damage::new((1, hash), u64::from(hash) * 8, "lost", 0)
+    }
+
+    #[test]
+    fn the_newest_damage_is_known_however_much_there_is() {
+        let mut damages = Damages::default();
+        for n in 1..=3 * MOST as u32 {
+            damages.note(u64::from(n) * 8, damage(n));
+            assert!(damages.get(u64::from(n) * 8).is_some());
+            if n % 3 == 0 {
+                damages.forget(u64::from(n) * 8);
+            }
+            assert!(damages.len() <= MOST && damages.order.len() <= 2 * MOST);
+        }
+        // Of the others, the newest remain.
+        assert!(damages.get(8).is_none() && damages.get(3 * MOST as u64 * 8 - 8).is_some());
+    }
+
+    #[test]
+    fn an_entry_is_noted_once_and_again_when_another_value_takes_its_place() {
+        let mut damages = Damages::default();
+        damages.note(8, damage(1));
+        damages.by_entry.values_mut().for_each(|damage| damage.told = true);
+        damages.note(8, damage(1).lasting(true));
+        assert!(damages.get(8).is_some_and(|it| it.told && it.is_lasting));
+        damages.note(8, damage(2));
+        assert!(damages.get(8).is_some_and(|it| !it.told && it.hash == 2));
+    }
+}

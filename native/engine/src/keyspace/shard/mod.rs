@@ -1,0 +1,142 @@
+//! A shard: the part of every key space that one lock protects.
+
+mod damages;
+mod names;
+mod reservation;
+mod view;
+
+use std::sync::Arc;
+
+use crossbeam_epoch::{self as epoch, Guard};
+
+use crate::base::deferred_free::Trash;
+use crate::format::address::ChainPlace;
+use crate::keyspace::cache::Cache;
+use crate::keyspace::chains::{Chains, HeapGauge};
+use crate::keyspace::index::{Index, Place, Slot};
+use crate::keyspace::live::Live;
+
+pub(crate) use damages::{Damage, Damages};
+pub(crate) use names::{Name, NameLimit, Names};
+pub(crate) use reservation::Reserved;
+pub(crate) use view::{NO_BATCH, View};
+
+/// One key space's part of a shard.
+pub(crate) struct Space {
+    /// Generation. A flush assigns a new one, which makes the records of the old one garbage.
+    pub id: u32,
+    pub index: Index,
+    /// How many keys expire.
+    pub ends: Ends,
+    /// Position of the last flush or swap, on which every read of the keyspace depends.
+    pub lsn: u64,
+    /// The values that are kept as objects.
+    pub chains: Chains,
+}
+
+impl Space {
+    pub(crate) fn new(id: u32, trash: &Trash, heap: &HeapGauge) -> Space {
+        let (index, chains) = (Index::new(trash.clone()), Chains::new(heap.clone()));
+        Space { id, index, ends: Ends::default(), lsn: 0, chains }
+    }
+
+    /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's
+    /// handle. There is no handle if the record is unreadable and is all that is known of the
+    /// chain.
+    pub(crate) fn chain_with(&self, hash: u32, address: u64) -> Option<(Place, Option<u32>)> {
+        let mut found = None;
+        let place = self.index.find(hash, |slot| match ChainPlace::of(slot.address()) {
+            Some(ChainPlace::Handle(handle)) => {
+                found = Some(handle);
+                self.chains.get(handle).is_some_and(|chain| chain.records.contain(address))
+            }
+            Some(ChainPlace::Newest(newest)) => {
+                found = None;
+                newest == address
+            }
+            None => false,
+        })?;
+        Some((place, found))
+    }
+}
+
+/// How many index entries belong to keys that expire.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ends {
+    /// Keys that were given an expiry.
+    pub given: u64,
+    /// Keys that expire with the last of their value's contents, as a hash does with its fields.
+    pub of_contents: u64,
+}
+
+impl Ends {
+    /// Keys of both kinds.
+    pub(crate) fn all(self) -> u64 {
+        self.given + self.of_contents
+    }
+
+    /// Counts an entry if its key expires.
+    #[inline]
+    pub(crate) fn add(&mut self, slot: Slot) {
+        *self.of(slot) += u64::from(slot.expiry_s() != 0);
+    }
+
+    /// Subtracts an entry that is removed or replaced.
+    #[inline]
+    pub(crate) fn remove(&mut self, slot: Slot) {
+        *self.of(slot) -= u64::from(slot.expiry_s() != 0);
+    }
+
+    /// Subtracts entries that were removed.
+    pub(crate) fn subtract(&mut self, gone: Ends) {
+        self.given -= gone.given;
+        self.of_contents -= gone.of_contents;
+    }
+
+    #[inline]
+    fn of(&mut self, slot: Slot) -> &mut u64 {
+        if slot.end().of_contents { &mut self.of_contents } else { &mut self.given }
+    }
+}
+
+/// The state that a shard's lock protects.
+pub(crate) struct Shard {
+    pub spaces: Vec<Space>,
+    /// The state that lock-free readers see.
+    pub view: Arc<View>,
+    /// The bytes of each segment that the shard's entries keep live.
+    pub live: Live,
+    pub cache: Cache,
+    /// Names of records that are on disk only.
+    pub names: Names,
+    /// Entries whose values are known to be corrupt.
+    pub damages: Damages,
+}
+
+impl Shard {
+    /// A shard of a store with segments of `2^shift` bytes.
+    pub(crate) fn new(shift: u32, cache: Cache) -> Shard {
+        Shard {
+            spaces: Vec::new(),
+            view: Arc::new(View::new(0)),
+            live: Live::new(shift),
+            cache,
+            names: Names::default(),
+            damages: Damages::default(),
+        }
+    }
+
+    /// Publishes the current state of a keyspace to lock-free readers.
+    pub(crate) fn publish_space(&self, number: usize, guard: &Guard) {
+        self.view.publish(number, &self.spaces[number], guard);
+    }
+
+    /// Makes the shard visible to lock-free readers, once its keyspaces are complete.
+    pub(crate) fn publish(&mut self) -> Arc<View> {
+        let (view, guard) = (View::new(self.spaces.len()), epoch::pin());
+        let spaces = self.spaces.iter().enumerate();
+        spaces.for_each(|(number, space)| view.publish(number, space, &guard));
+        self.view = Arc::new(view);
+        Arc::clone(&self.view)
+    }
+}

@@ -1,0 +1,235 @@
+//! Chooses the segments to compact.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashSet};
+
+use super::estimate::Estimate;
+use super::remote::coldest_of_log;
+use super::statistics::{Known, Survey};
+use crate::format::address::Region;
+use crate::maintenance::disk::USUAL_GARBAGE;
+
+/// Limits of one round: its inputs, and the data copied and read, in segment sizes.
+const MAX_INPUTS: usize = 8;
+const MAX_COPIED: u64 = 4;
+const MAX_READ: u64 = 16;
+/// Share of a segment that must be garbage, in percent.
+const MIN_DEAD: u64 = USUAL_GARBAGE / 10;
+/// The same while the store is idle and garbage takes memory, and the minimum bytes of garbage
+/// then.
+const MIN_DEAD_IDLE: u64 = 10;
+const MIN_BYTES_IDLE: u64 = 1 << 20;
+/// Share of all records that may be tombstones which compaction could not drop, in percent.
+const MAX_PINNED: u64 = 3;
+/// Shares of garbage that differ by less than this many thousandths count as the same.
+const SIMILAR: u64 = 20;
+/// This many merged segments that are less than a quarter full are combined.
+const FRAGMENTS: usize = 8;
+
+/// The policy that decides which segments are worth a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effort {
+    /// The default garbage threshold.
+    Usual,
+    /// Like `Usual`, but waits for segments that are turning into garbage quickly.
+    Patient,
+    /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
+    Idle,
+    /// Any garbage that can be removed.
+    Everything,
+    /// Turns this many bytes of the log into merged segments, which the cloud tier can take.
+    Demote(u64),
+    /// Disk space is tight.
+    Tight {
+        /// Share of a segment that must be garbage, in thousandths.
+        min_garbage: u64,
+        /// Writes are waiting for the space.
+        is_blocked: bool,
+        /// The log after this address holds only bases written for compaction.
+        horizon: u64,
+    },
+}
+
+/// The purpose and limits of a round.
+pub(crate) struct Goal<'g> {
+    pub effort: Effort,
+    /// Bytes of records that the round should copy at most, and that a single input may have.
+    pub copy: (u64, u64),
+    /// If given, only these segments are considered.
+    pub only: Option<&'g HashSet<u64>>,
+    /// Addresses of segments whose values take more space to rewrite than a round may use.
+    pub costly: &'g BTreeSet<u64>,
+}
+
+/// The inputs of the next round; empty if nothing is worth it. Segments in `left_alone` are
+/// excluded.
+pub(super) fn choose(survey: &Survey, goal: &Goal<'_>, left_alone: &HashSet<u64>) -> Vec<Known> {
+    let is_usable = |known: &Known| is_usable(survey, goal, left_alone, known);
+    let usable: Vec<Known> = survey.known.iter().copied().filter(is_usable).collect();
+    let round = |candidates| limited(survey, goal.copy.0, candidates);
+    let (chosen, is_blocked) = match goal.effort {
+        Effort::Tight { min_garbage, is_blocked, .. } => {
+            (by_garbage(survey, &usable, min_garbage, is_blocked), is_blocked)
+        }
+        Effort::Demote(bytes) => return round(coldest_of_log(survey, &usable, bytes)),
+        effort => (by_benefit(survey, &usable, effort), false),
+    };
+    if !chosen.is_empty() {
+        return round(chosen);
+    }
+    let youngest = too_many_pinned(&usable).or_else(|| worth_unpinning(survey, is_blocked));
+    let pinning = youngest.map(|youngest| oldest(&usable, youngest)).unwrap_or_default();
+    if !pinning.is_empty() {
+        return round(pinning);
+    }
+    // A single fragment would only be copied to another one.
+    Some(round(fragments(survey, &usable))).filter(|inputs| inputs.len() > 1).unwrap_or_default()
+}
+
+/// Whether a segment may be an input, whatever that would gain.
+pub(super) fn is_usable(
+    survey: &Survey,
+    goal: &Goal<'_>,
+    left_alone: &HashSet<u64>,
+    known: &Known,
+) -> bool {
+    !left_alone.contains(&known.number)
+        && goal.only.is_none_or(|only| only.contains(&known.number))
+        && Estimate::of(survey, known).copy <= goal.copy.1
+        && !matches!(goal.effort, Effort::Tight { horizon, .. }
+            if known.region == Region::Log && known.has_chains() && known.start >= horizon)
+}
+
+/// The segments with the most garbage first: that frees space soonest.
+fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: bool) -> Vec<Known> {
+    let scored = usable.iter().map(|known| (Estimate::of(survey, known), *known));
+    let mut scored: Vec<(Estimate, Known)> = scored
+        .filter(|(estimate, known)| {
+            // New bases can be far larger than the segment, so they are not written for a small
+            // gain.
+            let least = if known.has_chains() && !is_blocked { USUAL_GARBAGE } else { min_garbage };
+            let has_garbage = known.dead_values() > 0
+                || known.summary.tombstones > 0 && estimate.pinned == 0
+                || known.region == Region::Log && estimate.gain > 0;
+            has_garbage && estimate.garbage() >= least
+        })
+        .collect();
+    // Among similar segments the oldest comes first: it needs no tombstones, and lets those of
+    // others be dropped.
+    scored.sort_by_key(|(it, known)| (Reverse(it.garbage() / SIMILAR), known.summary.min_sequence));
+    // One value that cannot get a new base must not fail a round for other segments.
+    let alone = scored.first().is_some_and(|(_, known)| known.has_chains());
+    let chosen = scored.into_iter().map(|(_, known)| known);
+    if alone { chosen.take(1).collect() } else { chosen.filter(|it| !it.has_chains()).collect() }
+}
+
+/// The youngest tombstone that has to stay, if writes are waiting and such tombstones take a good
+/// part of a segment and a hundredth of the store.
+fn worth_unpinning(survey: &Survey, is_blocked: bool) -> Option<u64> {
+    let (mut size, mut pinned, mut youngest) = (0, 0, None);
+    for known in survey.known.iter().filter(|_| is_blocked) {
+        let estimate = Estimate::of(survey, known);
+        (size, pinned) = (size + estimate.size, pinned + estimate.pinned);
+        youngest = youngest.max((estimate.pinned > 0).then_some(known.summary.max_sequence));
+    }
+    youngest.filter(|_| pinned >= (size / 100).max(survey.segment_size / 4))
+}
+
+/// The segments that free the most space for the least copying, weighted by age, since old data
+/// tends to stay unchanged: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
+/// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
+fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
+    let min_dead = |known: &Known| match effort {
+        Effort::Everything => 0,
+        // The records of chains take no memory.
+        Effort::Idle if !known.has_chains() => {
+            (MIN_BYTES_IDLE * 100).div_ceil(known.size().max(1)).clamp(MIN_DEAD_IDLE, MIN_DEAD)
+        }
+        _ => MIN_DEAD,
+    };
+    let newest = usable.iter().map(|known| known.summary.max_sequence).max().unwrap_or(0);
+    let mut scored: Vec<(f64, Known)> = usable
+        .iter()
+        .filter(|known| is_gainful(survey, known))
+        .map(|known| (utilisation(known), known))
+        .filter(|(used, known)| (1.0 - used) * 100.0 >= min_dead(known) as f64)
+        .map(|(used, known)| {
+            // In sequence numbers: time in which nothing is written makes no garbage. The newest
+            // has an age too, or it would never be worth anything.
+            let age = (newest - known.summary.max_sequence + 1) as f64;
+            ((1.0 - used) * age / (1.0 + used), *known)
+        })
+        .collect();
+    scored.sort_by(|a, b| b.0.total_cmp(&a.0));
+    scored.into_iter().map(|(_, known)| known).collect()
+}
+
+/// Whether compacting the segment makes it smaller. A merged segment whose garbage is tombstones
+/// that have to stay would be copied again and again.
+fn is_gainful(survey: &Survey, known: &Known) -> bool {
+    let Known { region, summary, .. } = known;
+    let droppable = || survey.pinned_from(&[*known]) >= summary.max_sequence;
+    match region {
+        // A log segment is copied only once, and its frames are padded.
+        Region::Log => {
+            known.dead_values() > 0 || summary.tombstones > 0 || utilisation(known) < 0.75
+        }
+        Region::Merged | Region::Cache | Region::Chain => {
+            known.dead_values() > 0 || summary.tombstones > 0 && droppable()
+        }
+    }
+}
+
+/// The live fraction of the segment's size, from 0 to 1.
+fn utilisation(known: &Known) -> f64 {
+    // Weights are three quarters of a record's length at least. So this is the share of the weights
+    // in a segment that is packed well, and less in one with much padding.
+    let whole = known.summary.bytes.max(known.size() / 4 * 3).max(1);
+    (known.live.bytes as f64 / whole as f64).min(1.0)
+}
+
+/// Takes inputs up to the limits of a round, but at least one.
+fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
+    let size = survey.segment_size;
+    let (mut copied, mut written, mut read) = (0, 0, 0);
+    let fits = |known: &Known| {
+        copied += known.live.bytes;
+        // A round that runs out of space halfway has used some and freed none.
+        written += Estimate::of(survey, known).worst_copy;
+        read += known.size();
+        written <= target && copied <= MAX_COPIED * size && read <= MAX_READ * size
+    };
+    let mut candidates = candidates.into_iter().take(MAX_INPUTS).peekable();
+    let first = candidates.peek().copied();
+    let mut inputs: Vec<Known> = candidates.take_while(fits).collect();
+    if inputs.is_empty() {
+        inputs.extend(first);
+    }
+    inputs
+}
+
+/// The sequence of the youngest copied tombstone, if copied tombstones exceed their share.
+fn too_many_pinned(usable: &[Known]) -> Option<u64> {
+    let records: u64 = usable.iter().map(|known| known.summary.records).sum();
+    let merged = |known: &&Known| known.region == Region::Merged && known.summary.tombstones > 0;
+    let with_tombstones = || usable.iter().filter(merged).map(|known| known.summary);
+    let carried: u64 = with_tombstones().map(|summary| summary.tombstones).sum();
+    let youngest = with_tombstones().map(|summary| summary.max_sequence).max();
+    youngest.filter(|_| carried * 100 > records * MAX_PINNED)
+}
+
+/// The segments with the oldest garbage, which keep tombstones up to `youngest` from being dropped.
+fn oldest(usable: &[Known], youngest: u64) -> Vec<Known> {
+    let pins = |known: &&Known| known.dead_values() > 0 && known.summary.min_sequence < youngest;
+    let mut chosen: Vec<Known> = usable.iter().filter(pins).copied().collect();
+    chosen.sort_by_key(|known| known.summary.min_sequence);
+    chosen
+}
+
+/// Merged segments that hold little, if there are many: each costs a file.
+fn fragments(survey: &Survey, usable: &[Known]) -> Vec<Known> {
+    let small =
+        |known: &&Known| known.region == Region::Merged && known.size() < survey.segment_size / 4;
+    let fragments: Vec<Known> = usable.iter().filter(small).copied().collect();
+    if fragments.len() < FRAGMENTS { Vec::new() } else { fragments }
+}

@@ -1,0 +1,86 @@
+//! Detects segments whose records are being replaced quickly. Records copied from them now would be
+//! garbage a few seconds later.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use super::statistics::Known;
+use crate::format::address::Region;
+
+/// Minimum time between two samples of a segment.
+const LOOK: Duration = Duration::from_millis(900);
+/// Compaction waits while a segment loses more than its live bytes divided by this between samples.
+const QUICK: u64 = 4;
+/// It stops waiting when the live bytes fall to the segment's bytes divided by this: after at most
+/// 25 samples.
+const LITTLE: u64 = 1000;
+
+/// The last sample of each log segment.
+#[derive(Default)]
+pub(super) struct Decay(HashMap<u64, Look>);
+
+#[derive(Clone, Copy)]
+struct Look {
+    at: Instant,
+    live: u64,
+    /// The segment lost many live bytes since the previous sample, or this is the first.
+    is_quick: bool,
+}
+
+impl Decay {
+    /// The numbers of the segments that are better compacted later.
+    pub(super) fn worth_waiting_for(&mut self, segments: &[Known], now: Instant) -> Vec<u64> {
+        let before = std::mem::take(&mut self.0);
+        let mut waiting = Vec::new();
+        for segment in segments.iter().filter(|segment| segment.region == Region::Log) {
+            let live = segment.live.bytes;
+            let look = match before.get(&segment.number) {
+                Some(last) if now - last.at < LOOK => *last,
+                Some(last) => {
+                    Look { at: now, live, is_quick: live < last.live - last.live / QUICK }
+                }
+                None => Look { at: now, live, is_quick: true },
+            };
+            self.0.insert(segment.number, look);
+            if look.is_quick && live > segment.summary.bytes / LITTLE {
+                waiting.push(segment.number);
+            }
+        }
+        waiting
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::record::summary::Summary;
+    use crate::keyspace::live::Share;
+
+    /// Whether compaction waits for a 1 MB segment, given these live bytes at samples `step` apart.
+    fn waits<const N: usize>(step: Duration, live: [u64; N]) -> [bool; N] {
+        let (mut decay, mut now) = (Decay::default(), Instant::now());
+        live.map(|bytes| {
+            let summary = Summary { bytes: 1_000_000, ..Summary::default() };
+            let live = Share { bytes, ..Share::default() };
+            now += step;
+            let segment = Known { number: 7, region: Region::Log, start: 0, summary, live };
+            decay.worth_waiting_for(&[segment], now) == [7]
+        })
+    }
+
+    #[test]
+    fn a_segment_is_waited_for_until_it_loses_little() {
+        assert_eq!(waits(LOOK, [600_000, 300_000, 280_000, 280_000]), [true, true, false, false]);
+    }
+
+    #[test]
+    fn next_to_nothing_is_not_waited_for() {
+        assert_eq!(waits(LOOK, [8000, 2000, 500]), [true, true, false]);
+        assert_eq!(waits(LOOK, [0]), [false]);
+    }
+
+    #[test]
+    fn rounds_that_follow_each_other_closely_are_one_look() {
+        assert_eq!(waits(LOOK / 2, [600_000, 590_000, 580_000]), [true, true, false]);
+    }
+}

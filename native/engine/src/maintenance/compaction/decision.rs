@@ -1,0 +1,336 @@
+//! Decides which records compaction must keep.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use crossbeam_epoch::{self as epoch, Guard};
+
+use super::found::{Found, Verdict};
+use crate::format::address::ChainPlace;
+use crate::format::meta::End;
+use crate::format::record::{Header, Kind};
+use crate::keyspace::chains::ColdValue;
+use crate::keyspace::index::{Index, Place};
+use crate::keyspace::shard::{Shard, Space};
+use crate::store::core::Core;
+
+/// Records looked up under one hold of a shard's lock.
+const BATCH: usize = 64;
+
+/// The entry that needs a record.
+#[derive(Clone, Copy, Debug)]
+struct Holder {
+    /// Which of the shard's key spaces it is in.
+    space: usize,
+    place: Place,
+    /// Set if the entry points to a chain, which then contains the record.
+    chain: Option<ChainPlace>,
+}
+
+/// Whether a key exists, as far as can be told without reading from disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Presence {
+    Present,
+    Absent,
+    Unknown,
+}
+
+/// Orders records by shard, keeping their order within each shard (a counting sort).
+#[derive(Default)]
+struct ByShard {
+    /// Record indexes, grouped by shard.
+    order: Vec<u32>,
+    /// The end of each shard's group in `order`.
+    ends: Vec<u32>,
+}
+
+impl ByShard {
+    fn sort(&mut self, found: &[Found], shards: usize) {
+        self.ends.clear();
+        self.ends.resize(shards, 0);
+        found.iter().for_each(|record| self.ends[usize::from(record.shard)] += 1);
+        let mut begin = 0;
+        for end in &mut self.ends {
+            // Becomes the start of the group, and then its next free position while it is filled.
+            begin += std::mem::replace(end, begin);
+        }
+        self.order.clear();
+        self.order.resize(found.len(), 0);
+        for (record, at) in found.iter().zip(0..) {
+            let next = &mut self.ends[usize::from(record.shard)];
+            self.order[*next as usize] = at;
+            *next += 1;
+        }
+    }
+
+    /// Each shard's number with its records.
+    fn groups(&self) -> impl Iterator<Item = (usize, &[u32])> {
+        let begins = std::iter::once(0).chain(self.ends.iter().copied());
+        let ranges = begins.zip(self.ends.iter().copied());
+        ranges.map(|(begin, end)| &self.order[begin as usize..end as usize]).enumerate()
+    }
+}
+
+/// Decides about records by looking them up in the index.
+pub(super) struct Judge<'c> {
+    core: &'c Core,
+    route: fn(&[u8], u16) -> u16,
+    /// See `Survey::pinned_from`.
+    pinned_from: u64,
+    /// Values that need a new base, because they have records in the inputs.
+    pub folds: BTreeSet<ColdValue>,
+    by_shard: ByShard,
+}
+
+impl<'c> Judge<'c> {
+    pub(super) fn new(core: &'c Core, route: fn(&[u8], u16) -> u16, pinned_from: u64) -> Judge<'c> {
+        Judge { core, route, pinned_from, folds: BTreeSet::new(), by_shard: ByShard::default() }
+    }
+
+    /// Whether a key's record could get a decision other than [`Verdict::Drop`], from its header
+    /// alone. `is_live` says whether its segment has any live record.
+    pub(super) fn may_be_needed(&self, header: &Header, is_live: bool) -> bool {
+        match header.kind {
+            Kind::Spaces => false,
+            Kind::Delete => !self.is_droppable(header.sequence),
+            _ if is_live => true,
+            // This record may be the only evidence that the key has expired: see `unheld`.
+            Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared => {
+                header.expiry_ms != 0 && !self.is_droppable(header.sequence)
+            }
+            Kind::BasePart => false,
+        }
+    }
+
+    /// Sets the decision for each record of a key; `bytes` is the buffer that they were found in.
+    pub(super) fn judge(&mut self, bytes: &[u8], found: &mut [Found]) {
+        let shards = self.core.shards.len() as u16;
+        for record in found.iter_mut() {
+            let key = record.key(bytes);
+            (record.hash, record.shard) = (self.core.hash(key), (self.route)(key, shards));
+        }
+        let mut by_shard = std::mem::take(&mut self.by_shard);
+        by_shard.sort(found, usize::from(shards));
+        for (number, records) in by_shard.groups() {
+            for batch in records.chunks(BATCH) {
+                self.judge_batch(bytes, found, number, batch);
+            }
+        }
+        self.by_shard = by_shard;
+    }
+
+    fn judge_batch(&mut self, bytes: &[u8], found: &mut [Found], number: usize, batch: &[u32]) {
+        let guard = epoch::pin();
+        let mut shard = self.core.shards[number].write();
+        let now_ms = self.core.expiry_limit_ms();
+        for &at in batch {
+            let Found { header, hash, .. } = found[at as usize];
+            if let Some(space) = shard.spaces.iter().find(|space| space.id == header.space) {
+                space.index.prefetch(hash);
+            }
+        }
+        for &at in batch {
+            let record = &mut found[at as usize];
+            let key = record.key(bytes);
+            record.verdict = match (self.holder(&shard, record, &guard), record.header.kind) {
+                (Some(holder), _) => self.held(&mut shard, record, key, holder, now_ms, &guard),
+                (
+                    None,
+                    Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared,
+                ) => self.unheld(&shard, record, key, now_ms, &guard),
+                (None, Kind::Delete) => self.tombstone(&shard, record, key, &guard),
+                (None, Kind::Spaces | Kind::BasePart) => Verdict::Drop,
+            };
+        }
+    }
+
+    /// The entry that needs a record, directly or through a chain. One search covers both, since
+    /// most records are dead.
+    fn holder(&self, shard: &Shard, record: &Found, guard: &Guard) -> Option<Holder> {
+        let space = shard.spaces.iter().position(|space| space.id == record.header.space)?;
+        let Space { index, chains, .. } = &shard.spaces[space];
+        let mut chain = None;
+        let place = index.find(record.hash, |slot| {
+            chain = ChainPlace::of(slot.address());
+            match chain {
+                None => self.core.origin(slot, guard) == record.address,
+                Some(ChainPlace::Newest(newest)) => newest == record.address,
+                Some(ChainPlace::Handle(handle)) => {
+                    chains.get(handle).is_some_and(|chain| chain.records.contain(record.address))
+                }
+            }
+        })?;
+        Some(Holder { space, place, chain })
+    }
+
+    /// The decision for a referenced record, which is needed unless it has expired.
+    fn held(
+        &mut self,
+        shard: &mut Shard,
+        record: &Found,
+        key: &[u8],
+        holder: Holder,
+        now_ms: u64,
+        guard: &Guard,
+    ) -> Verdict {
+        let Holder { space, place, chain } = holder;
+        match chain {
+            Some(ChainPlace::Handle(handle)) => {
+                self.member(shard, record, (space, place, handle), now_ms, guard)
+            }
+            // The record is all that is known of the chain, which is unreadable.
+            Some(ChainPlace::Newest(_)) => Verdict::Stay,
+            None if self.is_to_expire(shard, record.header.end(), now_ms) => {
+                self.core.note_expired(space, key, record.header.end());
+                self.expire(shard, (space, place), record.header.end(), guard);
+                self.unless_droppable(&record.header, Verdict::End)
+            }
+            None => Verdict::Copy,
+        }
+    }
+
+    fn is_to_expire(&self, shard: &Shard, end: End, now_ms: u64) -> bool {
+        end.is_over(now_ms)
+            && self.core.sweeping.load(Ordering::Relaxed)
+            && !self.core.log.expiry_holds.any()
+            && !shard.is_reserved()
+    }
+
+    /// The decision for a record of a chain. Other records contain its address, so it is not moved:
+    /// the value gets a new base instead. Only an image that no delta refers to is moved like any
+    /// other value.
+    fn member(
+        &mut self,
+        shard: &mut Shard,
+        record: &Found,
+        (number, place, handle): (usize, Place, u32),
+        now_ms: u64,
+        guard: &Guard,
+    ) -> Verdict {
+        let space = &shard.spaces[number];
+        // It was there a moment ago, under the same lock.
+        let Some(chain) = space.chains.get(handle) else { return Verdict::Stay };
+        let (end, newest) = (chain.meta.end(), chain.records.newest());
+        if self.is_to_expire(shard, end, now_ms) {
+            self.core.note_expired(number, &chain.key, end);
+            self.expire(shard, (number, place), end, guard);
+            // Only the newest record shows that the value has expired, so it becomes the tombstone.
+            let is_newest = newest.address() == record.address;
+            let end = || self.unless_droppable(&record.header, Verdict::End);
+            return if is_newest { end() } else { Verdict::Drop };
+        }
+        if chain.damaged {
+            return Verdict::Stay;
+        }
+        if chain.records.single_put().is_some() {
+            return Verdict::Copy;
+        }
+        self.folds.insert(ColdValue {
+            shard: record.shard,
+            space: space.id,
+            hash: record.hash,
+            address: space.index.slot(place).address(),
+            stamp: chain.stamp(),
+        });
+        Verdict::Fold
+    }
+
+    /// Removes an entry that has expired.
+    fn expire(&self, shard: &mut Shard, (number, place): (usize, Place), end: End, guard: &Guard) {
+        let Shard { spaces, live, view, .. } = shard;
+        let space = &mut spaces[number];
+        let slot = space.index.slot(place);
+        if let Some((_, chain)) = space.chains.of_slot(slot)
+            && chain.changed >= self.core.log.durable()
+        {
+            // A crash that loses the change could bring the value back as it was before.
+            view.note_deletion(slot.hash(), chain.changed + 1);
+        }
+        // Not the slot's expiry, which is rounded up and would cover live keys.
+        self.core.expiry_marks.defer(&self.core.log, end.at_ms + 1);
+        space.ends.remove(slot);
+        space.index.remove(place);
+        self.core.leave(live, &mut space.chains, slot, guard);
+        self.core.count_expired(slot.end());
+    }
+
+    /// The decision for an unreferenced value. Either a younger record overwrote or deleted it, or
+    /// it expired; in that case no other record shows that the key is gone.
+    fn unheld(
+        &self,
+        shard: &Shard,
+        record: &Found,
+        key: &[u8],
+        now_ms: u64,
+        guard: &Guard,
+    ) -> Verdict {
+        let expiry_ms = record.header.expiry_ms;
+        let space = shard.spaces.iter().find(|space| space.id == record.header.space);
+        if expiry_ms == 0 || space.is_none() && self.is_gone(&record.header) {
+            return Verdict::Drop;
+        }
+        match self.presence(space, record.hash, key, guard) {
+            // Regardless of the current time: the key may have expired before the clock was set
+            // back.
+            Presence::Absent => self.unless_droppable(&record.header, Verdict::End),
+            // The record has expired, and a tombstone is harmless if the key has a younger record.
+            Presence::Unknown if now_ms > expiry_ms => {
+                self.unless_droppable(&record.header, Verdict::End)
+            }
+            Presence::Unknown | Presence::Present => Verdict::Drop,
+        }
+    }
+
+    fn tombstone(&self, shard: &Shard, record: &Found, key: &[u8], guard: &Guard) -> Verdict {
+        if self.is_gone(&record.header)
+            && shard.spaces.iter().all(|space| space.id != record.header.space)
+        {
+            return Verdict::Drop;
+        }
+        let space = shard.spaces.iter().find(|space| space.id == record.header.space);
+        match self.presence(space, record.hash, key, guard) {
+            // The record that the entry points to is younger, or there would be no entry.
+            Presence::Present => Verdict::Drop,
+            Presence::Absent | Presence::Unknown => {
+                self.unless_droppable(&record.header, Verdict::Copy)
+            }
+        }
+    }
+
+    /// Whether the generation of a key space that does not exist will never be used again. A store
+    /// that was opened with fewer spaces than before, and has never logged their table, may give
+    /// the generations from `next_id` on back to them.
+    fn is_gone(&self, header: &Header) -> bool {
+        header.space < self.core.spaces.next_id.load(Ordering::Relaxed)
+    }
+
+    fn unless_droppable(&self, header: &Header, needed: Verdict) -> Verdict {
+        if self.is_droppable(header.sequence) { Verdict::Drop } else { needed }
+    }
+
+    /// Whether a tombstone with this sequence number hides no older record.
+    pub(super) fn is_droppable(&self, sequence: u64) -> bool {
+        sequence <= self.pinned_from
+    }
+
+    fn presence(&self, space: Option<&Space>, hash: u32, key: &[u8], guard: &Guard) -> Presence {
+        let Some(Space { index, chains, .. }) = space else { return Presence::Absent };
+        let mut unknown = false;
+        let is_key =
+            |slot: crate::keyspace::index::Slot| match self.core.record(slot.address(), guard) {
+                Some(record) => record.has_key(key),
+                None => match chains.of_slot(slot) {
+                    Some((_, chain)) => *chain.key == *key,
+                    None => {
+                        unknown = true;
+                        false
+                    }
+                },
+            };
+        match Index::find(index, hash, is_key) {
+            Some(_) => Presence::Present,
+            None if unknown => Presence::Unknown,
+            None => Presence::Absent,
+        }
+    }
+}

@@ -1,0 +1,471 @@
+//! Compaction: copies the needed records of old segments to new ones, and removes the old ones.
+//!
+//! A record is needed if its key's index entry points to it, or if it is a tombstone that still
+//! keeps an older record of its key, in another segment, from coming back when the index is rebuilt
+//! from the segments. In such a rebuild, a key's record with the highest sequence number among all
+//! segments wins. FORMAT.md has the details.
+//!
+//! A round reads the hints of some segments ([`hinted`]), or scans those without one ([`reader`]).
+//! It checks each record that could be needed against the index ([`verdict`]), writes the needed
+//! ones to merged segments ([`output`]) and points the index to the copies ([`repoint`]), unless an
+//! entry has changed meanwhile. The inputs stay part of the store until a list of segments without
+//! them is published; after a crash before that, the compaction has had no effect.
+
+mod base_rewrite;
+mod choice;
+mod control;
+mod decay;
+mod decision;
+mod estimate;
+mod found;
+mod hinted;
+mod output;
+mod reader;
+mod remote;
+mod repoint;
+mod round;
+mod scatter;
+mod statistics;
+mod totals;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+pub(crate) use choice::{Effort, Goal};
+pub(crate) use control::Control;
+pub(crate) use remote::is_mostly_dead;
+pub(crate) use scatter::{Rewrite, Scatter};
+pub(crate) use totals::totals;
+
+use crate::base::io::lacks_descriptors;
+use crate::features::cloud::{RemoteFile, is_unavailable, stored_len};
+use crate::format::address::is_in_log;
+use crate::format::record::compressed::Compression;
+use crate::format::record::hint::Hint;
+use crate::log::Files;
+use crate::maintenance::checkpoint::Checkpointer;
+use crate::store::access::Access;
+use crate::store::core::Core;
+use crate::store::options::Options;
+use crate::store::stats::Counters;
+use control::{Halted, Throttle};
+use decay::Decay;
+use estimate::Estimate;
+use reader::ReadFailure;
+use round::Round;
+use statistics::{Known, Survey};
+
+/// Compaction ignores its rate limit when sealed segments hold more than this multiple of the live
+/// bytes.
+const BEHIND: u64 = 3;
+
+/// The initial and maximum backoff for an unreadable segment. It doubles with each failure.
+const FIRST_RETRY: Duration = Duration::from_secs(60);
+const LAST_RETRY: Duration = Duration::from_secs(3600);
+
+/// In the background, the inputs of a failed round are left alone for this long, unless they lose
+/// a quarter of their live bytes or other segments are released.
+const POSTPONED: Duration = Duration::from_secs(10);
+/// Maximum hints read for one plan, to find padding in the log.
+const COUNTED_AT_ONCE: usize = 16;
+
+/// Why a round failed. Nothing is lost: its inputs stay part of the store.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MergeError {
+    /// Compaction was paused or stopped.
+    #[error("compaction was interrupted")]
+    Halted,
+    /// A segment is corrupt; it is skipped for a while.
+    #[error("damaged data in {file} at offset {offset}: {what}")]
+    Damaged {
+        /// The segment's file.
+        file: String,
+        /// The file offset in bytes.
+        offset: u64,
+        /// A description of the corruption.
+        what: &'static str,
+    },
+    /// A value that has records in a segment could not be rewritten.
+    #[error("compaction: a value could not be rewritten")]
+    Unwritten,
+    /// A remote segment could not be downloaded.
+    #[error("compaction needs the cloud tier, which is unavailable")]
+    Unavailable,
+    /// The live data of a segment, or a value that has records in it, does not fit on the disk.
+    #[error("compaction needs more disk space: delete data or enlarge the disk")]
+    NoSpace,
+    /// A segment could not be read, or a new one not written.
+    #[error("compaction: {0}")]
+    Io(#[from] std::io::Error),
+}
+
+impl From<Halted> for MergeError {
+    fn from(Halted: Halted) -> MergeError {
+        MergeError::Halted
+    }
+}
+
+/// Why a round failed, with the details needed to report it.
+enum Failure {
+    Merge(MergeError),
+    /// The segment with this number cannot be read.
+    Read(u64, ReadFailure),
+}
+
+impl From<Halted> for Failure {
+    fn from(halted: Halted) -> Failure {
+        Failure::Merge(halted.into())
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::Merge(error.into())
+    }
+}
+
+impl From<MergeError> for Failure {
+    fn from(error: MergeError) -> Failure {
+        Failure::Merge(error)
+    }
+}
+
+/// The result of planning for a [`Goal`].
+pub(crate) enum Planned {
+    Round(Box<Plan>),
+    /// Not all segments have been examined: plan again.
+    NotYet,
+    Nothing,
+}
+
+/// A round that is about to run.
+pub(crate) struct Plan {
+    inputs: Vec<Known>,
+    /// See [`Survey::pinned_from`].
+    pinned_from: u64,
+    rate: u64,
+    /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
+    /// manual compaction does this: it also removes the values that such a tombstone deleted.
+    skips_corruption: bool,
+    /// An estimated upper bound on the bytes of records to write.
+    pub copy_bytes: u64,
+}
+
+/// Compacts the segments of one store. Used by one thread, and never during a checkpoint.
+pub(crate) struct Merger {
+    core: Arc<Core>,
+    files: Arc<Files>,
+    route: fn(&[u8], u16) -> u16,
+    control: Arc<Control>,
+    rate: u64,
+    /// Id of the next merged segment. Never reused, even if the segment was discarded.
+    next_id: u64,
+    /// Segments whose needed records have been copied, and which are still part of the store.
+    retired: Vec<u64>,
+    /// Unreadable segments, with the time of the last attempt and the backoff.
+    unreadable: HashMap<u64, (Instant, Duration)>,
+    /// Inputs of failed rounds: when that was, and their live bytes then.
+    postponed: HashMap<u64, (Instant, u64)>,
+    /// See [`Survey::record_bytes`].
+    record_bytes: HashMap<u64, u64>,
+    decay: Decay,
+}
+
+impl Merger {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        files: Arc<Files>,
+        control: Arc<Control>,
+        options: &Options,
+    ) -> Merger {
+        // Numbers of merged segments are above those of the log.
+        let last = core.log.segments.states().pop();
+        let last = last.filter(|state| state.number >= files.merged_number(0));
+        let next_id = last.map_or(0, |last| last.number + u64::from(last.span));
+        Merger {
+            core,
+            control,
+            route: options.route,
+            rate: options.merge_rate,
+            next_id: next_id.saturating_sub(files.merged_number(0)),
+            files,
+            retired: Vec::new(),
+            unreadable: HashMap::new(),
+            postponed: HashMap::new(),
+            record_bytes: HashMap::new(),
+            decay: Decay::default(),
+        }
+    }
+
+    /// Chooses the inputs of a round, which must run before any other compaction.
+    pub(crate) fn plan(&mut self, goal: &Goal<'_>) -> Planned {
+        let pinned = self.core.pins.lowest(&self.core.log);
+        self.plan_below(goal, pinned.unwrap_or(u64::MAX))
+    }
+
+    /// Like [`Merger::plan`], as if there were no pins.
+    pub(crate) fn plan_ignoring_pins(&mut self, goal: &Goal<'_>) -> Planned {
+        self.plan_below(goal, u64::MAX)
+    }
+
+    fn plan_below(&mut self, goal: &Goal<'_>, pinned: u64) -> Planned {
+        if self.core.log.failure().is_some() {
+            return Planned::Nothing;
+        }
+        let is_blocked = matches!(goal.effort, Effort::Tight { is_blocked: true, .. });
+        let unread_from = self.unread_from(is_blocked);
+        // Parts of a base that is being written belong to no chain yet. This is read before the
+        // segment statistics: in the other order, a base completed in between would have parts that
+        // neither covers.
+        let folding_from = self.core.objects.folding_from();
+        let mut survey = Survey::take(&self.core, &self.retired);
+        survey.record_bytes.clone_from(&self.record_bytes);
+        let is_tight = matches!(goal.effort, Effort::Tight { .. });
+        let mut left_alone = self.left_alone();
+        if goal.effort == Effort::Patient {
+            left_alone.extend(self.decay.worth_waiting_for(&survey.known, Instant::now()));
+        }
+        left_alone.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
+        if matches!(goal.effort, Effort::Demote(_)) {
+            left_alone.extend(remote::bound_to_log(&self.core));
+        }
+        let must_stay = |known: &&Known| {
+            !self.may_go(known, folding_from)
+                || is_in_log(known.start) && known.summary.end > pinned
+                || goal.costly.range(known.start..known.summary.end).next().is_some()
+                || goal.effort != Effort::Everything && self.is_postponed(known)
+        };
+        left_alone.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
+        let is_unread = |it: &&Known| is_in_log(it.start) && it.summary.end > unread_from;
+        let mut spared = left_alone.clone();
+        spared.extend(survey.known.iter().filter(is_unread).map(|known| known.number));
+        let mut inputs = choice::choose(&survey, goal, &spared);
+        if inputs.is_empty() && is_blocked && spared.len() > left_alone.len() {
+            inputs = choice::choose(&survey, goal, &left_alone);
+        }
+        let is_manual = goal.effort == Effort::Everything;
+        if inputs.is_empty() && is_manual {
+            let is_corrupt = |it: &&Known| self.core.is_corrupt_at(it.start);
+            let is_usable = |it: &&Known| choice::is_usable(&survey, goal, &left_alone, it);
+            inputs.extend(survey.known.iter().filter(is_usable).find(is_corrupt));
+        }
+        if inputs.is_empty() {
+            let is_counting = is_tight && self.count_records(&survey);
+            return if is_counting { Planned::NotYet } else { Planned::Nothing };
+        }
+        Planned::Round(Box::new(Plan {
+            pinned_from: survey.pinned_from(&inputs),
+            rate: self.rate_for(&survey),
+            skips_corruption: is_manual,
+            copy_bytes: inputs.iter().map(|input| Estimate::of(&survey, input).worst_copy).sum(),
+            inputs,
+        }))
+    }
+
+    /// Where the log begins that is spared for readers of the feed. While writes wait for space,
+    /// only those that keep up count. A follower keeps what its leader keeps.
+    fn unread_from(&self, is_blocked: bool) -> u64 {
+        let (core, log) = (&*self.core, &self.core.log);
+        let ask = || core.observer.needs_log_from(&mut Access::new(core, core.time.now_ms()));
+        let from = (!log.follows()).then(ask).flatten().unwrap_or(u64::MAX);
+        let recent = log.durable().saturating_sub(log.segments.size());
+        if is_blocked { from.max(recent) } else { from }
+    }
+
+    /// Whether neither a value nor another node still needs the segment where it is.
+    fn may_go(&self, known: &Known, folding_from: u64) -> bool {
+        let (lasting, end) = (&self.core.lasting, known.summary.end);
+        let is_kept = || {
+            end >= folding_from
+                || !lasting.may_go(end)
+                || self.core.log.follows() && lasting.has(known.number)
+        };
+        let is_held = known.live.shared > 0 && base_rewrite::is_held(&self.core, known);
+        !(is_held || is_in_log(known.start) && is_kept())
+    }
+
+    fn is_postponed(&self, known: &Known) -> bool {
+        let failed = self.postponed.get(&known.number);
+        failed
+            .is_some_and(|(at, live)| at.elapsed() < POSTPONED && known.live.bytes >= live / 4 * 3)
+    }
+
+    /// Reads the hints of some log segments to measure their padding, which size classes do not
+    /// show. False if all have been measured.
+    fn count_records(&mut self, survey: &Survey) -> bool {
+        let is_new =
+            |it: &&Known| is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number);
+        for known in survey.known.iter().filter(is_new).take(COUNTED_AT_ONCE) {
+            let place = self.core.log.segments.on_disk(known.start);
+            let hint =
+                place.and_then(|at| Hint::load(&at.file, at.end, self.files.log_id, known.start));
+            let mut bytes = 0;
+            let counted =
+                hint.is_some_and(|it| it.each(|entry| bytes += entry.header.total_len()).is_ok());
+            let bytes = if counted { bytes } else { Estimate::most_records(known) };
+            self.record_bytes.insert(known.number, bytes);
+        }
+        self.record_bytes.len() > survey.record_bytes.len()
+    }
+
+    /// Runs a round; at full speed if space `is_tight`.
+    ///
+    /// # Errors
+    /// See [`MergeError`]; the copies made so far stay, and so do the inputs.
+    pub(crate) fn run(
+        &mut self,
+        Plan { inputs, pinned_from, rate, skips_corruption, .. }: Plan,
+        checkpointer: &Checkpointer,
+        is_tight: bool,
+    ) -> Result<(), MergeError> {
+        let throttle = Throttle::new(&self.control, if is_tight { 0 } else { rate });
+        let mut round = Round::new(
+            (&self.core, &self.files),
+            checkpointer,
+            self.route,
+            throttle,
+            &mut self.next_id,
+            pinned_from,
+        );
+        round.skips_corruption = skips_corruption;
+        let outcome = if is_tight { round.fold_first(&inputs) } else { Ok(()) };
+        let outcome = outcome.and_then(|()| inputs.iter().try_for_each(|input| round.merge(input)));
+        let outcome = outcome.and_then(|()| round.finish(&inputs));
+        let outcome = outcome.and_then(|()| Ok(round.tell_others(&inputs)?));
+        if outcome.is_err() {
+            round.discard();
+        }
+        if !matches!(outcome, Ok(()) | Err(Failure::Merge(MergeError::Halted))) {
+            let failed = inputs.iter().map(|it| (it.number, (Instant::now(), it.live.bytes)));
+            self.postponed.extend(failed);
+        }
+        self.conclude(outcome, inputs.iter().map(|input| input.number).collect())
+    }
+
+    /// Gives a value a new base at full speed; false if it needs none any more.
+    ///
+    /// # Errors
+    /// See [`MergeError`].
+    pub(crate) fn rewrite(&self, rewrite: &Rewrite) -> Result<bool, MergeError> {
+        let mut throttle = Throttle::new(&self.control, 0);
+        base_rewrite::fold_while(
+            &self.core,
+            &rewrite.value,
+            |chain| rewrite.is_due(chain),
+            &mut throttle,
+        )
+    }
+
+    /// The configured rate, or 0 (unlimited) when garbage far exceeds the live data and could
+    /// otherwise fill the disk. It is also unlimited above the cloud tier's limit, where every
+    /// write has to be copied and the rate would cap the writers.
+    fn rate_for(&self, survey: &Survey) -> u64 {
+        let (live, all) = survey.live_and_all();
+        if all > BEHIND * live || self.core.is_over_local_limit() { 0 } else { self.rate }
+    }
+
+    /// Retires all inputs or none: dropping tombstones assumed that all would be retired.
+    fn conclude(
+        &mut self,
+        outcome: Result<(), Failure>,
+        inputs: Vec<u64>,
+    ) -> Result<(), MergeError> {
+        match outcome {
+            Ok(()) => {
+                self.retired.extend(inputs);
+                Counters::add(&self.core.log.counters.merges, 1);
+                Ok(())
+            }
+            Err(Failure::Merge(error)) => Err(error),
+            Err(Failure::Read(number, error)) => Err(self.unreadable(number, error)),
+        }
+    }
+
+    /// Segments that cannot be inputs now: those with corrupt values, which cannot be copied, and
+    /// those that were recently unreadable.
+    fn left_alone(&self) -> HashSet<u64> {
+        let mut numbers = self.core.damaged_segments();
+        let recent = self.unreadable.iter().filter(|(_, (tried, wait))| tried.elapsed() < *wait);
+        numbers.extend(recent.map(|(number, _)| number));
+        numbers
+    }
+
+    /// Lets the next round try the segments again that could not be read.
+    pub(crate) fn retry_unreadable(&mut self) {
+        self.unreadable.clear();
+    }
+
+    fn leave_alone(&mut self, number: u64) {
+        let known = self.unreadable.get(&number);
+        let wait = known.map_or(FIRST_RETRY, |(_, wait)| (2 * *wait).min(LAST_RETRY));
+        self.unreadable.insert(number, (Instant::now(), wait));
+        self.core.notices.suspect(number);
+        self.core.suspect(self.core.log.segments.start(number));
+    }
+
+    /// Excludes an unreadable segment for a while, unless it only lacked a descriptor.
+    fn unreadable(&mut self, number: u64, failure: ReadFailure) -> MergeError {
+        let file = self.files.path_of(number).display().to_string();
+        match failure {
+            ReadFailure::Io(error) if self.core.cloud.is_some() && is_unavailable(&error) => {
+                MergeError::Unavailable
+            }
+            ReadFailure::Io(error) => {
+                if !lacks_descriptors(&error) {
+                    self.leave_alone(number);
+                }
+                let what = format!("{file}: {error}");
+                MergeError::Io(std::io::Error::new(error.kind(), what))
+            }
+            ReadFailure::Damage { offset, what } => {
+                self.leave_alone(number);
+                MergeError::Damaged { file, offset, what }
+            }
+        }
+    }
+
+    /// The retired segments: all of them, or none while an entry points to one of them. They may be
+    /// removed from the store once all writes so far are durable, since overwrites and deletions
+    /// made their records obsolete.
+    pub(crate) fn retired(&self) -> &[u64] {
+        // Records of a flushed key space count as live until they have been subtracted.
+        let in_use = Survey::live_in(&self.core, &self.retired) > 0;
+        if in_use { &[] } else { &self.retired }
+    }
+
+    /// All segments that await removal, also those that an entry still points to.
+    pub(crate) fn all_retired(&self) -> &[u64] {
+        &self.retired
+    }
+
+    /// Size of the objects of the retired segments that are remote.
+    pub(crate) fn retired_remote_bytes(&self) -> u64 {
+        let files = self.retired.iter().filter_map(|&number| self.core.log.segments.file(number));
+        files.filter_map(|file| RemoteFile::of(&*file).map(RemoteFile::object_len)).sum()
+    }
+
+    /// Size of the local files of the retired segments.
+    pub(crate) fn retired_bytes(&self) -> u64 {
+        let len = |&number: &u64| stored_len(&*self.core.log.segments.file(number)?).ok();
+        self.retired.iter().filter_map(len).sum()
+    }
+
+    /// Forgets the retired segments after they have been removed from the store.
+    pub(crate) fn forget_retired(&mut self) {
+        for number in self.retired.drain(..) {
+            self.record_bytes.remove(&number);
+        }
+        self.postponed.clear();
+    }
+}
+
+/// The compression for values written to a merged segment now. There is none if all data fits in
+/// memory, where each read would have to decompress.
+fn should_compress(core: &Core) -> Compression {
+    if core.memory.all_fits.load(Ordering::Relaxed) { Compression::None } else { core.compression }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+//! Compaction rules for the cloud tier: remote segments cost a download, and log segments must be
+//! compacted before they can be uploaded.
+
+use std::collections::HashSet;
+
+use super::choice::Effort;
+use super::statistics::{Known, Survey};
+use crate::format::address::Region;
+use crate::format::record::summary::Summary;
+use crate::keyspace::live::Share;
+use crate::store::core::Core;
+
+/// Remote segments with dead values are worth downloading when the tombstones that compaction had
+/// to keep exceed the record count divided by this.
+const MAX_PINNED_PART: u64 = 4;
+/// Chains examined per hold of a shard's lock.
+const BATCH: usize = 1024;
+
+/// Whether compacting a remote segment frees more than it downloads.
+pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
+    live.bytes * 2 < summary.bytes
+}
+
+/// The remote segments that are not to be compacted now.
+pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Vec<u64> {
+    let Some(cloud) = core.cloud.as_ref().filter(|_| !survey.remote.is_empty()) else {
+        return Vec::new();
+    };
+    let merged = survey.known.iter().filter(|known| known.region == Region::Merged);
+    let records: u64 = survey.known.iter().map(|known| known.summary.records).sum();
+    let pinned: u64 = merged.clone().map(|known| known.summary.tombstones).sum();
+    // A download takes local space, and frees hardly any.
+    let may_download = !matches!(effort, Effort::Tight { .. }) && cloud.is_available();
+    let is_worth_it = |known: &Known| {
+        is_mostly_dead(&known.summary, known.live) || pinned * MAX_PINNED_PART > records
+    };
+    let is_empty = |known: &Known| known.live.records + known.live.shared == 0;
+    let stays = |known: &&Known| {
+        survey.remote.contains(&known.number)
+            && !is_empty(known)
+            && !(may_download && is_worth_it(known))
+    };
+    merged.filter(stays).map(|known| known.number).collect()
+}
+
+/// The segments with records of chains that are too long to become one record. Compaction would
+/// only move those within the log.
+pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
+    let (max, mut numbers) = (core.max_single_image(), HashSet::new());
+    if core.objects.heap.large().largest() <= max {
+        return numbers;
+    }
+    let size = core.log.segments.size();
+    for shard in &core.shards {
+        for space in 0..usize::from(core.spaces.count) {
+            for first in (0..shard.read().spaces[space].chains.handles()).step_by(BATCH) {
+                let chains = &shard.read().spaces[space].chains;
+                // A table has fewer than 2^32 chains.
+                let batch = (first..first + BATCH).filter_map(|handle| chains.get(handle as u32));
+                let long =
+                    batch.filter(|it| it.image_len() > max && it.records.single_put().is_none());
+                numbers
+                    .extend(long.flat_map(|it| it.records.members()).map(|it| it.address() / size));
+            }
+        }
+    }
+    numbers.into_iter().filter_map(|number| core.log.segments.number_of(number * size)).collect()
+}
+
+/// The least-read segments of the log that together have at least `bytes`, if there are as many.
+pub(super) fn coldest_of_log(survey: &Survey, usable: &[Known], bytes: u64) -> Vec<Known> {
+    let mut log: Vec<Known> =
+        usable.iter().filter(|it| it.region == Region::Log).copied().collect();
+    log.sort_by_key(|known| (survey.heat.get(&known.number), known.number));
+    let mut before = 0;
+    log.retain(|known| {
+        let is_needed = before < bytes;
+        before += known.size();
+        is_needed
+    });
+    log
+}

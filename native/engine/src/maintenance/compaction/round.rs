@@ -1,0 +1,370 @@
+//! One round of compaction: copies input segments to merged segments.
+
+use std::sync::Arc;
+
+use super::base_rewrite::{PAUSE, fold_all, fold_sharing};
+use super::control::Throttle;
+use super::decision::Judge;
+use super::found::{Found, Verdict};
+use super::hinted::{Hinted, Run, needs_value};
+use super::output::Output;
+use super::reader::{ReadFailure, Reader};
+use super::repoint::{Move, repoint_all};
+use super::statistics::{Known, Survey};
+use super::{Failure, MergeError, should_compress};
+use crate::base::io::File;
+use crate::format::address::is_in_log;
+use crate::format::error::WriteError;
+use crate::format::record::compressed::Compressor;
+use crate::format::record::{HEADER, Header, Kind, View, total_len};
+use crate::log::Files;
+use crate::maintenance::checkpoint::Checkpointer;
+use crate::store::core::Core;
+use crate::store::stats::Counters;
+use crate::tools::visit_intact;
+
+/// The address in a tombstone that compaction writes. It is zero, because addresses are not stable.
+const NO_ADDRESS: [u8; 8] = [0; 8];
+
+/// A table of key spaces.
+struct Spaces {
+    header: Header,
+    value: Vec<u8>,
+}
+
+pub(super) struct Round<'m> {
+    core: &'m Core,
+    files: &'m Files,
+    checkpointer: &'m Checkpointer,
+    judge: Judge<'m>,
+    throttle: Throttle<'m>,
+    next_id: &'m mut u64,
+    compressor: Option<Compressor>,
+    output: Option<Output>,
+    /// The newest table found. Whether it is the newest of all does not matter: the one with the
+    /// highest sequence counts.
+    spaces: Option<Spaces>,
+    /// Records are decided on but not copied; see [`Round::fold_first`].
+    only_judges: bool,
+    /// See `Plan::skips_corruption`.
+    pub skips_corruption: bool,
+    /// The inputs of which corrupt parts were skipped.
+    skipped: Vec<u64>,
+}
+
+impl<'m> Round<'m> {
+    pub(super) fn new(
+        (core, files): (&'m Core, &'m Files),
+        checkpointer: &'m Checkpointer,
+        route: fn(&[u8], u16) -> u16,
+        throttle: Throttle<'m>,
+        next_id: &'m mut u64,
+        pinned_from: u64,
+    ) -> Round<'m> {
+        Round {
+            core,
+            files,
+            checkpointer,
+            judge: Judge::new(core, route, pinned_from),
+            throttle,
+            next_id,
+            compressor: Compressor::new(should_compress(core)),
+            output: None,
+            spaces: None,
+            only_judges: false,
+            skips_corruption: false,
+            skipped: Vec::new(),
+        }
+    }
+
+    /// Writes the new bases before anything is copied. If one lacks space, the round then fails
+    /// without having spent space on copies that free nothing.
+    pub(super) fn fold_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
+        let mut with_chains = inputs.iter().filter(|input| input.has_chains());
+        self.only_judges = true;
+        let judged = with_chains.try_for_each(|input| self.merge(input));
+        self.only_judges = false;
+        judged?;
+        fold_all(self.core, &std::mem::take(&mut self.judge.folds), inputs, &mut self.throttle)?;
+        fold_sharing(self.core, inputs, &mut self.throttle)
+    }
+
+    /// Copies the needed records of a segment.
+    pub(super) fn merge(&mut self, input: &Known) -> Result<(), Failure> {
+        let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
+        match Hinted::open(&place, self.files.log_id, input, &self.judge) {
+            Some(hinted) => self.merge_hinted(input, hinted),
+            None if self.skips_corruption && self.core.is_corrupt_at(input.start) => {
+                self.merge_intact(input, &*place.file)
+            }
+            None => self.merge_read(input, place.file),
+        }
+    }
+
+    /// Copies the needed records that are intact in a corrupt segment.
+    fn merge_intact(&mut self, input: &Known, file: &dyn File) -> Result<(), Failure> {
+        let (start, mut intact) = (input.start, Vec::new());
+        let segment = (self.files.log_id, start, input.summary.end - start);
+        visit_intact(file, segment, &mut |offset, header| intact.push((offset, *header)));
+        self.skipped.push(input.number);
+        for (offset, header) in intact {
+            let mut bytes = vec![0; header.total_len() as usize];
+            let read = file.read_exact_at(&mut bytes, offset).map_err(ReadFailure::Io);
+            let damage = |what| ReadFailure::Damage { offset, what };
+            let read =
+                read.and_then(|()| View::read(&bytes, start + offset).map(drop).map_err(damage));
+            read.map_err(|failure| Failure::Read(input.number, failure))?;
+            self.account(header.total_len())?;
+            let mut found = [Found::new(start + offset, header, HEADER)];
+            self.judge.judge(&bytes, &mut found);
+            if !self.only_judges {
+                self.settle(input, &found[0], found[0].key(&bytes), found[0].value(&bytes))?;
+            }
+        }
+        self.keep_current_spaces()
+    }
+
+    /// A corrupt record may be the newest table of key spaces, so the output gets the current one.
+    fn keep_current_spaces(&mut self) -> Result<(), Failure> {
+        let (core, log) = (self.core, &self.core.log);
+        // The table changes only with all shards locked.
+        let shard = core.shards[0].read();
+        let (table, sequence) = (core.spaces.logged.lock().clone(), log.sequence());
+        drop(shard);
+        if !table.ids.is_empty() {
+            log.await_durable(log.written()).map_err(std::io::Error::other)?;
+            let (kind, value) = (Kind::Spaces, table.encode());
+            let value_len = value.len() as u32;
+            let header =
+                Header { key_len: 0, value_len, space: 0, sequence, kind, tag: 0, expiry_ms: 0 };
+            note_newest(&mut self.spaces, &header, &value);
+        }
+        Ok(())
+    }
+
+    /// Copies the needed records of a segment through its hint, reading only their values.
+    fn merge_hinted(&mut self, input: &Known, mut hinted: Hinted) -> Result<(), Failure> {
+        let unreadable = |failure| Failure::Read(input.number, failure);
+        self.account(hinted.hint_bytes())?;
+        let mut found: Vec<Found> = Vec::new();
+        let mut run = Run::default();
+        loop {
+            let spaces = &mut self.spaces;
+            let note = |header: &Header, value: &[u8]| note_newest(spaces, header, value);
+            if !hinted.next_group(&self.judge, &mut found, note).map_err(unreadable)? {
+                return Ok(());
+            }
+            // Checks for a pause even in groups that need no reads.
+            self.account(0)?;
+            self.judge.judge(hinted.keys(), &mut found);
+            if self.only_judges {
+                continue;
+            }
+            for (at, record) in found.iter().enumerate() {
+                if needs_value(record) && !run.covers(record) {
+                    let read = run.load(&hinted, &found[at..]).map_err(unreadable)?;
+                    self.account(read)?;
+                }
+                let value = match needs_value(record) {
+                    true => run.value(&hinted, record).map_err(unreadable)?,
+                    false => &[],
+                };
+                self.settle(input, record, record.key(hinted.keys()), value)?;
+            }
+        }
+    }
+
+    /// Copies the needed records of a segment by scanning all of it.
+    fn merge_read(&mut self, input: &Known, file: Arc<dyn File>) -> Result<(), Failure> {
+        let mut reader = Reader::new(file, self.files.log_id, input.start, input.summary.end);
+        let mut found: Vec<Found> = Vec::new();
+        loop {
+            let outcome = reader.next_piece(&mut found);
+            outcome.map_err(|failure| Failure::Read(input.number, failure))?;
+            if found.is_empty() {
+                return Ok(());
+            }
+            self.account(reader.piece().len() as u64)?;
+            self.judge.judge(reader.piece(), &mut found);
+            if self.only_judges {
+                continue;
+            }
+            for record in &found {
+                self.settle(input, record, record.key(reader.piece()), reader.value(record))?;
+            }
+        }
+    }
+
+    /// Counts bytes that have been read, and applies the rate limit.
+    fn account(&mut self, read: u64) -> Result<(), Failure> {
+        Counters::add(&self.core.log.counters.merge_read, read);
+        Ok(self.throttle.spend(read)?)
+    }
+
+    fn settle(
+        &mut self,
+        input: &Known,
+        record: &Found,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), Failure> {
+        match (record.header.kind, record.verdict) {
+            (_, Verdict::Stay) => {
+                let (offset, what) = (record.address - input.start, "a value's base is damaged");
+                Err(Failure::Read(input.number, ReadFailure::Damage { offset, what }))
+            }
+            (Kind::Spaces, _) => {
+                note_newest(&mut self.spaces, &record.header, value);
+                Ok(())
+            }
+            (_, Verdict::Drop | Verdict::Fold) => Ok(()),
+            (Kind::Put, Verdict::Copy) => self.copy_value(record, key, value),
+            (Kind::Delete, Verdict::Copy) | (_, Verdict::End) => self.end(record, key),
+            (_, Verdict::Copy) => self.copy(record, &record.header, key, value),
+        }
+    }
+
+    /// Copies a value, compressed if that is enabled and saves space.
+    fn copy_value(&mut self, record: &Found, key: &[u8], value: &[u8]) -> Result<(), Failure> {
+        let Some(mut compressor) = self.compressor.take() else {
+            return self.copy(record, &record.header, key, value);
+        };
+        let outcome = match compressor.compress(value) {
+            Some(packed) => {
+                let (kind, value_len) = (Kind::PutCompressed, packed.len() as u32);
+                self.copy(record, &Header { kind, value_len, ..record.header }, key, packed)
+            }
+            None => self.copy(record, &record.header, key, value),
+        };
+        self.compressor = Some(compressor);
+        outcome
+    }
+
+    fn copy(
+        &mut self,
+        record: &Found,
+        header: &Header,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), Failure> {
+        let to = self.write(header, key, value)?;
+        let (len, space) = (header.total_len(), header.space);
+        let moved =
+            Move { from: record.address, to, len, hash: record.hash, space, shard: record.shard };
+        self.output.as_mut().expect("it was just written to").moves.push(moved);
+        Ok(())
+    }
+
+    /// Writes a tombstone for the record's key.
+    fn end(&mut self, record: &Found, key: &[u8]) -> Result<(), Failure> {
+        let (kind, value_len) = (Kind::Delete, NO_ADDRESS.len() as u32);
+        let header = Header { kind, value_len, tag: 0, expiry_ms: 0, ..record.header };
+        self.write(&header, key, &NO_ADDRESS).map(drop)
+    }
+
+    /// Writes a record to the open output, or to a new one; returns its address.
+    fn write(&mut self, header: &Header, key: &[u8], value: &[u8]) -> Result<u64, Failure> {
+        let len = total_len(key.len(), value.len());
+        if self.output.as_ref().is_some_and(|output| !output.fits(len)) {
+            self.finish_output()?;
+        }
+        let output = match &mut self.output {
+            Some(output) => output,
+            none => none.insert(begin(self.files, self.next_id, len)?),
+        };
+        let (address, written) = output.push(header, key, value)?;
+        Counters::add(&self.files.merged_bytes, len);
+        if written > 0 {
+            self.throttle.spend(written)?;
+        }
+        Ok(address)
+    }
+
+    /// Durably adds the open output to the store, and points the index to it. The inputs remain
+    /// until a list of segments without them is published. The output is made durable first, since
+    /// a delta may then be logged that refers to a base in it.
+    fn finish_output(&mut self) -> Result<(), Failure> {
+        let Some(output) = &mut self.output else { return Ok(()) };
+        let mut finished = output.finish(self.files)?;
+        self.output = None;
+        Counters::add(&self.files.merged_bytes, finished.hint_bytes);
+        let segments = &self.core.log.segments;
+        let number = finished.number;
+        let file = self.files.sealed(number, Some(&*finished.file));
+        segments.add(number, finished.span, None, Some(file));
+        segments.set_summary(number, finished.summary);
+        self.checkpointer.publish_segments()?;
+        self.core.warm(number);
+        Counters::add(
+            &self.core.log.counters.merge_written,
+            finished.summary.end - segments.start(number),
+        );
+        Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
+        repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
+        // It can be uploaded while the round continues.
+        self.core.cloud.as_ref().inspect(|cloud| cloud.wake());
+        Ok(())
+    }
+
+    /// Finishes the round after all inputs have been read.
+    pub(super) fn finish(&mut self, inputs: &[Known]) -> Result<(), Failure> {
+        if let Some(Spaces { header, value }) = self.spaces.take() {
+            self.write(&header, &[], &value)?;
+        }
+        self.finish_output()?;
+        fold_all(self.core, &self.judge.folds, inputs, &mut self.throttle)?;
+        fold_sharing(self.core, inputs, &mut self.throttle)?;
+        match self.skipped.iter().find(|&&number| Survey::live_in(self.core, &[number]) > 0) {
+            Some(&number) => {
+                let what = "a key still needs a corrupt record; FERRICSTORE.DAMAGED lists it";
+                Err(Failure::Read(number, ReadFailure::Damage { offset: 0, what }))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Records in a replicated log that nothing refers to records of the `inputs` any more.
+    pub(super) fn tell_others(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
+        let log = &self.core.log;
+        let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
+        // The restore of a tiered store compacts as a follower does.
+        let is_tiered =
+            self.core.cloud.as_ref().and_then(|it| it.active_limit(self.core)).is_some();
+        let is_followed = log.is_shared() || self.core.is_replayable && is_tiered;
+        if !is_followed || log.follows() || !inputs.iter().any(|it| is_in_log(it.start)) {
+            return Ok(());
+        }
+        while let Err(error) = self.core.log_segments_without(&gone) {
+            if error != WriteError::Busy {
+                // A restore then keeps these segments until the next list.
+                return if log.is_shared() { Err(MergeError::Unwritten) } else { Ok(()) };
+            }
+            self.throttle.rest(PAUSE)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the unfinished output. A file that cannot be removed is ignored, and deleted when
+    /// the store is next opened.
+    pub(super) fn discard(&mut self) {
+        if let Some(output) = self.output.take() {
+            drop(self.files.discard_merged(output.id()));
+        }
+    }
+}
+
+/// Keeps the younger one of two tables of key spaces.
+fn note_newest(spaces: &mut Option<Spaces>, header: &Header, value: &[u8]) {
+    if spaces.as_ref().is_none_or(|old| old.header.sequence < header.sequence) {
+        *spaces = Some(Spaces { header: *header, value: value.to_vec() });
+    }
+}
+
+/// Begins a merged segment. Its id is not reused even if the segment is discarded.
+fn begin(files: &Files, next_id: &mut u64, len: u64) -> std::io::Result<Output> {
+    let id = *next_id;
+    *next_id += 1;
+    let output = Output::create(files, id, len)?;
+    *next_id = id + u64::from(output.span());
+    Ok(output)
+}

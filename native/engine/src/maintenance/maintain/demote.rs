@@ -1,0 +1,87 @@
+//! Compaction's part in the cloud tier: it turns the coldest log segments into merged ones, which
+//! can be uploaded, and removes retired segments before they take much of the local limit.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Worker;
+use crate::maintenance::compaction::{Effort, Goal, Planned};
+use crate::maintenance::disk::Budget;
+
+/// Minimum time between two checkpoints that only release remote segments.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
+/// A checkpoint up to this size is taken for any remote garbage.
+const CHEAP_CHECKPOINT: u64 = 64 << 20;
+
+/// The cloud tier's requests to a step of compaction.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Demand {
+    pub is_over_limit: bool,
+    pub wants_release: bool,
+    to_demote: u64,
+}
+
+impl Worker {
+    pub(super) fn cloud_demand(&self, budget: &Budget) -> Demand {
+        let core = &*self.shared.core;
+        let Some(cloud) = &core.cloud else { return Demand::default() };
+        let placement = cloud.placement(core, budget);
+        cloud.is_over_limit.store(placement.excess > 0, Ordering::Relaxed);
+        Demand {
+            is_over_limit: placement.excess > 0,
+            wants_release: placement.wants_release() || self.has_remote_garbage(),
+            // During an outage the copies could not be uploaded.
+            to_demote: if cloud.can_upload() { placement.to_demote() } else { 0 },
+        }
+    }
+
+    /// Whether retired remote segments are worth the checkpoint that allows deleting their objects.
+    fn has_remote_garbage(&self) -> bool {
+        let (bytes, age) = (self.merger.retired_remote_bytes(), self.taken_at.elapsed());
+        bytes > 0
+            && age > RELEASE_INTERVAL
+            && (age > self.checkpoint_interval
+                || self.checkpoint_size() <= bytes.max(CHEAP_CHECKPOINT))
+    }
+
+    pub(super) fn plan_demotion(
+        &mut self,
+        demand: Demand,
+        budget: &Budget,
+        costly: &BTreeSet<u64>,
+    ) -> Planned {
+        if demand.to_demote == 0 {
+            return Planned::Nothing;
+        }
+        let effort = Effort::Demote(demand.to_demote);
+        self.merger.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
+    }
+
+    /// Resolving chains counts as work too, because compaction begins only after it.
+    pub(super) fn has_compaction_work(&self) -> bool {
+        self.more_to_merge || self.background && !self.settling.is_done(&self.shared.core)
+    }
+
+    /// Reports the retired segments and `is_compacting` to the cloud tier.
+    pub(super) fn inform_cloud(&self, is_compacting: bool) {
+        let Some(cloud) = &self.shared.core.cloud else { return };
+        *cloud.retired.lock() = self.merger.all_retired().to_vec();
+        let checkpoints = self.checkpointer.stored_bytes().iter().sum();
+        cloud.checkpoint_bytes.store(checkpoints, Ordering::Relaxed);
+        cloud.is_compacting.store(is_compacting, Ordering::Relaxed);
+        cloud.wake();
+    }
+
+    /// Whether writers wait because the store is at its local limit.
+    pub(super) fn is_above_ceiling(&self, budget: &Budget) -> bool {
+        let core = &*self.shared.core;
+        core.cloud.as_ref().is_some_and(|cloud| cloud.placement(core, budget).is_above_ceiling())
+    }
+
+    /// Whether uploads are about to free local space.
+    pub(super) fn expects_uploads(&self) -> bool {
+        let core = &*self.shared.core;
+        core.cloud.as_ref().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
+    }
+}

@@ -1,0 +1,536 @@
+//! The maintenance thread, which keeps the store quick to open and its files small: it seals
+//! segments, compacts them, and takes checkpoints.
+//!
+//! The store is consistent without it, and writers wait for it only when the disk is nearly full.
+//! Failures are counted in the metrics and retried with backoff.
+
+mod demote;
+mod gather;
+mod reclaim;
+mod yielding;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::keyspace::shard::Shard;
+use crate::log::Files;
+use crate::maintenance::checkpoint::{Checkpointer, Taken};
+use crate::maintenance::compaction::{self, Control, Merger};
+use crate::maintenance::disk::Disk;
+use crate::store::core::Core;
+use crate::store::damage::Attendant;
+use crate::store::objects::Settling;
+use crate::store::options::Options;
+use crate::store::seal::seal;
+use crate::store::stats::{Counters, Stats};
+use gather::Gather;
+use reclaim::{Manual, Reclaim};
+
+/// Time between two checks for due work.
+const ROUND: Duration = Duration::from_secs(1);
+/// The same interval while disk space is tight.
+const TIGHT_ROUND: Duration = Duration::from_millis(100);
+/// Delay before the retry after a failure. It doubles with each further one, up to the maximum.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+const LAST_RETRY: Duration = Duration::from_secs(60);
+/// Approximate time limit for sealing segments while the store closes.
+const SEALING_AT_END: Duration = Duration::from_secs(2);
+/// A closing store takes a checkpoint if this many bytes have been logged, even without a record.
+const FRAMES_WITHOUT_RECORDS: u64 = 1 << 20;
+/// A store that has given up its checkpoints for space takes one once compaction has been idle this
+/// long.
+const CHECKPOINT_AGAIN: Duration = Duration::from_secs(10);
+/// Bytes of a checkpoint per index entry, per index table, and per segment.
+const CHECKPOINT_ENTRY: u64 = 16;
+const CHECKPOINT_TABLE: u64 = 32;
+const CHECKPOINT_SEGMENT: u64 = 8;
+const NO_SPACE_FOR_CHECKPOINT: &str =
+    "not enough disk space for a checkpoint; all acknowledged writes are in the log";
+
+/// Called with the outcome of a requested checkpoint or compaction.
+pub(crate) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
+
+/// State that the maintenance thread shares with other threads.
+pub(crate) struct Maintainer {
+    core: Arc<Core>,
+    pub(crate) disk: Arc<Disk>,
+    state: Mutex<State>,
+    wake: Condvar,
+    /// Stops and pauses compaction.
+    pub merging: Arc<Control>,
+    /// Whether a compaction round is running.
+    in_round: AtomicBool,
+    /// Space is tight, and compaction has run out of segments that it may take.
+    pub lacks_garbage: AtomicBool,
+    /// Bytes of compacted segments that the next checkpoint removes.
+    retired_bytes: AtomicU64,
+    checkpoints: AtomicU64,
+    checkpoint_bytes: AtomicU64,
+    last_checkpoint_s: AtomicU64,
+    /// Writes since the store was opened that the last checkpoint covers.
+    covered: AtomicU64,
+    failures: AtomicU64,
+    error: Mutex<Option<String>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Segments that the committer has finished.
+    sealed: Vec<u64>,
+    /// Callbacks of checkpoint requests.
+    requests: Vec<Done>,
+    /// Callbacks of requests for a full compaction.
+    merges: Vec<Done>,
+    /// A write waits for disk space.
+    space_wanted: bool,
+    /// The committer has ended: nothing is written any more.
+    log_ended: bool,
+    /// The thread has ended.
+    ended: bool,
+}
+
+/// The thread's own state.
+pub(crate) struct Worker {
+    shared: Arc<Maintainer>,
+    disk: Arc<Disk>,
+    checkpointer: Checkpointer,
+    log_id: u64,
+    /// Whether maintenance runs without being requested.
+    background: bool,
+    checkpoint_bytes: u64,
+    checkpoint_interval: Duration,
+    /// Sealed segments without a summary, and those for which making one has failed.
+    unsealed: Vec<u64>,
+    failed_seals: Vec<u64>,
+    /// Segments whose hints wait for disk space.
+    unhinted: Vec<u64>,
+    /// The chains that must be resolved before any compaction.
+    settling: Settling,
+    attendant: Attendant,
+    merger: Merger,
+    reclaim: Reclaim,
+    gather: Gather,
+    manual: Option<Manual>,
+    awaited_pin: Option<yielding::AwaitedPin>,
+    files: Arc<Files>,
+    /// Whether the next compaction round may begin at once.
+    more_to_merge: bool,
+    /// The last checkpoint.
+    last: Taken,
+    taken_at: Instant,
+    /// A checkpoint is due regardless of writes, because there is no usable one.
+    urgent: bool,
+    /// Failures in a row, and when to try again.
+    failed: u32,
+    retry_at: Option<Instant>,
+}
+
+/// The initial state, from recovery.
+pub(crate) struct Start {
+    pub checkpointer: Checkpointer,
+    pub log_id: u64,
+    pub files: Arc<Files>,
+    pub unsealed: Vec<u64>,
+    /// Where the checkpoint that was used begins, and its sequence number; 0 and 0 without one.
+    pub begin: u64,
+    pub sequence: u64,
+    /// The index had to be rebuilt.
+    pub rebuilt: bool,
+}
+
+/// A round's work.
+struct Round {
+    requests: Vec<Done>,
+    merges: Vec<Done>,
+    /// Whether this is the last round.
+    ending: bool,
+}
+
+impl Maintainer {
+    pub(crate) fn new(core: Arc<Core>, disk: Arc<Disk>) -> Arc<Maintainer> {
+        Arc::new(Maintainer {
+            core,
+            disk,
+            lacks_garbage: AtomicBool::new(false),
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            merging: Arc::default(),
+            in_round: AtomicBool::new(false),
+            retired_bytes: AtomicU64::new(0),
+            checkpoints: AtomicU64::new(0),
+            checkpoint_bytes: AtomicU64::new(0),
+            last_checkpoint_s: AtomicU64::new(0),
+            covered: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+            error: Mutex::new(None),
+        })
+    }
+
+    /// The committer has written the last frame of a segment.
+    pub(crate) fn segment_sealed(&self, number: u64) {
+        self.state.lock().sealed.push(number);
+        self.wake.notify_one();
+    }
+
+    /// A write has begun to wait for disk space.
+    pub(crate) fn space_wanted(&self) {
+        self.state.lock().space_wanted = true;
+        self.wake.notify_one();
+    }
+
+    /// The committer has ended: the thread takes a last checkpoint and ends, too.
+    pub(crate) fn log_ended(&self) {
+        self.state.lock().log_ended = true;
+        self.wake.notify_one();
+    }
+
+    /// Asks for a checkpoint; `done` is called once, from the thread or at once.
+    pub(crate) fn request(&self, done: Done) {
+        let mut state = self.state.lock();
+        if state.ended {
+            drop(state);
+            return done(Err("the store is closed".into()));
+        }
+        state.requests.push(done);
+        self.wake.notify_one();
+    }
+
+    /// Requests compaction of all sealed segments with garbage. `done` is called once, when their
+    /// files are removed or it has failed.
+    pub(crate) fn request_merge(&self, done: Done) {
+        let mut state = self.state.lock();
+        if state.ended {
+            drop(state);
+            return done(Err("the store is closed".into()));
+        }
+        state.merges.push(done);
+        self.wake.notify_one();
+    }
+
+    fn merge_state(&self) -> &'static str {
+        match (self.in_round.load(Ordering::Relaxed), self.merging.is_paused()) {
+            (true, _) => "running",
+            (false, true) => "paused",
+            (false, false) => "idle",
+        }
+    }
+
+    /// Adds the maintenance metrics.
+    pub(crate) fn add_to(&self, stats: &mut Stats) {
+        stats.checkpoints = self.checkpoints.load(Ordering::Relaxed);
+        stats.checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Relaxed);
+        stats.last_checkpoint_s = self.last_checkpoint_s.load(Ordering::Relaxed);
+        let covered = self.covered.load(Ordering::Relaxed);
+        stats.records_since_checkpoint = self.core.log.writes().saturating_sub(covered);
+        stats.maintenance_failures = self.failures.load(Ordering::Relaxed);
+        stats.maintenance_error = self.error.lock().clone();
+        let counters = &self.core.log.counters;
+        stats.merges = counters.merges.load(Ordering::Relaxed);
+        stats.merged_bytes = counters.merge_read.load(Ordering::Relaxed);
+        stats.merge_bytes = counters.merge_written.load(Ordering::Relaxed);
+        stats.hint_bytes = counters.hints.load(Ordering::Relaxed);
+        stats.merge_state = self.merge_state();
+        stats.retired_bytes = self.retired_bytes.load(Ordering::Relaxed);
+        let totals = merge::totals(&self.core);
+        (stats.live_bytes, stats.dead_bytes) = (totals.live, totals.dead);
+        self.disk.add_to(stats, totals.reclaimable);
+    }
+
+    fn note_failure(&self, error: String) {
+        Counters::add(&self.failures, 1);
+        // A retry that fails in the same way is not logged again.
+        self.core.notices.push_once(true, &error);
+        *self.error.lock() = Some(error);
+    }
+}
+
+/// Notifies the maintainer that the log has ended, even if the committer's thread panics.
+pub(crate) struct LogEnded(pub Arc<Maintainer>);
+
+impl Drop for LogEnded {
+    fn drop(&mut self) {
+        self.0.log_ended();
+    }
+}
+
+/// Fails pending and later requests when the thread ends, even by a panic.
+struct Ended<'a>(&'a Maintainer);
+
+impl Drop for Ended<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.ended = true;
+        let mut requests = std::mem::take(&mut state.requests);
+        requests.append(&mut state.merges);
+        drop(state);
+        requests.into_iter().for_each(|done| done(Err("the store is closed".into())));
+    }
+}
+
+impl Worker {
+    pub(crate) fn new(shared: Arc<Maintainer>, start: Start, options: &Options) -> Worker {
+        let (begin, sequence) = (start.begin, start.sequence);
+        let (core, control) = (Arc::clone(&shared.core), Arc::clone(&shared.merging));
+        let attendant = Attendant::new(Arc::clone(&start.files));
+        let merger = Merger::new(core, Arc::clone(&start.files), control, options);
+        Worker {
+            disk: Arc::clone(&shared.disk),
+            shared,
+            checkpointer: start.checkpointer,
+            log_id: start.log_id,
+            background: options.maintenance,
+            checkpoint_bytes: options.checkpoint_bytes,
+            checkpoint_interval: options.checkpoint_interval,
+            unsealed: start.unsealed,
+            settling: Settling::new(),
+            attendant,
+            merger,
+            failed_seals: Vec::new(),
+            unhinted: Vec::new(),
+            reclaim: Reclaim::default(),
+            gather: Gather::default(),
+            manual: None,
+            awaited_pin: None,
+            files: start.files,
+            more_to_merge: false,
+            last: Taken { begin, sequence, bytes: 0, left_over: None },
+            taken_at: Instant::now(),
+            urgent: start.rebuilt,
+            failed: 0,
+            retry_at: None,
+        }
+    }
+
+    /// Runs until the log has ended.
+    pub(crate) fn run(mut self) {
+        let shared = Arc::clone(&self.shared);
+        let _ended = Ended(&shared);
+        loop {
+            let round = self.next_round();
+            if self.background && !round.ending {
+                self.settling.step(&self.shared.core);
+                self.attendant.round(&self.shared.core);
+                self.urgent |= self.attendant.take_checkpoint_request();
+            }
+            if self.shared.core.log.failure().is_some() {
+                // Memory may hold writes that will never reach the disk.
+                let begun = self.manual.take().into_iter().flat_map(|manual| manual.waiting);
+                let all = round.requests.into_iter().chain(round.merges).chain(begun);
+                all.for_each(|done| done(Err("the log has failed".into())));
+                self.more_to_merge = false;
+                self.inform_cloud(false);
+                if round.ending {
+                    return;
+                }
+                continue;
+            }
+            let ending = round.ending;
+            self.work(round);
+            if ending {
+                return;
+            }
+        }
+    }
+
+    fn work(&mut self, Round { requests, merges, ending }: Round) {
+        let asked = !requests.is_empty() || !merges.is_empty() || self.manual.is_some();
+        let may_work = self.background && self.retry_at.is_none_or(|at| at <= Instant::now());
+        // When space is tight, writers cannot wait for the pause after a failure.
+        let must_work = self.background && self.shared.core.log.admission.is_tight();
+        self.disk.watch_quota(!requests.is_empty() || !merges.is_empty());
+        if may_work || !requests.is_empty() || !merges.is_empty() || ending {
+            self.unsealed.append(&mut self.failed_seals);
+        }
+        let budget = self.disk.budget();
+        if budget.slack() >= budget.unit as i64 {
+            self.unsealed.append(&mut self.unhinted);
+        }
+        if may_work || must_work || asked || ending {
+            self.seal_all();
+        }
+        if !merges.is_empty() {
+            self.begin_manual(merges);
+        }
+        self.more_to_merge = false;
+        if (must_work || may_work && self.manual.is_none()) && !ending {
+            self.reclaim();
+        }
+        self.continue_manual();
+        while ending && self.manual.is_some() {
+            self.continue_manual();
+        }
+        if !requests.is_empty() {
+            let outcome = match self.has_space_for_checkpoint(true) {
+                true => self.checkpoint(),
+                false => Err(NO_SPACE_FOR_CHECKPOINT.into()),
+            };
+            self.inform_cloud(self.has_compaction_work());
+            requests.into_iter().for_each(|done| done(outcome.clone()));
+        } else if (may_work && self.is_due() || ending && self.has_changed())
+            && !self.checkpoint_would_waste_reserve()
+            && self.has_space_for_checkpoint(ending)
+        {
+            // A failure has been noted.
+            drop(self.checkpoint());
+        }
+        self.inform_cloud(self.has_compaction_work());
+        if self.background && !ending {
+            self.disk.hold_reserve(must_work && self.more_to_merge);
+        }
+    }
+
+    /// Waits until there may be something to do.
+    fn next_round(&mut self) -> Round {
+        let mut state = self.shared.state.lock();
+        let idle = |state: &State| {
+            !state.log_ended
+                && state.requests.is_empty()
+                && state.merges.is_empty()
+                && self.manual.is_none()
+                && !state.space_wanted
+                && !((self.more_to_merge || self.attendant.is_busy()) && self.background)
+                && (self.settling.is_done(&self.shared.core) || !self.background)
+                && (state.sealed.is_empty() || !self.background)
+        };
+        if idle(&state) {
+            let is_tight = self.shared.core.log.admission.is_tight();
+            self.shared.wake.wait_for(&mut state, if is_tight { TIGHT_ROUND } else { ROUND });
+        }
+        state.space_wanted = false;
+        self.unsealed.append(&mut state.sealed);
+        let requests = std::mem::take(&mut state.requests);
+        // A request that comes during a manual compaction gets one of its own afterwards.
+        let merges = if self.manual.is_none() { std::mem::take(&mut state.merges) } else { vec![] };
+        Round { requests, merges, ending: state.log_ended }
+    }
+
+    fn seal_all(&mut self) {
+        let mut closing: Option<Instant> = None;
+        for number in std::mem::take(&mut self.unsealed) {
+            if self.shared.core.stopped.load(Ordering::Relaxed) {
+                // Closing does not wait for many segments: the rest are sealed at the next open.
+                if closing.get_or_insert_with(Instant::now).elapsed() > SEALING_AT_END {
+                    self.unsealed.push(number);
+                    continue;
+                }
+            }
+            let provide = |bytes| self.disk.provide_for_hint(bytes);
+            match seal(&self.shared.core, self.log_id, number, provide) {
+                Ok(true) => {}
+                Ok(false) => self.unhinted.push(number),
+                Err(error) => {
+                    self.failed_seals.push(number);
+                    self.note_failure(error);
+                }
+            }
+        }
+    }
+
+    /// About the size that a checkpoint would have now.
+    fn checkpoint_size(&self) -> u64 {
+        let core = &*self.shared.core;
+        let of_shard = |shard: &Shard| -> u64 {
+            let indexes = shard.spaces.iter().map(|space| &space.index);
+            indexes
+                .map(|it| it.len() * CHECKPOINT_ENTRY + it.tables() as u64 * CHECKPOINT_TABLE)
+                .sum()
+        };
+        let segments = core.log.segments.states().len() as u64;
+        let index: u64 = core.shards.iter().map(|shard| of_shard(&shard.read())).sum();
+        index + segments * CHECKPOINT_SEGMENT
+    }
+
+    /// Whether a checkpoint would take a file of the reserve and release nothing. The program that
+    /// has filled the disk could take the rest of that file, and deletions need it more.
+    fn checkpoint_would_waste_reserve(&self) -> bool {
+        self.merger.retired().is_empty()
+            && self.disk.needs_held_files(self.checkpoint_size() + self.disk.budget().margin())
+    }
+
+    /// Whether a checkpoint fits, if need be in place of the older one.
+    fn has_space_for_checkpoint(&mut self, asked: bool) -> bool {
+        let (size, budget) = (self.checkpoint_size(), self.disk.refresh());
+        let is_small = size <= budget.small_checkpoint();
+        if !asked && !is_small && budget.is_tight() && self.more_to_merge {
+            // The next round would make it useless.
+            return false;
+        }
+        budget.affords_checkpoint(size, asked)
+            || self.drop_older_checkpoint().is_ok()
+                && self.disk.refresh().affords_checkpoint(size, asked)
+    }
+
+    /// Notes that the segments `removed` are no longer part of the store.
+    fn note_released(&mut self, removed: &[u64], left_over: Option<String>) {
+        if !removed.is_empty() {
+            self.merger.forget_retired();
+            self.failed_seals.retain(|number| !removed.contains(number));
+            self.unhinted.retain(|number| !removed.contains(number));
+            self.shared.retired_bytes.store(0, Ordering::Relaxed);
+        }
+        if let Some(error) = left_over {
+            self.shared.note_failure(error);
+        }
+    }
+
+    fn checkpoint(&mut self) -> Result<(), String> {
+        self.disk.provide(self.checkpoint_size() + self.disk.budget().margin());
+        let removed = self.merger.retired().to_vec();
+        // Writes made while the checkpoint is taken may not be in it.
+        let covered = self.shared.core.log.writes();
+        let taken = self.checkpointer.publish(&removed);
+        let taken = taken.inspect_err(|error| self.note_failure(error.clone()))?;
+        self.note_released(&removed, taken.left_over.clone());
+        self.reclaim.without_checkpoint = None;
+        Counters::add(&self.shared.checkpoints, 1);
+        Counters::add(&self.shared.checkpoint_bytes, taken.bytes);
+        let now_s = self.shared.core.time.now_ms() / 1000;
+        self.shared.last_checkpoint_s.store(now_s, Ordering::Relaxed);
+        self.shared.covered.store(covered, Ordering::Relaxed);
+        (self.last, self.taken_at, self.urgent) = (taken, Instant::now(), false);
+        if self.failed_seals.is_empty() {
+            (self.failed, self.retry_at) = (0, None);
+        }
+        Ok(())
+    }
+
+    fn note_failure(&mut self, error: String) {
+        self.shared.note_failure(error);
+        let wait = FIRST_RETRY.saturating_mul(1 << self.failed.min(10)).min(LAST_RETRY);
+        self.failed += 1;
+        self.retry_at = Some(Instant::now() + wait);
+    }
+
+    /// Whether opening the store would take noticeably longer than necessary, or space waits to be
+    /// released.
+    fn is_due(&self) -> bool {
+        let core = &*self.shared.core;
+        let logged = core.log.written().saturating_sub(self.last.begin);
+        let index = || -> u64 {
+            let shards = core.shards.iter().map(|shard| shard.read());
+            shards.map(|shard| shard.spaces.iter().map(|it| it.index.bytes()).sum::<u64>()).sum()
+        };
+        let waiting = self.merger.retired_bytes();
+        self.urgent
+            || logged > self.checkpoint_bytes && logged > 2 * index()
+            || self.reclaim.without_checkpoint.is_some_and(|at| at.elapsed() > CHECKPOINT_AGAIN)
+            || waiting > self.checkpoint_bytes / 4
+                && waiting > 4 * core.log.segments.size()
+                && waiting > index()
+            || self.taken_at.elapsed() > self.checkpoint_interval
+                && core.log.sequence() != self.last.sequence
+    }
+
+    /// Whether a store that is closed now would open quicker with another checkpoint.
+    fn has_changed(&self) -> bool {
+        let log = &self.shared.core.log;
+        let logged = log.written().saturating_sub(self.last.begin);
+        log.sequence() != self.last.sequence
+            || self.last.sequence > 0 && logged > FRAMES_WITHOUT_RECORDS
+            || !self.merger.retired().is_empty()
+            || self.reclaim.without_checkpoint.is_some()
+    }
+}

@@ -1,0 +1,450 @@
+//! Background compaction, driven by the disk budget, and manual compaction.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::yielding::Yielded;
+use super::{Done, Worker};
+use crate::base::io::is_full;
+use crate::base::platform::trim_memory;
+use crate::format::address::is_in_log;
+use crate::format::record::frame::BLOCK;
+use crate::keyspace::live::Share;
+use crate::log::Tier;
+use crate::maintenance::compaction::{Effort, Goal, MergeError, Plan, Planned};
+use crate::maintenance::disk::{Budget, USUAL_GARBAGE};
+use crate::store::seal::seal_corrupt;
+
+/// With less slack than this, compaction does not wait for more garbage: a fast writer would fill
+/// the disk in that time.
+const SLACK_TO_WAIT: u64 = 8 << 30;
+/// A store whose log has not grown for this long is idle.
+const IDLE_MS: u64 = 2000;
+/// Some file systems show the space of removed files late. Nothing is refused for this long.
+const LATE_SPACE: Duration = Duration::from_secs(3);
+/// The poll interval while writers wait for work that is in progress.
+const PENDING_PAUSE: Duration = Duration::from_millis(10);
+/// Writes are refused after this many fruitless checks in a row, even if clients wrote during each.
+const DISTURBED_LOOKS: u32 = 3;
+/// When space is tight, a checkpoint is only worth it for this many times its size in segments.
+const CHECKPOINT_GAIN: u64 = 4;
+/// Manual compaction releases its inputs when they are this many segments, and as large as the
+/// index.
+const MANUAL_BATCH: u64 = 4;
+
+/// The outcome of a step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Something was done, and more may be possible at once.
+    Worked,
+    /// Something that is under way elsewhere may free space.
+    Pending,
+    /// Compaction cannot run: it is paused, or failing.
+    Prevented,
+    /// Nothing is worth compacting.
+    Finished,
+}
+
+/// State kept between steps.
+#[derive(Default)]
+pub(super) struct Reclaim {
+    /// The clients' last write count, and the end of the log when it changed. Everything after that
+    /// address was written by compaction.
+    writes: Option<u64>,
+    horizon: u64,
+    /// The end of the log, and when it was first seen there.
+    end: (u64, u64),
+    /// Rounds have run since the heap was last trimmed.
+    has_compacted: bool,
+    /// Consecutive checks that found nothing while clients wrote, and so may have missed a
+    /// deletion.
+    disturbed: u32,
+    /// The level that the disk should reach after a release, and until when to wait for that.
+    awaited: Option<(u64, Instant)>,
+    /// When segments were last released without a checkpoint, if none has been taken since.
+    pub without_checkpoint: Option<Instant>,
+}
+
+/// A compaction that an operator has asked for.
+pub(super) struct Manual {
+    pub waiting: Vec<Done>,
+    /// The segments that it covers. Later ones are left alone, so that it ends.
+    segments: HashSet<u64>,
+    /// The clients' writes when it began.
+    writes: u64,
+    is_last_pass: bool,
+    /// The error if corruption was found.
+    outcome: Result<(), String>,
+}
+
+impl Worker {
+    /// One step of background compaction. Writes that wait are refused if it finds nothing to do.
+    pub(super) fn reclaim(&mut self) {
+        let log = &self.shared.core.log;
+        let writes = log.client_writes();
+        if self.reclaim.writes.replace(writes) != Some(writes) {
+            self.reclaim.horizon = log.position();
+        }
+        if self.reclaim.end.0 != log.position() {
+            self.reclaim.end = (log.position(), self.shared.core.time.local_ms());
+        }
+        let budget = self.current_budget();
+        let mut progress = self.step(&budget);
+        if progress == Progress::Finished && self.is_idle() && self.reclaim.has_compacted {
+            // The allocator keeps the buffers of past rounds: tens of megabytes.
+            self.reclaim.has_compacted = false;
+            trim_memory();
+        }
+        if matches!(progress, Progress::Prevented | Progress::Finished) {
+            self.set_gathering(false);
+        }
+        let is_disturbed = progress == Progress::Finished
+            && budget.blocked().is_some()
+            && self.shared.core.log.client_writes() != writes;
+        self.reclaim.disturbed =
+            if is_disturbed { self.reclaim.disturbed.saturating_add(1) } else { 0 };
+        if is_disturbed && self.reclaim.disturbed < DISTURBED_LOOKS {
+            progress = Progress::Pending;
+        }
+        self.more_to_merge = progress == Progress::Worked;
+        if progress != Progress::Worked {
+            self.disk.set_paced(false);
+        }
+        if !budget.is_tight() {
+            self.shared.lacks_garbage.store(false, Ordering::Relaxed);
+        } else if progress == Progress::Finished && budget.min_garbage() < USUAL_GARBAGE / 2 {
+            self.shared.lacks_garbage.store(true, Ordering::Relaxed);
+        }
+        match (progress, budget.blocked()) {
+            (Progress::Pending, blocked) if blocked.is_some() || self.is_gathering() => {
+                std::thread::sleep(PENDING_PAUSE);
+                self.more_to_merge = true;
+            }
+            (Progress::Worked, _) | (_, None) => {}
+            (_, Some(tier)) => {
+                let writes = (!is_disturbed).then_some(writes);
+                self.disk.give_up(tier, writes, progress == Progress::Finished);
+            }
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1) >= IDLE_MS
+    }
+
+    fn step(&mut self, budget: &Budget) -> Progress {
+        let core = &*self.shared.core;
+        if !self.settling.is_done(core) {
+            return Progress::Pending;
+        }
+        if budget.blocked().is_some() && core.snapshots.revoke_removed(core, &self.files) {
+            return Progress::Worked;
+        }
+        let is_prevented = core.awaits_records() || self.shared.merging.is_paused();
+        // Checked before the segment statistics, which miss garbage that arises while they are
+        // collected.
+        let is_pending =
+            (budget.blocked().is_some() || self.is_gathering()) && self.expects_space();
+        let demand = self.cloud_demand(budget);
+        if (budget.is_tight() || demand.wants_release) && !self.merger.retired().is_empty() {
+            return self.release().map_or(Progress::Prevented, |()| Progress::Worked);
+        }
+        if is_prevented {
+            return Progress::Prevented;
+        }
+        self.leave_large_garbage(budget);
+        let frees_memory =
+            self.is_idle() && self.shared.core.memory.all_fits.load(Ordering::Relaxed);
+        let effort = match budget.blocked() {
+            _ if !budget.is_tight() && demand.is_over_limit => Effort::Usual,
+            _ if !budget.is_tight() && frees_memory => Effort::Idle,
+            _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
+            _ if !budget.is_tight() => Effort::Usual,
+            blocked => Effort::Tight {
+                min_garbage: budget.min_garbage(),
+                is_blocked: blocked.is_some(),
+                horizon: self.reclaim.horizon,
+            },
+        };
+        let (copy, costly) = (budget.copy_limits(), &self.costly_segments(budget));
+        let goal = Goal { effort, copy, only: None, costly };
+        let planned = match self.merger.plan(&goal) {
+            Planned::Nothing => self.plan_demotion(demand, budget, costly),
+            planned => planned,
+        };
+        match planned {
+            Planned::Round(plan) => {
+                self.disk.set_paced(budget.is_tight());
+                match self.run_round(*plan, budget) {
+                    // Those inputs are left alone for a while; others may do.
+                    Ok(())
+                    | Err(
+                        MergeError::NoSpace | MergeError::Unavailable | MergeError::Damaged { .. },
+                    ) => Progress::Worked,
+                    Err(MergeError::Io(error)) if is_full(&error) => Progress::Worked,
+                    Err(_) => Progress::Prevented,
+                }
+            }
+            Planned::NotYet => Progress::Worked,
+            Planned::Nothing if budget.blocked().is_some() => match self.yield_pins(&goal) {
+                Yielded::Released => Progress::Worked,
+                Yielded::Soon => Progress::Pending,
+                Yielded::Nothing => self.step_without_round(budget, is_pending),
+            },
+            Planned::Nothing => self.step_without_round(budget, is_pending),
+        }
+    }
+
+    /// The remaining options when no segment is worth a round.
+    fn step_without_round(&mut self, budget: &Budget, is_pending: bool) -> Progress {
+        let is_blocked = budget.blocked().is_some();
+        match self.gather(budget, is_blocked && !is_pending) {
+            Ok(true) => Progress::Worked,
+            Err(MergeError::Halted) => Progress::Prevented,
+            _ if is_pending => Progress::Pending,
+            _ if is_blocked => {
+                // Space that has come back since the measurement may allow a round after all.
+                let now = self.disk.refresh();
+                let has_grown =
+                    now.copy_limits().1 > budget.copy_limits().1 || now.blocked().is_none();
+                if has_grown { Progress::Pending } else { self.last_reserves(budget) }
+            }
+            _ => Progress::Finished,
+        }
+    }
+
+    /// Whether work in progress elsewhere will produce garbage or free space.
+    fn expects_space(&mut self) -> bool {
+        let core = &*self.shared.core;
+        // A flush that has been logged holds every shard until its garbage is announced.
+        drop(core.shards[0].read());
+        let (log, states) = (&core.log, core.log.segments.states());
+        let unsealed = states
+            .iter()
+            .filter(|state| state.summary.is_none() && is_in_log(log.segments.start(state.number)));
+        let is_sealing = unsealed.count() > 1 + self.failed_seals.len();
+        let disk = &self.disk;
+        self.reclaim.awaited.take_if(|it| Instant::now() > it.1 || disk.level() >= it.0);
+        let is_expected = is_sealing
+            || self.reclaim.awaited.is_some()
+            || core.spaces.uncounted.load(Ordering::Relaxed) > 0
+            || core.objects.folding_from() != u64::MAX
+            || self.merger.retired_bytes() > 0
+            || self.expects_uploads();
+        is_expected && !log.admission.is_stuck()
+    }
+
+    /// Reclaims space as a last resort before writes are refused: that of the older checkpoint, of
+    /// garbage in the open segment, and of a large newest checkpoint.
+    fn last_reserves(&mut self, budget: &Budget) -> Progress {
+        let [newest, older] = self.checkpointer.stored_bytes();
+        let outcome = if older > 0 {
+            self.drop_older_checkpoint()
+        } else if self.leave_open_segment(budget) {
+            return Progress::Pending;
+        } else if newest > budget.small_checkpoint() {
+            self.release_without_checkpoint()
+        } else {
+            return Progress::Finished;
+        };
+        self.disk.watch_quota(true);
+        outcome.map_or(Progress::Prevented, |()| Progress::Worked)
+    }
+
+    /// The open segment's number, span, used bytes and live data.
+    fn open_segment(&self) -> (u64, u32, u64, Share) {
+        let core = &*self.shared.core;
+        let (number, span, used) = core.log.open_segment();
+        let state = core.log.segments.state(number);
+        (number, span, used, core.shares(state.as_slice()).pop().unwrap_or_default())
+    }
+
+    /// Starts a new segment if the open one may have garbage, so that it can be compacted.
+    fn leave_open_segment(&self, budget: &Budget) -> bool {
+        let log = &self.shared.core.log;
+        let (number, _, used, live) = self.open_segment();
+        // Live bytes are estimated by size class: between 3/4 and 3/2 of the real value.
+        let garbage = used.saturating_sub(BLOCK + live.bytes / 3 * 2);
+        let least = if budget.blocked() == Some(Tier::Write) { budget.unit / 8 } else { 0 };
+        garbage > least
+            // Its unused end would be lost until these values have new bases.
+            && !live.has_chains()
+            && log.segments.start(number) + BLOCK < self.reclaim.horizon
+            && budget.affords_new_segment(used.min(live.bytes / 3 * 4))
+            && log.leave(number)
+    }
+
+    /// A value larger than a segment gets a large segment, which later writes also use. When most
+    /// of it is garbage, this starts a new segment, so that the space is reclaimed even if nothing
+    /// more is written.
+    fn leave_large_garbage(&self, budget: &Budget) {
+        let log = &self.shared.core.log;
+        if log.open_segment().1 == 1 {
+            return;
+        }
+        let (number, span, used, live) = self.open_segment();
+        let is_garbage = span > 1 && used > log.segments.size() && live.bytes < used / 4;
+        if is_garbage && budget.affords_new_segment(0) {
+            log.leave(number);
+        }
+    }
+
+    /// Runs a round, and releases its inputs at once if space is tight.
+    fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), MergeError> {
+        self.disk.begin_round(budget.with_hints(plan.copy_bytes));
+        self.shared.in_round.store(true, Ordering::Relaxed);
+        self.reclaim.has_compacted = true;
+        self.inform_cloud(true);
+        let outcome = self.merger.run(plan, &self.checkpointer, budget.is_tight());
+        self.shared.in_round.store(false, Ordering::Relaxed);
+        self.shared.retired_bytes.store(self.merger.retired_bytes(), Ordering::Relaxed);
+        if outcome.is_ok() && budget.is_tight() && !self.merger.retired().is_empty() {
+            // A failure has been recorded, and the next step tries again.
+            drop(self.release());
+        }
+        self.disk.end_round();
+        match &outcome {
+            Ok(()) | Err(MergeError::Halted | MergeError::NoSpace | MergeError::Unavailable) => {}
+            Err(error) => {
+                if matches!(error, MergeError::Io(error) if is_full(error)) {
+                    self.disk.note_out_of_space();
+                }
+                self.note_failure(error.to_string());
+            }
+        }
+        outcome
+    }
+
+    /// Removes the inputs of finished rounds. That takes a checkpoint if the disk has space for one
+    /// and it is worth it; else the store does without one until it has.
+    fn release(&mut self) -> Result<(), String> {
+        let (budget, level) = (self.disk.refresh(), self.disk.level());
+        let (retired, size) = (self.merger.retired_bytes(), self.checkpoint_size());
+        let is_pressed = budget.is_tight() || self.is_above_ceiling(&budget);
+        let is_worth_it =
+            !is_pressed || size <= budget.small_checkpoint() || size * CHECKPOINT_GAIN <= retired;
+        let may = is_worth_it && budget.affords_checkpoint(size, false);
+        if !may || self.checkpoint().is_err() {
+            self.release_without_checkpoint()?;
+        }
+        self.disk.end_round();
+        self.disk.watch_quota(true);
+        // Files have holes, so their lengths overstate the space that is freed.
+        let expected = level + retired / 4;
+        if budget.is_tight() && self.disk.level() < expected {
+            self.checkpointer.settle_removals();
+            self.reclaim.awaited = Some((expected, Instant::now() + LATE_SPACE));
+        }
+        Ok(())
+    }
+
+    /// Removes the inputs of finished rounds and with them all checkpoints, which point into them.
+    pub(super) fn release_without_checkpoint(&mut self) -> Result<(), String> {
+        self.disk.provide(self.disk.budget().margin());
+        let removed = self.merger.retired().to_vec();
+        let outcome = self.checkpointer.release(&removed);
+        let left_over = outcome.inspect_err(|error| self.note_failure(error.clone()))?;
+        self.note_released(&removed, left_over);
+        self.reclaim.without_checkpoint = Some(Instant::now());
+        Ok(())
+    }
+
+    pub(super) fn drop_older_checkpoint(&mut self) -> Result<(), String> {
+        self.disk.provide(self.disk.budget().margin());
+        self.checkpointer.drop_older().inspect_err(|error| self.note_failure(error.clone()))
+    }
+
+    /// Begins a manual compaction of the segments that are sealed now.
+    pub(super) fn begin_manual(&mut self, waiting: Vec<Done>) {
+        let core = &*self.shared.core;
+        while self.settling.step(core) {}
+        self.merger.retry_unreadable();
+        self.failed_seals.retain(|&number| {
+            if core.is_corrupt_at(core.log.segments.start(number)) {
+                seal_corrupt(core, number);
+            }
+            core.log.segments.state(number).is_some_and(|state| state.summary.is_none())
+        });
+        let log = &self.shared.core.log;
+        let sealed = log.segments.states().into_iter().filter(|state| state.summary.is_some());
+        let segments = sealed.map(|state| state.number).collect();
+        let writes = log.client_writes();
+        self.manual =
+            Some(Manual { waiting, segments, writes, is_last_pass: false, outcome: Ok(()) });
+    }
+
+    /// Runs one round of the manual compaction, if there is one. Calls its waiters when it ends.
+    pub(super) fn continue_manual(&mut self) {
+        let Some(mut manual) = self.manual.take() else { return };
+        let outcome = match self.manual_step(&mut manual) {
+            Ok(true) => {
+                self.manual = Some(manual);
+                return;
+            }
+            Ok(false) => manual.outcome,
+            Err(error) => Err(error),
+        };
+        self.set_gathering(false);
+        let released = match self.has_space_for_checkpoint(true) {
+            true => self.checkpoint(),
+            false if self.merger.retired().is_empty() => Ok(()),
+            false => self.release_without_checkpoint(),
+        };
+        let outcome = outcome.and(released);
+        self.disk.watch_quota(true);
+        self.disk.refresh();
+        manual.waiting.into_iter().for_each(|done| done(outcome.clone()));
+    }
+
+    /// False when there is nothing left to do.
+    fn manual_step(&mut self, manual: &mut Manual) -> Result<bool, String> {
+        let budget = self.current_budget();
+        let (costly, none) = (self.costly_segments(&budget), BTreeSet::new());
+        let only = Some(&manual.segments);
+        let goal = |copy, costly| Goal { effort: Effort::Everything, copy, only, costly };
+        let Planned::Round(plan) = self.merger.plan(&goal(budget.copy_limits(), &costly)) else {
+            if matches!(self.merger.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_)) {
+                // A pin may have moved between the two plans, so space need not be the cause.
+                let limited = goal(budget.copy_limits(), &costly);
+                if matches!(self.merger.plan(&limited), Planned::Round(_)) {
+                    return Ok(true);
+                }
+                if !self.merger.retired().is_empty() {
+                    return self.release().map(|()| true);
+                }
+                return match self.gather(&budget, !costly.is_empty()) {
+                    Ok(true) => Ok(true),
+                    Ok(false) => Err(MergeError::NoSpace.to_string()),
+                    Err(error) => Err(error.to_string()),
+                };
+            }
+            return Ok(self.begin_last_pass(manual));
+        };
+        match self.run_round(*plan, &budget) {
+            Ok(()) => {}
+            // That segment is left alone now; the others are compacted nevertheless.
+            Err(error @ MergeError::Damaged { .. }) => manual.outcome = Err(error.to_string()),
+            Err(error) => return Err(error.to_string()),
+        }
+        let batch = MANUAL_BATCH * self.shared.core.log.segments.size();
+        let is_enough = self.merger.retired_bytes() >= batch.max(self.checkpoint_size());
+        if is_enough && !self.merger.retired().is_empty() {
+            self.release()?;
+        }
+        Ok(true)
+    }
+
+    /// The first pass copies tombstones until the values that they delete are gone, and new bases
+    /// leave garbage of their own. One more pass removes both; false if that has been done.
+    fn begin_last_pass(&self, manual: &mut Manual) -> bool {
+        let log = &self.shared.core.log;
+        let is_quiet = log.client_writes() == manual.writes;
+        let states = log.segments.states().into_iter().filter(|state| {
+            let is_merged = !is_in_log(log.segments.start(state.number));
+            state.summary.is_some_and(|summary| is_quiet || is_merged && summary.tombstones > 0)
+        });
+        manual.segments = states.map(|state| state.number).collect();
+        !std::mem::replace(&mut manual.is_last_pass, true)
+    }
+}

@@ -1,0 +1,190 @@
+//! Follows the log through consecutive frames and segments. The place where that sequence ends
+//! distinguishes a torn tail from corruption.
+
+use super::inventory::SegmentFile;
+use crate::format::error::OpenError;
+use crate::format::record::View;
+use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Incarnation};
+use crate::format::record::hint::Frames;
+use crate::log::Mark;
+
+/// Chunk size in bytes for rewriting the last frame.
+const SETTLE_CHUNK: usize = 1 << 20;
+
+/// How far the log has been followed.
+pub(crate) struct Chain {
+    /// Identity of the store.
+    pub log_id: u64,
+    /// Where the frames read so far end.
+    pub end: u64,
+    /// Number of the last frame; `None` if any number may come next.
+    number: Option<u64>,
+    incarnation: Incarnation,
+    /// Address where the last frame begins, if one has been read.
+    last_frame: Option<u64>,
+    /// The header of the last frame that has been read.
+    last_header: Option<Frame>,
+    /// Everything before this was durable when the last frame was written, or a checkpoint taken.
+    pub agreed: u64,
+}
+
+impl Chain {
+    /// Starts at the first segment that is present.
+    pub(crate) fn new(log_id: u64) -> Chain {
+        let incarnation = Incarnation::default();
+        Chain {
+            log_id,
+            end: 0,
+            number: None,
+            incarnation,
+            last_frame: None,
+            last_header: None,
+            agreed: 0,
+        }
+    }
+
+    /// Starts at a position that is known to have been durable.
+    pub(crate) fn from(log_id: u64, mark: &Mark) -> Chain {
+        let number = Some(mark.number - 1);
+        let Mark { position: end, incarnation, .. } = *mark;
+        Chain { log_id, end, number, incarnation, last_frame: None, last_header: None, agreed: end }
+    }
+
+    /// Number of the last frame, or 0 if there is none, and its term.
+    pub(crate) fn last(&self) -> (u64, Incarnation) {
+        (self.number.unwrap_or(0), self.incarnation)
+    }
+
+    /// The time of the last frame that has been read; see [`Frame::time_ms`].
+    pub(crate) fn time_ms(&self, near_ms: u64) -> Option<u64> {
+        self.last_header?.time_ms(near_ms)
+    }
+
+    /// Moves on from `previous` to the position of the first frame of `segment`. A segment is
+    /// created only once the previous one's frames are durable, so a mismatch is corruption.
+    pub(crate) fn enter(
+        &mut self,
+        previous: Option<&SegmentFile>,
+        segment: &SegmentFile,
+    ) -> Result<(), OpenError> {
+        let adjacent = previous.filter(|previous| previous.limit == segment.start);
+        if let Some(adjacent) = adjacent
+            && self.end != segment.header.previous_end
+        {
+            return Err(adjacent.corrupt(self.end, "a frame is missing or damaged"));
+        }
+        if previous.is_some() && adjacent.is_none() {
+            // Compaction has removed the segments in between, so the next frame number is unknown.
+            (self.number, self.incarnation.is_exact) = (None, false);
+        }
+        self.end = segment.start + BLOCK;
+        Ok(())
+    }
+
+    /// Passes the records of the frames from `end` on to `visit`.
+    pub(crate) fn frames<'b>(
+        &mut self,
+        segment: &SegmentFile,
+        bytes: &'b [u8],
+        mut visit: impl FnMut(u64, &View<'b>),
+    ) {
+        while let Some(rest) = bytes.get((self.end - segment.start) as usize..)
+            && let Ok((frame, records)) = frame::read(rest, self.log_id, self.end)
+            && self.follows(&frame)
+        {
+            records.for_each(|(address, record)| visit(address, &record));
+            self.number = Some(frame.number);
+            self.incarnation = frame.incarnation();
+            (self.last_frame, self.last_header) = (Some(self.end), Some(frame));
+            self.end = frame.end();
+            self.agreed = self.agreed.max(frame.durable_before);
+        }
+    }
+
+    fn follows(&self, frame: &Frame) -> bool {
+        self.number.is_none_or(|number| frame.number == number + 1)
+            && frame.may_follow(self.incarnation)
+    }
+
+    /// Skips a segment's frames by relying on its hint; false if they do not continue the log.
+    pub(crate) fn skip(&mut self, frames: &Frames) -> bool {
+        let follows = frames.last != 0
+            && self.number.is_none_or(|number| frames.first == number + 1)
+            && frames.incarnation >= self.incarnation.number;
+        if follows {
+            self.end = frames.end;
+            // Otherwise the segment would not have been sealed.
+            self.agreed = self.agreed.max(frames.end);
+            self.number = Some(frames.last);
+            // A hint does not record the format of the last frame.
+            self.incarnation = Incarnation { number: frames.incarnation, is_exact: false };
+            self.last_frame = None;
+        }
+        follows
+    }
+
+    /// Ends the chain in `last`. A torn tail is what a crash leaves of frames that were not
+    /// durable. If a later frame was written when this position was already durable, the log is
+    /// corrupt.
+    ///
+    /// # Errors
+    /// The log is corrupt, or its end cannot be made durable.
+    pub(crate) fn finish(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
+        let mut address = self.end;
+        while let Some(block) = bytes.get((address - last.start) as usize..)
+            && block.len() >= HEADER as usize
+        {
+            if let Some(frame) = Frame::decode(block, self.log_id, address)
+                && frame.number > self.number.unwrap_or(0)
+                && frame.durable_before > self.end
+            {
+                return Err(last.corrupt(self.end, "a frame is damaged in the middle of the log"));
+            }
+            address += BLOCK;
+        }
+        self.check_unreadable(last, bytes)?;
+        self.settle(last, bytes).map_err(OpenError::io("recover the end of", &last.path))
+    }
+
+    /// An unreadable block after the end is harmless, unless it may be part of the next frame: that
+    /// frame may have been durable, so this is corruption.
+    fn check_unreadable(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
+        let Some(lost) = last.unreadable() else { return Ok(()) };
+        let next = bytes.get((self.end - last.start) as usize..).unwrap_or_default();
+        let next = Frame::decode(next, self.log_id, self.end);
+        if self.end < lost && next.is_none_or(|frame| frame.end() <= lost) {
+            return Ok(());
+        }
+        Err(last.corrupt(self.end, "a frame cannot be read"))
+    }
+
+    /// Makes the frames that were read durable, and the end of the log stable.
+    ///
+    /// The last frames may exist only in the page cache: a failed sync leaves its pages marked
+    /// clean, so only rewriting them puts them on disk. That affects at most one frame, except on a
+    /// follower, which writes several together. Each frame records what was durable before it.
+    ///
+    /// The start of a torn frame is wiped. Otherwise its remaining records, or identical ones
+    /// written to the same place later, could make it valid again after the next crash.
+    fn settle(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
+        let to = (self.end - last.start) as usize;
+        let from = self.last_frame.filter(|at| *at >= last.start);
+        // A segment is created only once the previous one's frames are durable.
+        let from = from.map(|at| at.min(self.agreed).max(last.start + BLOCK));
+        let from = from.map_or(to, |at| (at - last.start) as usize);
+        let mut copy = Vec::new();
+        let frames = bytes.get(from..bytes.len().min(to)).unwrap_or_default();
+        for (number, part) in frames.chunks(SETTLE_CHUNK).enumerate() {
+            // Copy first: the source of a write must not be mapped pages of the same file.
+            copy.clear();
+            copy.extend_from_slice(part);
+            last.file.write_all_at(&copy, (from + number * SETTLE_CHUNK) as u64)?;
+        }
+        let torn = bytes.get(to..).unwrap_or_default();
+        if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0) {
+            let room = last.limit - self.end;
+            last.file.write_all_at(&vec![0; room.min(BLOCK) as usize], to as u64)?;
+        }
+        last.file.sync_data()
+    }
+}

@@ -1,0 +1,121 @@
+//! Locates the frames of a shared log by their headers: those that other stores may lack, and those
+//! that are to be truncated.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::chain::Chain;
+use super::inventory::SegmentFile;
+use crate::Lsn;
+use crate::base::io::File;
+use crate::format::error::OpenError;
+use crate::format::record::frame::{BLOCK, Frame, HEADER};
+use crate::log::replication::{FrameAt, LogEnd};
+use crate::log::{Mark, Unagreed};
+
+/// Limits on the listed end of the log, in bytes and in frames. A store that lags by no more than
+/// this needs no snapshot.
+const LISTED: u64 = 1 << 30;
+const MOST_FRAMES: usize = 1 << 18;
+
+/// The headers of a segment's frames.
+pub(super) struct Headers {
+    pub file: Arc<dyn File>,
+    pub path: PathBuf,
+    pub log_id: u64,
+    /// First address of the segment.
+    pub start: Lsn,
+}
+
+impl Headers {
+    /// The frame at an address; `None` if none begins there.
+    pub(super) fn at(&self, address: Lsn) -> Result<Option<Frame>, OpenError> {
+        let mut header = [0; HEADER as usize];
+        match self.file.read_exact_at(&mut header, address - self.start) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+            read => {
+                read.map_err(OpenError::io("read", &self.path))?;
+                Ok(Frame::decode(&header, self.log_id, address))
+            }
+        }
+    }
+}
+
+/// The end of a log that is shared with other stores.
+#[derive(Default)]
+pub(super) struct SharedEnd {
+    pub log_end: LogEnd,
+    /// Frames that may not be on any other store.
+    pub unagreed: Unagreed,
+}
+
+/// Lists the last frames of a log that has been followed to its end.
+pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd, OpenError> {
+    let (last, incarnation) = chain.last();
+    // There is no term before the first frame, even if a checkpoint of the empty store has one.
+    let before = (last, if last == 0 { 0 } else { incarnation.number });
+    let mut known = LogEnd { before, ..LogEnd::default() };
+    let (log_id, end) = (chain.log_id, chain.end);
+    let (mut limit, mut unagreed) = (end, Unagreed::default());
+    for segment in log.iter().rev() {
+        let headers = Headers {
+            file: Arc::clone(&segment.file),
+            path: segment.path.clone(),
+            log_id,
+            start: segment.start,
+        };
+        let (mut frames, mut address) = (Vec::new(), segment.start + BLOCK);
+        let mut marks = Vec::new();
+        let mut first = None;
+        while address < limit
+            && let Some(frame) = headers.at(address)?
+        {
+            first.get_or_insert(frame);
+            frames.push(FrameAt::of(&frame));
+            if frame.address >= chain.agreed {
+                let previous_end = segment.header.previous_end;
+                let behind = Mark::behind(&frame, previous_end);
+                marks.extend(marks.is_empty().then(|| Mark::before(&frame, previous_end)));
+                marks.push(behind);
+            }
+            address = frame.end();
+        }
+        let follows = known.frames.first().zip(frames.last());
+        if let Some(first) = first
+            && follows.is_none_or(|(next, last)| next.number == last.number + 1)
+        {
+            let before = if first.begins_incarnation() { first.body } else { first.incarnation };
+            known.before = (first.number - 1, if first.number == 1 { 0 } else { before });
+            if !known.frames.is_empty() && address >= chain.agreed {
+                unagreed.full.insert(0, (segment.number, address));
+            }
+            let next = known.frames.first().map(|next| next.number);
+            frames.append(&mut known.frames);
+            known.frames = frames;
+            if marks.is_empty() {
+                // The position before a segment's first frame is in the previous segment.
+                if let Some(front) = unagreed.marks.first_mut().filter(|it| Some(it.number) == next)
+                {
+                    (front.position, front.previous_end) = (address, segment.header.previous_end);
+                }
+            } else {
+                // The first mark is that same position.
+                marks.extend(unagreed.marks.drain(..).skip(1));
+                unagreed.marks = marks;
+            }
+        } else if first.is_some() {
+            break;
+        }
+        // Segments that compaction has removed leave a gap.
+        let is_enough = end - segment.start > LISTED || known.frames.len() > MOST_FRAMES;
+        if is_enough || segment.header.previous_end == 0 {
+            break;
+        }
+        limit = segment.header.previous_end;
+    }
+    let is_agreed = |frame: &&FrameAt| frame.address + frame.len <= chain.agreed;
+    let last = known.frames.iter().take_while(is_agreed).last();
+    known.agreed = last.map_or(known.before.0, |last| last.number);
+    Ok(SharedEnd { log_end: known, unagreed })
+}

@@ -1,0 +1,157 @@
+//! The result of recovery: the indexes and the keyspace table.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::base::deferred_free::Trash;
+use crate::format::address::{Region, region};
+use crate::format::spaces::{HIDDEN, SpaceTable, is_hidden};
+use crate::keyspace::cache::Cache;
+use crate::keyspace::cache::chunks::Chunks;
+use crate::keyspace::chains::HeapGauge;
+use crate::keyspace::index::Index;
+use crate::keyspace::shard::{Shard, Space};
+use crate::log::expiry_mark::Marks;
+use crate::store::options::Options;
+
+/// The indexes of one shard, by keyspace generation.
+pub(crate) type Parts = HashMap<u32, Index>;
+
+/// The state at the end of the log, as far as it has been read.
+pub(crate) struct State {
+    /// One for each shard.
+    pub parts: Vec<Parts>,
+    /// The table of key spaces that was logged last.
+    pub table: SpaceTable,
+    /// Highest sequence number.
+    pub sequence: u64,
+    /// Records read from the log, or from hints.
+    pub replayed: u64,
+    /// An intact keyspace table had a format that this version cannot read.
+    pub unreadable: bool,
+    /// Which keys had expired.
+    pub expiry_marks: Marks,
+    pub trash: Trash,
+}
+
+/// The recovered state in the form that an open store uses.
+pub(crate) struct Finished {
+    pub shards: Vec<Shard>,
+    pub next_space: u32,
+    pub logged_spaces: SpaceTable,
+}
+
+impl State {
+    pub(crate) fn new(parts: Vec<Parts>, trash: Trash) -> State {
+        let table = SpaceTable::first(0);
+        let expiry_marks = Marks::default();
+        State { parts, table, sequence: 0, replayed: 0, unreadable: false, expiry_marks, trash }
+    }
+
+    /// Applies a logged keyspace table, which must be the newest so far.
+    pub(crate) fn set_table(&mut self, value: &[u8]) {
+        match SpaceTable::decode(value) {
+            Some(table) => self.table = table,
+            None => self.unreadable = true,
+        }
+    }
+
+    /// Builds the shards, with the keyspaces that exist at the end of the log.
+    ///
+    /// # Errors
+    /// The store has more keyspaces than configured, which would be unreachable, or its keyspace
+    /// table is invalid.
+    pub(crate) fn finish(
+        self,
+        options: &Options,
+        shift: u32,
+        chunks: &Arc<Chunks>,
+        heap: &HeapGauge,
+    ) -> Result<Finished, String> {
+        if self.unreadable {
+            return Err("this version cannot read the store's database table".into());
+        }
+        let wanted = usize::from(options.spaces);
+        if self.table.ids.len() > wanted {
+            return Err(format!(
+                "the store has {} databases; it cannot be opened with {wanted}",
+                self.table.ids.len()
+            ));
+        }
+        let mut table = self.table.clone();
+        // These ids are the same at each start, until a flush or swap logs them.
+        while table.ids.len() < wanted {
+            table.ids.push(table.next);
+            table.next += 1;
+        }
+        // Ids that were never logged may be assigned to other keyspaces, so they must have no keys.
+        let is_beyond = |id: u32| id >= table.next && !is_hidden(id);
+        let beyond = |parts: &Parts| parts.iter().any(|(&id, it)| is_beyond(id) && it.len() > 0);
+        if self.parts.iter().any(beyond) {
+            return Err(format!("the store has keys in more than {wanted} databases"));
+        }
+        let ids: Vec<u32> = table.ids.iter().copied().chain(HIDDEN).collect();
+        let trash = &self.trash;
+        let shards = in_parallel(self.parts, |parts| {
+            let shard = Shard::new(shift, Cache::new(Arc::clone(chunks), 0));
+            with_spaces(shard, parts, &ids, trash, heap)
+        });
+        Ok(Finished { shards, next_space: table.next, logged_spaces: self.table })
+    }
+}
+
+/// Adds the keyspaces `ids` to a shard and counts their entries. Flushed keyspaces are dropped.
+fn with_spaces(
+    mut shard: Shard,
+    mut parts: Parts,
+    ids: &[u32],
+    trash: &Trash,
+    heap: &HeapGauge,
+) -> Shard {
+    for &id in ids {
+        let mut space = Space::new(id, trash, heap);
+        if let Some(index) = parts.remove(&id) {
+            space.index = index;
+        }
+        for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
+            match region(slot.address()) {
+                Region::Chain => space.chains.add_unsettled(),
+                _ => shard.live.add(slot.address(), slot, slot.weight()),
+            }
+            space.ends.add(slot);
+        }
+        shard.spaces.push(space);
+    }
+    shard
+}
+
+/// Number of threads that recovery uses for work on shards.
+pub(crate) fn threads(shards: usize) -> usize {
+    // Cached, because the query reads several control group files.
+    static PROCESSORS: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
+    shards.min(
+        *PROCESSORS.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)),
+    )
+}
+
+/// Does `work` for each item, on several threads; the results are in the order of the items.
+pub(crate) fn in_parallel<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+    let threads = threads(items.len());
+    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    let places = Mutex::new(items.into_iter().zip(results.iter_mut()));
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                loop {
+                    let next = places.lock().next();
+                    let Some((item, place)) = next else { return };
+                    *place = Some(work(item));
+                }
+            });
+        }
+    });
+    drop(places);
+    results.into_iter().map(|result| result.expect("each item was worked on")).collect()
+}

@@ -1,0 +1,171 @@
+//! Checks that the store's files are intact.
+//!
+//! The scrub reads all files from disk at a bounded rate, so that corruption is found before a
+//! client or a recovery needs the data. Any other failed read makes its segment a *suspect*, which
+//! the scrub verifies at once. So there is one list of corrupt files, and transient errors, such as
+//! a lack of descriptors, stay off it.
+//!
+//! Hints, checkpoints and the list of segments can be derived again. They are rewritten, and do
+//! not make the store corrupt. Which keys are affected is the subject of [`crate::store::damage`].
+
+mod progress;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use parking_lot::{Condvar, Mutex};
+
+pub(crate) use progress::PROGRESS_FILE;
+pub use verify::{Corruption, Verifier, VerifyError};
+pub(crate) use verify::{is_loss, start_of, verify_checkpoint, verify_segment};
+pub(crate) use worker::Worker;
+
+use crate::Lsn;
+use crate::engine::Engine;
+use crate::features::cloud::RemoteFile;
+use crate::log::Files;
+use crate::log::files::{CHECKPOINT_PREFIX, LIST};
+use crate::store::core::Core;
+
+/// The scrub's progress since the store was opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ScrubStatus {
+    /// The highest ticket of [`Engine::scrub_now`] whose pass has ended.
+    pub finished: u64,
+    /// Bytes of segments that the latest pass has verified.
+    pub pass_done: u64,
+    /// Bytes of segments that the latest pass covers.
+    pub pass_total: u64,
+    /// Why the latest pass had to skip a file, if it did.
+    pub error: Option<String>,
+    /// Bytes read by all passes.
+    pub bytes: u64,
+    /// When the last complete pass ended, even before the store was opened. Unix seconds, or 0.
+    pub completed_s: u64,
+    /// Corrupt hints, checkpoints and segment lists that were rewritten.
+    pub rewritten: u64,
+}
+
+/// State that the scrub thread shares with other threads. Its lock is a leaf.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    state: Mutex<State>,
+    wake: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// By segment number; `None` stands for the rest of the store.
+    findings: BTreeMap<Option<u64>, Corruption>,
+    /// Numbers of the segments that are to be verified at once.
+    suspects: BTreeSet<u64>,
+    /// Whether the manifest, the segment list and the checkpoints are to be verified at once.
+    suspects_metadata: bool,
+    /// The last ticket issued.
+    requested: u64,
+    /// The state has changed since the thread last checked it.
+    is_woken: bool,
+    status: ScrubStatus,
+}
+
+impl Scrub {
+    fn tell<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = self.state.lock();
+        state.is_woken = true;
+        self.wake.notify_all();
+        change(&mut state)
+    }
+
+    /// Wakes the thread so that it sees that the store is closing.
+    pub(crate) fn stop(&self) {
+        self.tell(|_| {});
+    }
+}
+
+impl Core {
+    /// Reports a failed read at this address. Its segment is verified at once.
+    pub(crate) fn suspect(&self, address: Lsn) {
+        if let Some(number) = self.log.segments.number_of(address) {
+            let file = self.log.segments.file(number);
+            file.as_deref().and_then(RemoteFile::of).inspect(|remote| remote.forget_cached());
+            self.scrub.tell(|state| state.suspects.insert(number));
+        }
+    }
+
+    /// Whether the segment with this address is known to be corrupt.
+    pub(crate) fn is_corrupt_at(&self, address: Lsn) -> bool {
+        let number = self.log.segments.number_of(address);
+        number.is_some() && self.scrub.state.lock().findings.contains_key(&number)
+    }
+
+    /// Records corruption in a segment or elsewhere, and logs it once if `is_news`. Triggers a
+    /// search for the affected keys.
+    fn note_corruption(&self, segment: Option<u64>, corruption: Corruption, is_news: bool) {
+        let text = corruption.to_string();
+        let known = self.scrub.tell(|state| state.findings.insert(segment, corruption));
+        if known.is_none() && is_news {
+            self.notices.push(true, text);
+        }
+        segment.into_iter().for_each(|number| self.notices.confirm(number));
+    }
+
+    /// The corrupt files that are still part of the store.
+    pub(crate) fn corruption(&self) -> Vec<Corruption> {
+        let segments: Vec<u64> =
+            self.scrub.state.lock().findings.keys().flatten().copied().collect();
+        let is_gone = |number: &u64| self.log.segments.state(*number).is_none();
+        let gone: Vec<u64> = segments.into_iter().filter(is_gone).collect();
+        let findings = &mut self.scrub.state.lock().findings;
+        findings.retain(|segment, _| segment.is_none_or(|number| !gone.contains(&number)));
+        findings.values().cloned().collect()
+    }
+
+    pub(crate) fn scrub_status(&self) -> ScrubStatus {
+        self.scrub.state.lock().status.clone()
+    }
+
+    pub(crate) fn report(&self, files: &Files, corruption: Corruption) {
+        let name = corruption.file.file_name().unwrap_or_default().to_string_lossy();
+        if name == LIST || name.starts_with(CHECKPOINT_PREFIX) {
+            return self.scrub.tell(|state| state.suspects_metadata = true);
+        }
+        let segment = verify::start_of(Path::new(&*name), files.shift).map(|it| it >> files.shift);
+        let file = segment.map_or(corruption.file, |number| files.path_of(number));
+        self.note_corruption(segment, Corruption { file, ..corruption }, true);
+    }
+}
+
+impl Engine {
+    /// The store's corrupt files, each with one corrupt location. Empty if none is known. Takes no
+    /// shard lock and does no I/O.
+    ///
+    /// A file stays listed, even across a restart, until compaction has removed it or the scrub has
+    /// read it intact.
+    pub fn corruption(&self) -> Vec<Corruption> {
+        self.core().corruption()
+    }
+
+    /// Records corruption that was found in a file of this store, or in a backup's file of the same
+    /// name. A checkpoint or the list of segments is verified and rewritten instead.
+    pub fn report_corruption(&self, corruption: Corruption) {
+        self.core().report(self.files(), corruption);
+    }
+
+    /// Begins a new pass of the scrub at its highest rate. It has ended when
+    /// [`ScrubStatus::finished`] has reached the returned ticket.
+    pub fn scrub_now(&self) -> u64 {
+        self.core().scrub.tell(|state| {
+            state.requested += 1;
+            state.requested
+        })
+    }
+
+    /// The scrub's progress.
+    pub fn scrub_status(&self) -> ScrubStatus {
+        self.core().scrub_status()
+    }
+}

@@ -1,0 +1,247 @@
+//! The background thread that removes expired keys, enforces the memory budget, prepares the next
+//! segment file, and frees large allocations.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+mod expiry;
+mod reset;
+mod shrink;
+mod table;
+mod unnamed;
+mod watchdog;
+
+use crate::base::deferred_free::TrashBin;
+use crate::log::Files;
+use crate::maintenance::disk::Disk;
+use crate::store::access::Access;
+use crate::store::core::Core;
+use crate::store::options::{Durability, Options};
+use crate::store::residency::Uses;
+use expiry::Expiry;
+pub(crate) use reset::reset_horizon;
+use shrink::{HeapTrimmer, shrink_indexes};
+pub(crate) use table::{Precision, sweep_table};
+use watchdog::Watchdog;
+
+/// Time between two rounds.
+const ROUND: Duration = Duration::from_millis(100);
+
+/// Rounds between attempts to prepare a spare file.
+const SPARE_PAUSE: u32 = 50;
+
+/// A file filled with zeros spares each sync the metadata update for new blocks. Above this average
+/// frame size in bytes, that update costs the disk less than writing the bytes twice.
+const LARGE_FRAME: u64 = 96 << 10;
+
+/// A callback that is run in each round.
+pub(crate) type Chore = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
+
+/// The background thread's state, and the signals that other threads send it.
+pub(crate) struct Sweeper {
+    core: Arc<Core>,
+    files: Arc<Files>,
+    disk: Arc<Disk>,
+    /// Whether to prepare spare files.
+    spares: bool,
+    /// Whether to detect deleted files.
+    watches_files: bool,
+    /// The caller's callback, once it is set.
+    chore: OnceLock<Chore>,
+    trash: Mutex<TrashBin>,
+    stopping: Mutex<bool>,
+    wake: Condvar,
+    /// Set by a wake-up during a round, so that the next round begins at once.
+    is_woken: AtomicBool,
+    /// How many rounds have ended; locked during each.
+    rounds: Mutex<u64>,
+    round_ended: Condvar,
+    /// Rounds left until the next attempt to prepare a spare file.
+    spare_pause: AtomicU32,
+}
+
+impl Sweeper {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        files: Arc<Files>,
+        disk: Arc<Disk>,
+        options: &Options,
+        trash: TrashBin,
+    ) -> Sweeper {
+        let is_async = matches!(options.durability, Durability::Async { .. });
+        Sweeper {
+            core,
+            files,
+            disk,
+            // Spares speed up syncs, for which no client waits in async mode.
+            spares: options.spare_segments && !is_async,
+            watches_files: options.maintenance && !options.is_read_only,
+            chore: OnceLock::new(),
+            trash: Mutex::new(trash),
+            stopping: Mutex::new(false),
+            wake: Condvar::new(),
+            is_woken: AtomicBool::new(false),
+            rounds: Mutex::new(0),
+            round_ended: Condvar::new(),
+            spare_pause: AtomicU32::new(0),
+        }
+    }
+
+    /// Starts a round now: the log has grown, so memory may be over its budget.
+    pub(crate) fn wake(&self) {
+        self.is_woken.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
+    /// See [`crate::Engine::hold_sweeper`].
+    pub(crate) fn hold(&self) -> impl Sized + '_ {
+        self.rounds.lock()
+    }
+
+    /// See [`crate::Engine::sweep_now`].
+    pub(crate) fn run_round(&self) {
+        let mut rounds = self.rounds.lock();
+        let before = *rounds;
+        self.wake();
+        while *rounds == before && !*self.stopping.lock() {
+            self.round_ended.wait_for(&mut rounds, ROUND);
+        }
+    }
+
+    /// Triggers a round and calls `act` before the next one begins, or else at `deadline`.
+    pub(crate) fn after_round<T>(&self, deadline: Instant, act: impl FnOnce() -> T) -> T {
+        let Some(mut rounds) = self.rounds.try_lock_until(deadline) else { return act() };
+        let before = *rounds;
+        self.wake();
+        while *rounds == before && Instant::now() < deadline && !*self.stopping.lock() {
+            // Not a condition variable: that would wait for the lock beyond the deadline.
+            drop(rounds);
+            std::thread::sleep(Duration::from_micros(200));
+            let Some(again) = self.rounds.try_lock_until(deadline) else { return act() };
+            rounds = again;
+        }
+        act()
+    }
+
+    pub(crate) fn stop(&self) {
+        *self.stopping.lock() = true;
+        self.wake.notify_one();
+    }
+
+    /// Runs until stopped.
+    pub(crate) fn run(&self) {
+        let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
+        // Prepare the first spare at once: a new store's first segment may use it.
+        while !self.prepare_spare() {}
+        let mut written = self.frames_written();
+        let mut trimmer = HeapTrimmer::default();
+        let mut watchdog = self.watches_files.then(|| Watchdog::new(&self.core));
+        loop {
+            let mut rounds = self.rounds.lock();
+            let (frames, bytes) = std::mem::replace(&mut written, self.frames_written());
+            if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME {
+                self.prepare_spare();
+            }
+            self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());
+            self.free_retired();
+            expiry.round(&self.core);
+            trimmer.observe(shrink_indexes(&self.core), self.core.objects.heap.released());
+            self.discount_emptied();
+            self.do_chore();
+            self.disk.refresh();
+            watchdog.iter_mut().for_each(|it| it.round(&self.core, &self.files));
+            self.free_retired();
+            *rounds += 1;
+            MutexGuard::unlock_fair(rounds);
+            self.round_ended.notify_all();
+            let mut stopping = self.stopping.lock();
+            if !*stopping && !self.is_woken.swap(false, Ordering::Relaxed) {
+                self.wake.wait_for(&mut stopping, ROUND);
+            }
+            if *stopping {
+                return;
+            }
+        }
+    }
+
+    /// Frees memory that no reader can be using any more. That takes two advances of the epoch;
+    /// leaving them to later rounds would keep evicted segments in memory beside those that replace
+    /// them.
+    fn free_retired(&self) {
+        (0..3).for_each(|_| crossbeam_epoch::pin().flush());
+        self.trash.lock().empty();
+    }
+
+    /// How many frames the log has written, and their bytes.
+    fn frames_written(&self) -> (u64, u64) {
+        let counters = &self.core.log.counters;
+        (counters.groups.load(Ordering::Relaxed), counters.group_bytes.load(Ordering::Relaxed))
+    }
+
+    /// See [`crate::Engine::set_chore`].
+    pub(crate) fn set_chore(&self, chore: Chore) {
+        // Only the first callback is kept.
+        let _ = self.chore.set(chore);
+    }
+
+    fn do_chore(&self) {
+        let Some(chore) = self.chore.get() else { return };
+        let mut access = Access::new(&self.core, self.core.time.now_ms());
+        access.set_blocking(true);
+        access.set_adds_data(false);
+        chore(&mut access);
+        drop(access);
+        self.core.log.tell_called();
+    }
+
+    /// Failing to prepare a spare is harmless: the committer then creates the file itself, and
+    /// reports any error.
+    ///
+    /// Returns false while there is more to do.
+    fn prepare_spare(&self) -> bool {
+        if !self.spares || *self.stopping.lock() {
+            return true;
+        }
+        if !self.disk.wants_spare() {
+            self.files.abandon_spare();
+            return true;
+        }
+        let pause = self.spare_pause.load(Ordering::Relaxed);
+        if pause > 0 {
+            self.spare_pause.store(pause - 1, Ordering::Relaxed);
+            return true;
+        }
+        self.files.prepare_spare().unwrap_or_else(|_| {
+            self.spare_pause.store(SPARE_PAUSE, Ordering::Relaxed);
+            true
+        })
+    }
+
+    /// Subtracts the records of flushed keyspaces from the live bytes, and frees their indexes.
+    /// Each keyspace stays on the list until it has no entry left, so that the read cache still
+    /// finds them.
+    fn discount_emptied(&self) {
+        let emptied = &self.core.spaces.emptied;
+        let count = emptied.lock().len();
+        for _ in 0..count {
+            let first = emptied.lock().first().map(|(shard, space)| (*shard, space.index.tables()));
+            let Some((number, tables)) = first else { return };
+            for table in 0..tables {
+                let guard = crossbeam_epoch::pin();
+                let mut shard = self.core.shards[number].write();
+                let (_, space) = &mut emptied.lock()[0];
+                space.index.retain_in_table(table, |slot| {
+                    self.core.leave(&mut shard.live, &mut space.chains, *slot, &guard);
+                    false
+                });
+            }
+            // Freed without the lock.
+            let space = emptied.lock().remove(0);
+            drop(space);
+            self.core.spaces.uncounted.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Reading all of a store without changing its files: a backup, a stopped store, or a
+//! [temporary copy](TemporaryCopy) of a running one.
+//!
+//! Keys are visited in the order of their records, so a store that is larger than memory is read
+//! sequentially. The visitor gets copies and snapshots and may block for as long as it likes: all
+//! engines of a process share one epoch, and a pinned one would keep them from freeing memory.
+
+mod copy;
+mod io;
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+pub use copy::TemporaryCopy;
+
+use crate::base::io::OpenMode;
+use crate::maintenance::recovery::MANIFEST_FILE;
+use crate::store::access::{Access, Entry, Located};
+use crate::store::core::Core;
+use crate::{Engine, Meta, Object, OpenError, Options, ReadError};
+use crate::{PageError, PageId, PageReader, PageSource};
+
+/// Keys whose records are fetched together.
+const BATCH: usize = 256;
+/// Minimum number of keys per pass over the index. There are at most [`MAX_PASSES`] passes.
+const MIN_PASS: u64 = 1 << 19;
+const MAX_PASSES: u64 = 16;
+
+/// A store that is open for reading.
+pub struct ReadOnlyStore {
+    engine: Arc<Engine>,
+}
+
+/// A value that cannot be read.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ScanError {
+    /// The key, if known.
+    pub key: Option<Vec<u8>>,
+    /// The read error.
+    pub cause: ReadError,
+}
+
+/// Takes a key, its value and a reader for the value's pages.
+pub type Visitor<'v> = dyn FnMut(&[u8], Entry<'_>, &mut dyn PageSource) -> ControlFlow<()> + 'v;
+
+/// A value that borrows nothing from the engine.
+struct Owned {
+    meta: Meta,
+    bytes: Vec<u8>,
+    object: Option<Box<dyn Object>>,
+}
+
+impl ReadOnlyStore {
+    /// Opens the store in `options.dir`. It uses `options.max_memory` in addition to its index.
+    ///
+    /// # Errors
+    /// See [`OpenError`]. The directory must contain a store that no server has open.
+    pub fn open(mut options: Options) -> Result<ReadOnlyStore, OpenError> {
+        crate::features::history::refuse_unfinished_restore(&*options.io, &options.dir)?;
+        let manifest = options.dir.join(MANIFEST_FILE);
+        options.io.open(&manifest, OpenMode::Read).map_err(OpenError::io("open", &manifest))?;
+        options.io = Arc::new(io::ReadOnlyIo(options.io));
+        (options.is_read_only, options.spare_segments) = (true, false);
+        let budget = options.max_memory;
+        let store = ReadOnlyStore { engine: Engine::open(options)? };
+        store.engine.set_max_memory(budget.saturating_add(store.engine.stats().index_bytes));
+        Ok(store)
+    }
+
+    /// The engine, for reading single keys. It refuses writes.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Visits each key of a key space that is live at `now_ms` once, until `visit` breaks.
+    ///
+    /// # Errors
+    /// A value cannot be read.
+    pub fn for_each(
+        &self,
+        space: u16,
+        now_ms: u64,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), ScanError> {
+        let total = self.enter(now_ms).len(space);
+        let limit = MIN_PASS.max(total.div_ceil(MAX_PASSES)) as usize;
+        let (mut last, mut left) = (None, total);
+        let mut pages = CopiedPages { core: self.engine.core(), page: None };
+        let unnamed = |cause| ScanError { key: None, cause };
+        while left > 0 {
+            let entries = self.enter(now_ms).next_in_log_order(space, last, limit);
+            let is_expected = (1..=left).contains(&(entries.len() as u64));
+            if !is_expected {
+                return Err(unnamed(ReadError::Damaged));
+            }
+            (last, left) = (entries.last().copied(), left - entries.len() as u64);
+            let mut entries = &entries[..];
+            while !entries.is_empty() {
+                for name in self.fetch_batch(space, now_ms, &mut entries).map_err(unnamed)? {
+                    let value = match self.read(space, now_ms, &name) {
+                        Ok(Some(value)) => value,
+                        Ok(None) => continue,
+                        Err(cause) => return Err(ScanError { key: Some(name), cause }),
+                    };
+                    if visit(&name, value.entry(), &mut pages).is_break() {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn enter(&self, now_ms: u64) -> Access<'_> {
+        let mut access = self.engine.enter(now_ms);
+        access.set_blocking(true);
+        access
+    }
+
+    /// Takes some entries, brings their records into memory and returns the names of live ones.
+    fn fetch_batch(
+        &self,
+        space: u16,
+        now_ms: u64,
+        entries: &mut &[Located],
+    ) -> Result<Vec<Vec<u8>>, ReadError> {
+        let (mut access, mut found) = (self.enter(now_ms), Vec::new());
+        while found.len() < BATCH
+            && !access.is_note_full()
+            && let Some(entry) = entries.split_off_first()
+        {
+            found.push((entry, access.name_at(space, *entry)));
+        }
+        let mut names = Vec::with_capacity(found.len());
+        for (entry, name) in found {
+            names.extend(match name {
+                Err(ReadError::Cold) => retry(&mut access, |access| access.name_at(space, *entry))?,
+                name => name?,
+            });
+        }
+        for name in &names {
+            let key = access.key(space, self.engine.core().shard_of(name), name);
+            access.look_for_short_value(&key);
+        }
+        access.wait_for_missing(0);
+        Ok(names)
+    }
+
+    fn read(&self, space: u16, now_ms: u64, name: &[u8]) -> Result<Option<Owned>, ReadError> {
+        let mut access = self.enter(now_ms);
+        let key = access.key(space, self.engine.core().shard_of(name), name);
+        retry(&mut access, |access| Ok(access.acquire(&key)?.peek(&key)?.map(Owned::of)))
+    }
+}
+
+/// Retries `read` until the data that it needs is in memory.
+fn retry<'e, T>(
+    access: &mut Access<'e>,
+    mut read: impl FnMut(&mut Access<'e>) -> Result<T, ReadError>,
+) -> Result<T, ReadError> {
+    let mut attempts = 0;
+    loop {
+        match read(access) {
+            Err(ReadError::Cold) => access.wait_for_missing(attempts),
+            outcome => return outcome,
+        }
+        attempts = attempts.saturating_add(1);
+    }
+}
+
+impl Owned {
+    fn of(entry: Entry<'_>) -> Owned {
+        let object = entry.object.and_then(Object::snapshot);
+        let bytes = if object.is_some() { Vec::new() } else { entry.image().into_owned() };
+        Owned { meta: entry.meta, bytes, object }
+    }
+
+    fn entry(&self) -> Entry<'_> {
+        match &self.object {
+            Some(object) => Entry::of_object(self.meta, &**object, 0),
+            None => Entry { meta: self.meta, value: &self.bytes, object: None, idle_seconds: 0 },
+        }
+    }
+}
+
+/// Reads pages without keeping the epoch pinned. Pages of a read-only store are never deleted.
+struct CopiedPages<'e> {
+    core: &'e Core,
+    page: Option<(PageId, Vec<u8>)>,
+}
+
+impl PageSource for CopiedPages<'_> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        let page = match self.page.take() {
+            Some(page) if page.0 == id => page,
+            _ => (id, PageReader::new(self.core, true).read(id)?.to_vec()),
+        };
+        Ok(&self.page.insert(page).1)
+    }
+
+    fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
+}

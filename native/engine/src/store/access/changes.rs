@@ -1,0 +1,63 @@
+//! Reporting a batch's changes to the observer.
+
+use super::{Access, Key, Locked};
+use crate::format::meta::End;
+use crate::store::observer::{Change, Changed};
+
+impl Access<'_> {
+    /// Whether [`Access::take_changed`] would return any changes.
+    #[inline]
+    pub fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// The changes since the last call for which [`crate::Observer::changed`] returned true, in
+    /// order.
+    pub fn take_changed(&mut self) -> Vec<Changed> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Reports a change of a key to the observer. The key's shard is locked.
+    #[inline]
+    pub(super) fn note_change(&mut self, key: &Key<'_>, change: Change) {
+        let is_seen = key.space < self.core.reserved_space();
+        if is_seen && self.core.observer.changed(key.space, key.bytes, change) {
+            self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
+        }
+    }
+
+    /// Reports that a key has expired, unless an earlier leader has.
+    pub(super) fn note_expired(&mut self, key: &Key<'_>, end: End) {
+        if !self.core.time.is_reported(end.at_ms) {
+            self.note_change(key, end.change());
+        }
+    }
+
+    /// Reports that a key was given a value. `old` is the expiry of the entry that it replaced, if
+    /// there was one; `update` is how replacing a live value is reported.
+    #[inline]
+    pub(super) fn note_put(&mut self, key: &Key<'_>, old: Option<End>, update: Change) {
+        let expired = old.filter(|end| end.is_over(self.now_ms));
+        if let Some(end) = expired {
+            self.note_expired(key, end);
+        }
+        let is_new = expired.is_some() || old.is_none();
+        self.note_change(key, if is_new { Change::Created } else { update });
+    }
+
+    /// How a write to an existing value is reported.
+    #[inline]
+    pub(super) fn update(&self) -> Change {
+        if self.tends { Change::Tended } else { Change::Updated }
+    }
+}
+
+impl Locked<'_, '_> {
+    /// Reports the key as changed although nothing is written. The last thing a command does.
+    pub fn claim_change(&mut self, key: &Key<'_>) {
+        match &mut self.access.transaction {
+            None => self.access.note_change(key, Change::Updated),
+            Some(transaction) => transaction.claim(key),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Finding a key's entry in its locked shard, and noting what is not in memory.
+
+use std::sync::atomic::Ordering;
+
+use smallvec::SmallVec;
+
+use super::recent::Recent;
+use super::{Access, Key};
+use crate::format::address::{ChainPlace, lasting_record};
+use crate::format::error::ReadError;
+use crate::format::meta::Meta;
+use crate::format::record::in_memory::RecordRef;
+use crate::keyspace::chains::Chain;
+use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::missing::{Missing, Part};
+use crate::keyspace::shard::{Damage, Shard};
+
+/// Largest value that is read speculatively: it costs the disk little more than the smallest.
+const SHORT_VALUE: u64 = 16 << 10;
+
+/// An entry found in the index.
+#[derive(Clone, Copy)]
+pub(super) struct Found {
+    pub place: Place,
+    pub slot: Slot,
+    pub meta: Meta,
+    pub value: Location,
+    /// Address of the newest change of the value, if it is in the log.
+    pub changed: u64,
+}
+
+/// Where a value is.
+#[derive(Clone, Copy)]
+pub(super) enum Location {
+    Record(RecordRef),
+    /// In the chain with this handle.
+    Chain(u32),
+    /// On disk only; its name is known.
+    Disk,
+    /// The value is corrupt and cannot be read. True if key and metadata are known.
+    Lost(bool),
+}
+
+impl Found {
+    /// The handle of its chain, if it has one.
+    pub(super) fn handle(&self) -> Option<u32> {
+        match self.value {
+            Location::Chain(handle) => Some(handle),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn record(place: Place, slot: Slot, record: RecordRef) -> Found {
+        let (meta, value) = (Meta::of(&record.header()), Location::Record(record));
+        Found { place, slot, meta, value, changed: slot.address() }
+    }
+
+    fn lost(place: Place, slot: Slot, damage: &Damage) -> Found {
+        let name = damage.name.as_ref();
+        let (meta, value) =
+            (damage.meta(slot), Location::Lost(name.is_some() && !damage.is_meta_doubtful));
+        Found { place, slot, meta, value, changed: lasting_record(slot.address()) }
+    }
+
+    #[inline]
+    fn chain(place: Place, slot: Slot, (handle, chain): (u32, &Chain)) -> Found {
+        let value = Location::Chain(handle);
+        Found { place, slot, meta: chain.meta, value, changed: chain.changed }
+    }
+}
+
+impl Access<'_> {
+    /// Whether scans wait for reads from disk instead of returning [`ReadError::Cold`]: for threads
+    /// that may block, since a long scan might never finish otherwise.
+    pub fn set_blocking(&mut self, blocking: bool) {
+        self.blocking = blocking;
+    }
+
+    /// Whether [`Access::wait_for_missing`] may be called: the thread may block, and a transaction
+    /// has been allowed to wait.
+    pub fn may_block(&self) -> bool {
+        self.blocking && self.transaction.as_ref().is_none_or(|transaction| transaction.waits)
+    }
+
+    /// Blocks until everything missing has been fetched; `attempts` as for
+    /// [`Missing::set_attempts`]. Nothing read before may still be in use, which `&mut self`
+    /// guarantees. A transaction keeps its shards reserved meanwhile.
+    pub fn wait_for_missing(&mut self, attempts: u32) {
+        match self.transaction.take() {
+            None => self.wait_unlocked(attempts),
+            Some(mut transaction) => {
+                transaction.wait(self, attempts);
+                self.transaction = Some(transaction);
+            }
+        }
+    }
+
+    /// [`Access::wait_for_missing`] while no shard is locked.
+    pub(super) fn wait_unlocked(&mut self, attempts: u32) {
+        self.release_kept();
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+        let mut missing = self.take_missing();
+        missing.set_attempts(attempts);
+        self.core.fetch(
+            missing,
+            Box::new(move || {
+                let _ = sender.send(());
+            }),
+        );
+        // The epoch is left meanwhile, so that memory can be reclaimed. The waiter is always
+        // called; if it were dropped, `recv` would return an error.
+        self.guard.repin_after(|| {
+            let _ = receiver.recv();
+        });
+    }
+
+    /// Notes what an upcoming command will need from disk, so that all of it can be fetched at
+    /// once. All calls share one lock timeout.
+    pub fn look_for(&mut self, key: &Key<'_>, part: Part) {
+        if let Some(transaction) = self.transaction.take() {
+            if let Some((shard, key)) = transaction.stored(key) {
+                self.note_missing(shard, &key, part);
+            }
+            self.transaction = Some(transaction);
+        } else if let Ok(shard) = self.wait_to_look(key.shard) {
+            // If the lock is not available in time, the command finds what is missing itself.
+            self.note_missing(&shard, key, part);
+        }
+    }
+
+    /// [`Access::look_for`] the value.
+    pub fn look(&mut self, key: &Key<'_>) {
+        self.look_for(key, Part::Value);
+    }
+
+    /// [`Access::look`] for a value that may not be needed: a long one is left on disk.
+    pub fn look_for_short_value(&mut self, key: &Key<'_>) {
+        self.missing.max_len = Some(SHORT_VALUE);
+        self.look(key);
+        self.missing.max_len = None;
+    }
+
+    fn note_missing(&mut self, shard: &Shard, key: &Key<'_>, part: Part) {
+        // Only what is noted as missing matters here; the command handles everything else.
+        if let Ok(Some(found)) = self.find(shard, key, part)
+            && part == Part::Value
+            && !found.meta.end().is_over(self.now_ms)
+        {
+            let _ = self.check_object(shard, key, &found);
+        }
+    }
+
+    /// Whether anything is noted as missing.
+    pub fn misses_anything(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
+    /// Whether more than names is noted as missing.
+    pub fn misses_values(&self) -> bool {
+        self.missing.has_values()
+    }
+
+    /// Whether a full fetch batch is noted as missing, so that checking further keys is pointless.
+    pub fn is_note_full(&self) -> bool {
+        self.missing.is_full()
+    }
+
+    /// Takes the list of data to fetch before retrying commands that met [`ReadError::Cold`].
+    pub fn take_missing(&mut self) -> Missing {
+        std::mem::take(&mut self.missing)
+    }
+
+    /// Finds a key's entry, expired or not. Its value may be [`Location::Disk`] if only the name is
+    /// wanted, or if it has expired.
+    #[inline]
+    pub(super) fn find(
+        &mut self,
+        shard: &Shard,
+        key: &Key<'_>,
+        part: Part,
+    ) -> Result<Option<Found>, ReadError> {
+        let space = &shard.spaces[usize::from(key.space)];
+        match self.recent.and_then(|recent| recent.find(space, key)) {
+            Some((place, slot, chain)) => Ok(Some(Found::chain(place, slot, chain))),
+            None => self.search(shard, key, part),
+        }
+    }
+
+    fn search(
+        &mut self,
+        shard: &Shard,
+        key: &Key<'_>,
+        part: Part,
+    ) -> Result<Option<Found>, ReadError> {
+        let space = &shard.spaces[usize::from(key.space)];
+        let (core, guard) = (self.core, &self.guard);
+        // Other keys may have the same hash. Entries on disk matter only if no record in memory has
+        // the key.
+        let mut cold: SmallVec<[Slot; 1]> = SmallVec::new();
+        // Kept from the search: a segment may be evicted from memory at any moment, but what was
+        // found in it stays readable under the epoch.
+        let mut record: Option<RecordRef> = None;
+        let mut chain: Option<(u32, &Chain)> = None;
+        let is_key = |slot: Slot| {
+            record = core.record(slot.address(), guard);
+            if let Some(record) = record {
+                return record.has_key(key.bytes);
+            }
+            chain = space.chains.of_slot(slot);
+            if chain.is_none() {
+                cold.push(slot);
+            }
+            chain.is_some_and(|(_, chain)| *chain.key == *key.bytes)
+        };
+        if let Some((place, slot)) = space.index.find_slot(key.hash, is_key) {
+            return Ok(match (record, chain) {
+                (Some(record), _) => Some(Found::record(place, slot, record)),
+                (None, chain) => {
+                    self.recent = Some(Recent::new(key, place));
+                    chain.map(|chain| Found::chain(place, slot, chain))
+                }
+            });
+        }
+        if cold.is_empty() {
+            return Ok(None);
+        }
+        self.find_cold(shard, key, part, &cold)
+    }
+
+    /// [`Access::find`] among the entries with the key's hash whose records are not in memory.
+    #[cold]
+    fn find_cold(
+        &mut self,
+        shard: &Shard,
+        key: &Key<'_>,
+        part: Part,
+        cold: &[Slot],
+    ) -> Result<Option<Found>, ReadError> {
+        let (space, now_ms) = (&shard.spaces[usize::from(key.space)], self.now_ms);
+        let place_of = |slot: Slot| space.index.find(key.hash, |it| it.address() == slot.address());
+        let named = cold.iter().find_map(|&slot| {
+            let name = shard.names.get(slot.address()).filter(|name| *name.key == *key.bytes)?;
+            shard.damages.get(slot.address()).is_none().then_some((slot, name.meta))
+        });
+        if let Some((slot, meta)) = named {
+            if part == Part::Value && !meta.end().is_over(now_ms) {
+                return Err(self.miss(shard, key.shard, space.id, slot, part));
+            }
+            let (value, changed) = (Location::Disk, slot.address());
+            return Ok(place_of(slot).map(|place| Found { place, slot, meta, value, changed }));
+        }
+        // A record that is merely on disk may be the key's, so it is read before any corruption is
+        // reported.
+        let (mut error, mut lost) = (None, None);
+        for &slot in cold {
+            match shard.damages.get(slot.address()) {
+                Some(damage) if damage.may_be(key.bytes) => lost = Some((slot, damage)),
+                Some(_) => {}
+                // The entry belongs to another key.
+                None if shard.names.get(slot.address()).is_some() => {}
+                None => {
+                    let part = if slot.end().is_over(now_ms) { Part::Name } else { part };
+                    error = Some(self.miss(shard, key.shard, space.id, slot, part));
+                }
+            }
+        }
+        if let Some(error) = error {
+            return Err(error);
+        }
+        let Some((slot, damage)) = lost else { return Ok(None) };
+        Ok(place_of(slot).map(|place| Found::lost(place, slot, damage)))
+    }
+
+    /// Notes that a part of an entry's record has to be fetched, or returns why it cannot be.
+    pub(super) fn miss(
+        &mut self,
+        shard: &Shard,
+        number: u16,
+        space: u32,
+        slot: Slot,
+        part: Part,
+    ) -> ReadError {
+        if shard.damages.get(slot.address()).is_some() {
+            return ReadError::Damaged;
+        }
+        if self.core.stopped.load(Ordering::Relaxed) {
+            return ReadError::Closed;
+        }
+        // A download costs too much for a value that may not be needed.
+        let is_guess = self.missing.max_len.is_some() && self.core.is_remote(slot.address());
+        let part = if is_guess { Part::Name } else { part };
+        if self.core.is_unavailable(slot.address(), part) {
+            return ReadError::Unavailable;
+        }
+        match ChainPlace::of(slot.address()) {
+            None => self.missing.add(number, space, slot, part),
+            Some(_) => self.note_value(number, space, slot, 0, slot.size_bound()),
+        }
+        ReadError::Cold
+    }
+}

@@ -1,0 +1,466 @@
+//! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
+
+use super::arrange::Arrangement;
+use super::cursor::Cursor;
+use super::transaction::PendingSpace;
+use super::{Access, Entry};
+use crate::format::error::{Contended, ReadError, WriteError};
+use crate::format::meta::{End, Meta};
+use crate::format::record::in_memory::RecordRef;
+use crate::keyspace::chains::Chain;
+use crate::keyspace::index::{Slot, Window};
+use crate::keyspace::missing::Part;
+use crate::keyspace::shard::{Name, Shard, Space};
+
+/// Entries visited under one hold of a shard's lock.
+const SCAN_CHUNK: usize = 256;
+/// Fetches that a blocking scan makes for one chunk: the data may be evicted again before it is
+/// read.
+const FETCHES_A_CHUNK: u32 = 100;
+/// Tries to find a random key that has not expired.
+const RANDOM_TRIES: u32 = 1000;
+
+/// The key space and the part of the records that a scan reads.
+#[derive(Clone, Copy)]
+struct Scanned {
+    space: u16,
+    part: Part,
+}
+
+/// The entries of a shard that a chunk of a scan visits.
+#[derive(Clone, Copy)]
+enum Span {
+    /// About `budget` entries, starting at an index cursor.
+    From {
+        position: u64,
+        budget: usize,
+    },
+    Window(Window),
+}
+
+/// The result of scanning one chunk.
+struct Chunk {
+    /// The next cursor within the shard, and how much of the budget the chunk used.
+    next: u64,
+    used: usize,
+    /// Some of its keys are on disk, so none has been visited.
+    is_cold: bool,
+}
+
+/// The target of a key's index entry.
+pub(super) enum Visit<'s> {
+    Record(RecordRef),
+    Chain(&'s Chain),
+    /// A value that is on disk only.
+    Named(&'s Name),
+    /// A corrupt value whose key is known.
+    Lost(&'s Name),
+}
+
+impl Access<'_> {
+    /// Number of keys, expired ones that are not yet removed included.
+    pub fn len(&mut self, space: u16) -> u64 {
+        // A transaction that has not locked all shards is run again.
+        self.without_limit(|access| access.try_len(space)).unwrap_or(0)
+    }
+
+    /// [`Access::len`], subject to the lock timeout.
+    ///
+    /// # Errors
+    /// A shard stayed locked past the timeout.
+    pub fn try_len(&mut self, space: u16) -> Result<u64, Contended> {
+        let pending = self.pending_of(space);
+        Ok(self.stored_len(pending)?.saturating_add_signed(pending.more))
+    }
+
+    /// Number of stored keys, not counting those that a transaction has flushed.
+    fn stored_len(&mut self, of: PendingSpace) -> Result<u64, Contended> {
+        if of.emptied { Ok(0) } else { self.sum(of.space, |space| space.index.len()) }
+    }
+
+    /// True when the space has no keys.
+    pub fn is_empty(&mut self, space: u16) -> bool {
+        self.len(space) == 0
+    }
+
+    /// Number of keys that were given an expiry, without the pending writes of a transaction.
+    pub fn expires(&mut self, space: u16) -> u64 {
+        self.without_limit(|access| access.sum(space, |space| space.ends.given)).unwrap_or(0)
+    }
+
+    /// Sums a statistic of a key space over all shards.
+    fn sum(&mut self, space: u16, figure: impl Fn(&Space) -> u64) -> Result<u64, Contended> {
+        let mut sum = 0;
+        for number in self.every_shard() {
+            let shard = self.hold(number)?;
+            sum += figure(&shard.spaces[usize::from(space)]);
+            self.let_go(shard);
+        }
+        self.depend_on_tail();
+        Ok(sum)
+    }
+
+    /// Visits about `budget` live keys from `cursor` on (0 begins) and returns the next cursor, 0
+    /// at the end. Values that are objects are not brought into memory: their entries may have
+    /// neither value nor object. A key that is there during the whole iteration is visited at least
+    /// once. Locks are held for some hundred keys at a time; `visit` must not use the engine.
+    ///
+    /// # Errors
+    /// Some of these keys are not in memory, or damaged. Others may have been visited.
+    pub fn scan(
+        &mut self,
+        space: u16,
+        cursor: u64,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<u64, ReadError> {
+        self.scan_for(Scanned { space, part: Part::Value }, cursor, budget, visit)
+    }
+
+    /// [`Access::scan`] for keys and metadata only: no value is read from disk.
+    ///
+    /// # Errors
+    /// Some of these names are not in memory. Others may have been visited.
+    pub fn scan_names(
+        &mut self,
+        space: u16,
+        cursor: u64,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Meta),
+    ) -> Result<u64, ReadError> {
+        let scanned = Scanned { space, part: Part::Name };
+        self.scan_for(scanned, cursor, budget, &mut |key, entry| visit(key, entry.meta))
+    }
+
+    fn scan_for(
+        &mut self,
+        Scanned { space, part }: Scanned,
+        cursor: u64,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<u64, ReadError> {
+        let pending = self.pending_of(space);
+        if cursor == 0 {
+            self.visit_pending(pending.space, visit);
+        }
+        if pending.emptied {
+            return Ok(0);
+        }
+        let seen = self.pending_keys(pending.space);
+        self.scan_stored(
+            Scanned { space: pending.space, part },
+            cursor,
+            budget,
+            &mut |key, entry| {
+                if seen.is_empty() || !seen.contains(key) {
+                    visit(key, entry);
+                }
+            },
+        )
+    }
+
+    fn scan_stored(
+        &mut self,
+        scanned: Scanned,
+        cursor: u64,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<u64, ReadError> {
+        // There are at most 2^16 - 1.
+        let shards = self.core.shards.len() as u16;
+        let mut next = Cursor::decode(cursor);
+        let (mut left, mut is_cold) = (budget.max(1), false);
+        // Continues past a cold chunk, so that all data for this call is fetched at once.
+        while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_note_full())) {
+            let (at, budget) = (at.adapt(shards), left.min(SCAN_CHUNK));
+            let chunk = if at.count == shards {
+                let span = Span::From { position: at.position, budget };
+                self.scan_chunk(scanned, (at.number, span), visit)?
+            } else {
+                self.scan_overlapping(scanned, at, budget, visit)?
+            };
+            is_cold |= chunk.is_cold;
+            next = at.advance(chunk.next);
+            left = left.saturating_sub(chunk.used);
+        }
+        if is_cold {
+            return Err(ReadError::Cold);
+        }
+        self.depend_on_tail();
+        Ok(next.map_or(0, Cursor::encode))
+    }
+
+    /// Visits a chunk of a part that is not one of this store's shards.
+    #[cold]
+    fn scan_overlapping(
+        &mut self,
+        scanned: Scanned,
+        at: Cursor,
+        budget: usize,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<Chunk, ReadError> {
+        let (shards, route) = (at.shards(self.core.shards.len() as u16), self.core.route);
+        let mut entries = 0;
+        for number in shards.clone() {
+            let shard = self.hold(number)?;
+            entries += shard.spaces[usize::from(scanned.space)].index.len();
+            self.let_go(shard);
+        }
+        let window = Window::at(at.position, entries, budget);
+        let mut all = Chunk { next: window.next(), used: 0, is_cold: false };
+        for number in shards {
+            let chunk =
+                self.scan_chunk(scanned, (number, Span::Window(window)), &mut |key, entry| {
+                    if route(key, at.count) == at.number {
+                        visit(key, entry);
+                    }
+                })?;
+            all.used += chunk.used;
+            all.is_cold |= chunk.is_cold;
+        }
+        Ok(all)
+    }
+
+    /// Visits a chunk of the shard with this number: all of its keys or, if some are not in memory,
+    /// none.
+    fn scan_chunk(
+        &mut self,
+        scanned: Scanned,
+        from: (u16, Span),
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<Chunk, ReadError> {
+        for attempts in 0..FETCHES_A_CHUNK {
+            let shard = self.hold(from.0)?;
+            let outcome = self.chunk_of(&shard, scanned, from, visit);
+            self.let_go(shard);
+            match outcome? {
+                chunk if chunk.is_cold && self.may_block() => self.wait_for_missing(attempts),
+                chunk => return Ok(chunk),
+            }
+        }
+        Err(ReadError::Cold)
+    }
+
+    fn chunk_of(
+        &mut self,
+        shard: &Shard,
+        Scanned { space, part }: Scanned,
+        (number, span): (u16, Span),
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<Chunk, ReadError> {
+        let mut found: Vec<(Slot, Visit<'_>)> = Vec::with_capacity(match span {
+            Span::From { budget, .. } => budget,
+            Span::Window(_) => 0,
+        });
+        let (mut outcome, mut is_cold) = (Ok(()), false);
+        let index = &shard.spaces[usize::from(space)].index;
+        let mut note = |slot| {
+            match self.entry_of(shard, number, space, slot, part) {
+                Ok(entry) => {
+                    if let Visit::Record(record) = entry {
+                        // The record will be in the processor's caches when it is visited.
+                        record.prefetch();
+                    }
+                    found.push((slot, entry));
+                }
+                // The value is corrupt, and its key unknown.
+                Err(ReadError::Damaged) => {}
+                Err(ReadError::Cold) => is_cold = true,
+                Err(error) => outcome = Err(error),
+            }
+        };
+        let (next, used) = match span {
+            Span::From { position, budget } => index.scan(position, budget, note),
+            Span::Window(window) => {
+                let mut used = 0;
+                index.scan_window(window, |slot| {
+                    note(slot);
+                    used += 1;
+                });
+                (window.next(), used)
+            }
+        };
+        outcome?;
+        if !is_cold {
+            found.into_iter().for_each(|(slot, entry)| self.visit(slot, entry, visit));
+        }
+        Ok(Chunk { next, used, is_cold })
+    }
+
+    /// Resolves an entry of a locked shard. Notes it as missing if `part` is not in memory.
+    pub(super) fn entry_of<'s>(
+        &mut self,
+        shard: &'s Shard,
+        number: u16,
+        space: u16,
+        slot: Slot,
+        part: Part,
+    ) -> Result<Visit<'s>, ReadError> {
+        let address = slot.address();
+        if let Some(record) = self.core.record(address, &self.guard) {
+            return Ok(Visit::Record(record));
+        }
+        let space = &shard.spaces[usize::from(space)];
+        if let Some((_, chain)) = space.chains.of_slot(slot) {
+            return Ok(Visit::Chain(chain));
+        }
+        let name = match shard.damages.get(address) {
+            Some(damage) => damage.name.as_ref().map(Visit::Lost),
+            None => shard.names.get(address).filter(|_| part == Part::Name).map(Visit::Named),
+        };
+        name.ok_or_else(|| self.miss(shard, number, space.id, slot, part))
+    }
+
+    /// Visits an entry whose shard is locked, unless it has expired.
+    pub(super) fn visit(
+        &self,
+        slot: Slot,
+        entry: Visit<'_>,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) {
+        let idle_seconds = slot.idle_s(self.now_s);
+        match entry {
+            Visit::Record(record) => {
+                let header = record.header();
+                // SAFETY: the caller holds the shard's lock while the slices are used.
+                let (key, value) = unsafe { record.content(&header) };
+                if self.is_live(header.end()) {
+                    let meta = Meta::of(&header);
+                    visit(key, Entry { meta, value, object: None, idle_seconds });
+                }
+            }
+            Visit::Chain(chain) => {
+                let (meta, object) = (chain.meta, chain.object.as_deref());
+                if self.is_live(meta.end()) {
+                    let value = object.map_or(&[][..], |object| object.bytes());
+                    visit(&chain.key, Entry { meta, value, object, idle_seconds });
+                }
+            }
+            Visit::Named(Name { key, meta }) | Visit::Lost(Name { key, meta }) => {
+                if self.is_live(meta.end()) {
+                    visit(key, Entry { meta: *meta, value: &[], object: None, idle_seconds });
+                }
+            }
+        }
+    }
+
+    fn is_live(&self, end: End) -> bool {
+        let is_over = end.is_over(self.now_ms);
+        self.met_expired.set(self.met_expired.get() || is_over);
+        !is_over
+    }
+
+    /// A random live key; `seed` determines the choice.
+    ///
+    /// # Errors
+    /// The key that was chosen is not in memory, or damaged.
+    pub fn random(&mut self, space: u16, seed: u64) -> Result<Option<Vec<u8>>, ReadError> {
+        let mut dice = seed | 1;
+        let pending = self.pending_of(space);
+        let PendingSpace { space, live, .. } = pending;
+        for _ in 0..RANDOM_TRIES {
+            // splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
+            dice = dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
+            let mut mixed = (dice ^ (dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+            let further = mixed ^ (mixed >> 31);
+            let stored = self.without_limit(|access| access.stored_len(pending)).unwrap_or(0);
+            if stored + live == 0 {
+                return Ok(None);
+            }
+            let rank = mixed % (stored + live);
+            if rank >= stored {
+                return Ok(self.live_pending(space, rank - stored));
+            }
+            if let Some(key) = self.random_at(space, rank, further)?
+                && !self.is_pending(space, &key)
+            {
+                // The key may have been written after the keys were counted.
+                self.depend_on_tail();
+                return Ok(Some(key));
+            }
+        }
+        Ok(self.live_pending(space, 0))
+    }
+
+    /// A random live key of the shard that holds the `rank`-th key.
+    fn random_at(
+        &mut self,
+        space: u16,
+        mut rank: u64,
+        dice: u64,
+    ) -> Result<Option<Vec<u8>>, ReadError> {
+        for number in 0..self.core.shards.len() {
+            // There are at most 2^16 - 1.
+            let shard = self.hold(number as u16)?;
+            let keys = shard.spaces[usize::from(space)].index.len();
+            let found = (rank < keys).then(|| self.random_of(&shard, (number, space), dice));
+            self.let_go(shard);
+            if let Some(found) = found {
+                return found;
+            }
+            rank -= keys;
+        }
+        Ok(None)
+    }
+
+    fn random_of(
+        &mut self,
+        shard: &Shard,
+        (number, space): (usize, u16),
+        dice: u64,
+    ) -> Result<Option<Vec<u8>>, ReadError> {
+        let index = &shard.spaces[usize::from(space)].index;
+        let Some(slot) = index.random(dice) else { return Ok(None) };
+        let entry = match self.entry_of(shard, number as u16, space, slot, Part::Name) {
+            // A damaged key is skipped, and another one chosen.
+            Ok(Visit::Lost(_)) | Err(ReadError::Damaged) => return Ok(None),
+            entry => entry?,
+        };
+        let mut key = None;
+        self.visit(slot, entry, &mut |found, _| key = Some(found.to_vec()));
+        Ok(key)
+    }
+
+    /// Empties key spaces, all or none. Takes the same time however many keys they have; memory is
+    /// freed in the background.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn flush(&mut self, spaces: &[u16]) -> Result<(), WriteError> {
+        self.arrange(spaces, None)?;
+        self.depend_on_tail();
+        Ok(())
+    }
+
+    /// Exchanges two key spaces.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn swap(&mut self, a: u16, b: u16) -> Result<(), WriteError> {
+        if a == b {
+            return Ok(());
+        }
+        self.arrange(&[], Some((a, b)))
+    }
+
+    fn arrange(&mut self, emptied: &[u16], swapped: Option<(u16, u16)>) -> Result<(), WriteError> {
+        let mut locked = self.acquire_every().map_err(ReadError::from)?;
+        let core = locked.access.core;
+        if let Some(transaction) = &mut locked.access.transaction {
+            transaction.arrange(core, emptied, swapped);
+            return Ok(());
+        }
+        let has_keys = |space: usize| {
+            locked.shards.iter().any(|(_, shard)| shard.spaces[space].index.len() > 0)
+        };
+        let mut plan = Arrangement::of(locked.access.core.spaces.count);
+        for space in emptied.iter().copied().map(usize::from) {
+            plan.emptied[space] = has_keys(space);
+        }
+        if let Some((a, b)) = swapped {
+            plan.order.swap(usize::from(a), usize::from(b));
+        }
+        if plan.is_nothing() { Ok(()) } else { locked.write_arranged(&[], &[], Some(&plan)) }
+    }
+}

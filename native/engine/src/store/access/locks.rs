@@ -1,0 +1,389 @@
+//! Shard locks, which are taken in ascending order.
+//!
+//! A command releases its locks when it ends, unless they are kept for the next command (see
+//! [`Access::keep_locked`]). In a transaction, each command borrows the locks, which stay held
+//! until the transaction ends.
+
+use std::ops::Deref;
+use std::time::{Duration, Instant};
+
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use smallvec::SmallVec;
+
+use super::{Access, Hint, Key};
+use crate::format::error::Contended;
+use crate::keyspace::shard::Shard;
+use crate::store::core::Core;
+
+/// Commands in a row that may reuse a lock before it is released for other threads.
+const LONGEST_RUN: u32 = 64;
+
+/// Tries of a spinning thread before it sleeps. They take some hundred microseconds, since sleeping
+/// and waking can take as long, especially on a virtual machine.
+const TRIES: usize = 10_000;
+/// A spinning thread yields the processor after this many tries.
+const TRIES_A_TURN: usize = 250;
+
+/// A command with more keys than this prefetches them.
+const FEW_KEYS: usize = 2;
+/// Maximum keys prefetched. With more, the first would be evicted from the CPU caches before use.
+const MOST_WARMED: usize = 256;
+
+/// Exclusively locked shards with their numbers, ascending.
+pub(super) type LockedShards<'e> = SmallVec<[(u16, RwLockWriteGuard<'e, Shard>); 1]>;
+
+/// Locked shards. A command reads as often as it likes, and ends with at most one write.
+pub struct Locked<'a, 'e> {
+    pub(super) access: &'a mut Access<'e>,
+    pub(super) shards: LockedShards<'e>,
+}
+
+/// Which shards a batch has locked exclusively.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Locking {
+    /// Number of lock requests; a transaction counts once.
+    pub times: u64,
+    /// One bit per shard number modulo 64, set if at least one request did not include that shard.
+    pub missed: u64,
+}
+
+/// The lock that a command has kept for the next one.
+#[derive(Default)]
+pub(super) enum KeptLock<'e> {
+    #[default]
+    Nothing,
+    Exclusive(LockedShards<'e>),
+    /// A read lock on the shard with this number.
+    Shared(u16, RwLockReadGuard<'e, Shard>),
+}
+
+/// A shard that is locked for reading.
+pub(super) enum Held<'e> {
+    Own(RwLockReadGuard<'e, Shard>),
+    /// The transaction's locked shards, and this shard's position among them.
+    Lent(LockedShards<'e>, usize),
+}
+
+impl Deref for Held<'_> {
+    type Target = Shard;
+
+    fn deref(&self) -> &Shard {
+        match self {
+            Held::Own(shard) => shard,
+            Held::Lent(shards, place) => &shards[*place].1,
+        }
+    }
+}
+
+impl<'e> Access<'e> {
+    /// Sets how long [`Access::acquire`] waits for one lock; by default there is no limit. Locks
+    /// are held only for memory copies, but a copy can be half a gigabyte.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = Some(patience);
+    }
+
+    /// Returns this batch's lock usage so far.
+    pub fn locking(&self) -> Locking {
+        self.locking
+    }
+
+    /// Locks the key's shard, subject to the lock timeout.
+    ///
+    /// # Errors
+    /// The shard stayed locked past the timeout.
+    #[inline]
+    pub fn acquire(&mut self, key: &Key<'_>) -> Result<Locked<'_, 'e>, Contended> {
+        let shards = self.take_locks(&[key.shard])?;
+        Ok(Locked { access: self, shards })
+    }
+
+    /// [`Access::acquire`] for several keys.
+    ///
+    /// # Errors
+    /// One of the shards stayed locked for longer.
+    pub fn acquire_all<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k Key<'k>>,
+    ) -> Result<Locked<'_, 'e>, Contended> {
+        let hints: SmallVec<[Hint; FEW_KEYS]> = keys.into_iter().map(|key| (*key).into()).collect();
+        if hints.len() > FEW_KEYS && self.is_large(hints[0].space) {
+            self.warm_up(&hints[..hints.len().min(MOST_WARMED)]);
+        }
+        let shards = self.take_locks(&ascending(hints.iter().map(|hint| hint.shard)))?;
+        Ok(Locked { access: self, shards })
+    }
+
+    /// [`Access::acquire`] for all shards: for commands that learn only from values which keys they
+    /// need.
+    ///
+    /// # Errors
+    /// One of the shards stayed locked for longer.
+    pub fn acquire_every(&mut self) -> Result<Locked<'_, 'e>, Contended> {
+        let shards = self.take_locks(&self.every_shard())?;
+        Ok(Locked { access: self, shards })
+    }
+
+    /// Locks the key's shard, however long it takes. In a transaction it must be one of those that
+    /// are locked.
+    pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
+        let shards = self.without_limit(|access| access.take_locks(&[key.shard]));
+        Locked { access: self, shards: shards.expect("locked by the transaction") }
+    }
+
+    /// [`Access::lock`] for several keys.
+    pub fn lock_all<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key<'k>>) -> Locked<'_, 'e> {
+        let numbers = shards_of(keys);
+        let shards = self.without_limit(|access| access.take_locks(&numbers));
+        Locked { access: self, shards: shards.expect("locked by the transaction") }
+    }
+
+    /// To be called before each command: whether it leaves its shard locked for the next one. A run
+    /// of short commands on one key, or on few, then keeps working on data in the processor's
+    /// caches, instead of passing the shard back and forth between threads. The lock is released
+    /// every so often.
+    ///
+    /// The shard stays locked between the commands. Before anything that could wait for it, the
+    /// caller has to release it by passing `false`.
+    #[inline]
+    pub fn keep_locked(&mut self, keep: bool) {
+        self.keeps = keep;
+        self.run += 1;
+        if !keep || self.run > LONGEST_RUN {
+            self.release_kept();
+            self.run = 0;
+        }
+    }
+
+    /// Releases the lock that the last command kept.
+    pub(super) fn release_kept(&mut self) {
+        self.kept = KeptLock::Nothing;
+    }
+
+    /// Locks these shards, given in ascending order. Borrows them from the transaction if there is
+    /// one, and reuses a lock that the last command kept.
+    #[inline]
+    pub(super) fn take_locks(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+        if let Some(transaction) = &mut self.transaction {
+            return transaction.lend(numbers);
+        }
+        self.locking.times += 1;
+        self.locking.missed |= !numbers.iter().fold(0u64, |bits, number| bits | 1 << (number % 64));
+        if let [number] = *numbers {
+            if let Some(kept) = self.take_kept(number) {
+                return Ok(kept);
+            }
+            let shard = self.wait_for(number)?;
+            if !shard.is_reserved() {
+                return Ok(SmallVec::from_buf([(number, shard)]));
+            }
+        }
+        self.release_kept();
+        self.take_unreserved(numbers)
+    }
+
+    /// Locks the shards once no transaction has them reserved, waiting up to the lock timeout.
+    fn take_unreserved(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+        let (mut shards, mut deadline) = (LockedShards::new(), None);
+        while let Some(&number) = numbers.get(shards.len()) {
+            let shard = self.wait_for(number)?;
+            if !shard.is_reserved() {
+                shards.push((number, shard));
+                continue;
+            }
+            // The transaction waits for threads that need these locks, and the epoch to advance.
+            drop(shard);
+            shards.clear();
+            deadline = deadline.or_else(|| Some(Instant::now() + self.patience?));
+            let reservation = &self.core.views[usize::from(number)].reservation;
+            if !self.guard.repin_after(|| reservation.wait(deadline)) {
+                return Err(Contended);
+            }
+        }
+        Ok(shards)
+    }
+
+    /// Returns locks to the transaction, keeps one for the next command if `keep` says so, or else
+    /// releases them.
+    #[inline]
+    pub(super) fn return_locks(&mut self, shards: &mut LockedShards<'e>, keep: bool) {
+        if shards.is_empty() {
+            // Already returned.
+        } else if let Some(transaction) = &mut self.transaction {
+            transaction.take_back(std::mem::take(shards));
+        } else if keep && shards.len() == 1 {
+            self.kept = KeptLock::Exclusive(std::mem::take(shards));
+        } else {
+            shards.clear();
+        }
+    }
+
+    /// Whether the shard is locked exclusively between commands: by the transaction, or left so by
+    /// the last command.
+    #[inline]
+    pub(super) fn has_locked(&self, shard: u16) -> bool {
+        let is_it = |kept: &LockedShards<'_>| kept.first().is_some_and(|it| it.0 == shard);
+        self.transaction.is_some() || matches!(&self.kept, KeptLock::Exclusive(kept) if is_it(kept))
+    }
+
+    /// The lock that the last command left, if it is this shard's. Another one is released, since
+    /// locks are taken in order.
+    #[inline]
+    fn take_kept(&mut self, shard: u16) -> Option<LockedShards<'e>> {
+        match std::mem::take(&mut self.kept) {
+            KeptLock::Exclusive(kept) if kept.first().is_some_and(|it| it.0 == shard) => Some(kept),
+            _ => None,
+        }
+    }
+
+    /// Locks a shard for reading, until [`Access::let_go`].
+    pub(super) fn hold(&mut self, number: u16) -> Result<Held<'e>, Contended> {
+        match &mut self.transaction {
+            // A long scan that may block must not have to start again.
+            None if self.blocking => {
+                self.without_limit(|access| access.wait_to_read(number)).map(Held::Own)
+            }
+            None => self.wait_to_read(number).map(Held::Own),
+            Some(transaction) => {
+                let shards = transaction.lend(&[number])?;
+                let place = shards.iter().position(|(held, _)| *held == number);
+                place.map(|place| Held::Lent(shards, place)).ok_or(Contended)
+            }
+        }
+    }
+
+    pub(super) fn let_go(&mut self, held: Held<'e>) {
+        if let Held::Lent(mut shards, _) = held {
+            self.return_locks(&mut shards, false);
+        }
+    }
+
+    /// The numbers of all shards.
+    pub(super) fn every_shard(&self) -> SmallVec<[u16; 8]> {
+        // There are at most 2^16 - 1.
+        (0..self.core.shards.len() as u16).collect()
+    }
+
+    /// Runs `act` without a lock timeout.
+    pub(super) fn without_limit<R>(&mut self, act: impl FnOnce(&mut Self) -> R) -> R {
+        let patience = self.patience.take();
+        let result = act(self);
+        self.patience = patience;
+        result
+    }
+
+    pub(super) fn wait_for(&self, shard: u16) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
+        let core: &'e Core = self.core;
+        let shard = &core.shards[usize::from(shard)];
+        match self.patience {
+            None => Ok(shard.write()),
+            Some(patience) => within(
+                patience,
+                || shard.is_locked(),
+                || shard.try_write(),
+                |deadline| shard.try_write_until(deadline),
+            ),
+        }
+    }
+
+    /// Locks a shard for reading, shared with other readers.
+    pub(super) fn wait_to_read(
+        &mut self,
+        shard: u16,
+    ) -> Result<RwLockReadGuard<'e, Shard>, Contended> {
+        match std::mem::take(&mut self.kept) {
+            KeptLock::Shared(number, kept) if number == shard => return Ok(kept),
+            _ => {}
+        }
+        let core: &'e Core = self.core;
+        let shard = &core.shards[usize::from(shard)];
+        match self.patience {
+            None => Ok(shard.read()),
+            Some(patience) => within(
+                patience,
+                || shard.is_locked_exclusive(),
+                || shard.try_read(),
+                |deadline| shard.try_read_until(deadline),
+            ),
+        }
+    }
+
+    /// [`Access::wait_for`] for [`Access::look`], whose calls share one timeout.
+    pub(super) fn wait_to_look(
+        &mut self,
+        shard: u16,
+    ) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
+        let core: &'e Core = self.core;
+        self.release_kept();
+        let Some(patience) = self.patience else { return self.wait_for(shard) };
+        let shard = &core.shards[usize::from(shard)];
+        if let Some(shard) = shard.try_write() {
+            return Ok(shard);
+        }
+        let left = patience.saturating_sub(self.looked_for);
+        let began = Instant::now();
+        let locked = if left.is_zero() { None } else { shard.try_write_for(left) };
+        self.looked_for += began.elapsed();
+        locked.ok_or(Contended)
+    }
+}
+
+/// Takes a lock within the timeout: spins for a while, then sleeps. While the lock `is_taken` it is
+/// only read, which leaves its cache line with the thread that holds it.
+#[inline]
+fn within<G>(
+    patience: Duration,
+    is_taken: impl Fn() -> bool,
+    try_lock: impl Fn() -> Option<G>,
+    lock_until: impl Fn(Instant) -> Option<G>,
+) -> Result<G, Contended> {
+    if let Some(locked) = try_lock() {
+        return Ok(locked);
+    }
+    let deadline = Instant::now() + patience;
+    for number in 1..=TRIES {
+        if !is_taken()
+            && let Some(locked) = try_lock()
+        {
+            return Ok(locked);
+        }
+        if number % TRIES_A_TURN > 0 {
+            std::hint::spin_loop();
+        } else if Instant::now() < deadline {
+            std::thread::yield_now();
+        } else {
+            return Err(Contended);
+        }
+    }
+    lock_until(deadline).ok_or(Contended)
+}
+
+/// The keys' shards in locking order.
+pub(super) fn shards_of<'k>(keys: impl IntoIterator<Item = &'k Key<'k>>) -> SmallVec<[u16; 8]> {
+    ascending(keys.into_iter().map(|key| key.shard))
+}
+
+pub(super) fn ascending(numbers: impl Iterator<Item = u16>) -> SmallVec<[u16; 8]> {
+    let mut numbers: SmallVec<[u16; 8]> = numbers.collect();
+    numbers.sort_unstable();
+    numbers.dedup();
+    numbers
+}
+
+impl Locked<'_, '_> {
+    /// Releases the locks. No key can be read or written through this afterwards.
+    pub fn release(&mut self) {
+        self.access.return_locks(&mut self.shards, false);
+    }
+}
+
+/// The locks are returned to the transaction, kept for the next command, or released.
+impl Drop for Locked<'_, '_> {
+    #[inline]
+    fn drop(&mut self) {
+        if !self.access.spills.is_empty() {
+            self.spill_due();
+        }
+        let keep = self.access.keeps;
+        self.access.return_locks(&mut self.shards, keep);
+    }
+}

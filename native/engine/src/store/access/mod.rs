@@ -1,0 +1,288 @@
+//! The interface through which a batch of commands reads and writes.
+
+use std::cell::Cell;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crossbeam_epoch::Guard;
+
+use crate::Lsn;
+use crate::format::address::{Region, is_in_log, region};
+use crate::keyspace::missing::Missing;
+use crate::log::Tier;
+use crate::store::core::Core;
+use crate::store::observer::Changed;
+use crate::store::pages::LoadedPage;
+
+mod arrange;
+mod changes;
+mod cursor;
+mod enter;
+mod find;
+mod follower;
+mod keyspace;
+mod locks;
+mod log_order;
+mod lookup;
+mod object;
+mod pages;
+mod pending;
+mod pinned_value;
+mod plain;
+mod prefetch;
+mod read;
+mod recent;
+mod share;
+mod tentative;
+mod time_to_live;
+mod transaction;
+mod value;
+mod victims;
+mod write;
+
+pub use follower::FollowerRead;
+use locks::KeptLock;
+pub use locks::{Locked, Locking};
+pub(crate) use log_order::Located;
+pub use pages::Keep;
+pub use pinned_value::Loan;
+pub use plain::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
+use recent::Recent;
+pub use share::Source;
+use transaction::Transaction;
+pub use value::{About, Entry};
+pub use victims::{Order, Victim};
+pub use write::Op;
+
+/// A key as the engine addresses it, made by [`Access::key`].
+#[derive(Clone, Copy, Debug)]
+pub struct Key<'k> {
+    /// Key space ("database").
+    pub space: u16,
+    /// The shard that owns the key.
+    pub shard: u16,
+    hash: u32,
+    /// The key itself.
+    pub bytes: &'k [u8],
+}
+
+impl Key<'_> {
+    /// The same bytes in another key space.
+    pub(crate) fn in_space(self, space: u16) -> Self {
+        Key { space, ..self }
+    }
+}
+
+/// A key's location in the index, for prefetching; see [`Access::warm_up`].
+#[derive(Clone, Copy, Debug)]
+pub struct Hint {
+    space: u16,
+    shard: u16,
+    hash: u32,
+}
+
+impl From<Key<'_>> for Hint {
+    fn from(key: Key<'_>) -> Hint {
+        Hint { space: key.space, shard: key.shard, hash: key.hash }
+    }
+}
+
+/// The engine as one batch of commands sees it: one time, one epoch, and the log position that its
+/// replies depend on. Short-lived: no memory is reclaimed while it exists.
+pub struct Access<'e> {
+    core: &'e Core,
+    guard: Guard,
+    /// The time that expiry is judged by: `clock_ms + margin_ms`, or 0 while a log is replayed.
+    now_ms: u64,
+    clock_ms: u64,
+    /// 0, except during a [`FollowerRead`].
+    margin_ms: u64,
+    /// The result depends on the clock, as when an expired key was left in place.
+    met_expired: Cell<bool>,
+    /// The second with which accesses to keys are recorded.
+    now_s: u32,
+    patience: Option<Duration>,
+    /// How long [`Access::look`] has waited for locks.
+    looked_for: Duration,
+    depends: Lsn,
+    wrote: bool,
+    missing: Missing,
+    blocking: bool,
+    /// The open transaction, if there is one.
+    transaction: Option<Box<Transaction<'e>>>,
+    /// Whether a command leaves its shard locked for the next one, and the shard that is locked
+    /// now.
+    keeps: bool,
+    kept: KeptLock<'e>,
+    /// Commands since a kept lock was last released to let other threads in.
+    run: u32,
+    locking: Locking,
+    /// Changes that an observer asked to have reported, see [`Access::take_changed`].
+    changed: Vec<Changed>,
+    /// Accesses to objects in this batch.
+    uses: u64,
+    recent: Option<Recent>,
+    loan: Option<Loan<'e>>,
+    /// Whether the caller takes care of syncing the log.
+    commits: bool,
+    /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
+    tends: bool,
+    /// Values that the running command has made too large for their root records.
+    spills: Vec<pages::Due>,
+    /// The page that was last read from disk, bypassing the cache.
+    loaded_page: Option<LoadedPage>,
+    /// How much of the disk's reserve its writes may use.
+    pub(crate) tier: Tier,
+}
+
+impl<'e> Access<'e> {
+    pub(crate) fn new(core: &'e Core, now_ms: u64) -> Access<'e> {
+        let now_ms = core.batch_time_ms(now_ms);
+        Access {
+            core,
+            guard: crossbeam_epoch::pin(),
+            now_ms,
+            clock_ms: now_ms,
+            margin_ms: 0,
+            met_expired: Cell::new(false),
+            now_s: core.time.steady_s(now_ms),
+            patience: None,
+            looked_for: Duration::ZERO,
+            depends: 0,
+            wrote: false,
+            missing: Missing::default(),
+            blocking: false,
+            transaction: None,
+            keeps: false,
+            kept: KeptLock::Nothing,
+            run: 0,
+            locking: Locking::default(),
+            changed: Vec::new(),
+            uses: 0,
+            recent: None,
+            loan: None,
+            commits: false,
+            tends: false,
+            spills: Vec::new(),
+            loaded_page: None,
+            tier: Tier::Write,
+        }
+    }
+
+    pub(crate) fn core(&self) -> &'e Core {
+        self.core
+    }
+
+    /// Sets whether the caller syncs this batch's writes, with
+    /// [`Engine::commit`](crate::Engine::commit) or by waiting for them. Otherwise the engine's own
+    /// thread is woken to sync them.
+    pub fn set_commits(&mut self, commits: bool) {
+        self.commits = commits;
+    }
+
+    /// Whether the writes from now on may add data, as they may at first. Those that do not, such
+    /// as pops and trims, are still accepted on a full disk. Deletions and flushes always are.
+    #[inline]
+    pub fn set_adds_data(&mut self, adds: bool) {
+        self.tier = if adds { Tier::Write } else { Tier::Shrink };
+    }
+
+    /// The batch's clock, Unix milliseconds.
+    #[expect(clippy::misnamed_getters, reason = "the field is what expiry is judged by")]
+    pub fn now_ms(&self) -> u64 {
+        self.clock_ms
+    }
+
+    /// The time that expiry times are compared with: the batch's clock, or 0 during a replay.
+    pub fn expiry_clock_ms(&self) -> u64 {
+        self.now_ms.min(self.clock_ms)
+    }
+
+    /// Makes expired keys count as live. The caller needs an [`ExpiryHold`](crate::ExpiryHold),
+    /// or they may be removed between two commands.
+    #[inline]
+    pub fn set_replaying(&mut self, replaying: bool) {
+        self.now_ms = if replaying { 0 } else { self.clock_ms + self.margin_ms };
+    }
+
+    /// Marks the running read as depending on the clock, so that a follower leaves it to the
+    /// leader.
+    #[inline]
+    pub fn depend_on_clock(&self) {
+        self.met_expired.set(true);
+    }
+
+    /// See [`Engine::is_clock_steady`](crate::Engine::is_clock_steady).
+    pub fn is_clock_steady(&self) -> bool {
+        self.core.time.is_steady()
+    }
+
+    /// Whether expired data must be kept because a log is being replayed.
+    pub fn is_expiry_held(&self) -> bool {
+        self.core.log.expiry_holds.any()
+    }
+
+    /// See [`Engine::has_source`](crate::Engine::has_source).
+    pub fn has_source(&self) -> bool {
+        self.core.log.expiry_holds.has_source.load(Ordering::Acquire)
+    }
+
+    /// Builds the key for `bytes` in key space `space`. `shard` must match the store's routing
+    /// function.
+    pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
+        Key { space, shard, hash: self.core.hash(bytes), bytes }
+    }
+
+    /// The log position that must be durable before the replies of this batch may be sent, so that
+    /// no client sees what a crash could take back; 0 when it is durable already.
+    pub fn depends_on(&self) -> Lsn {
+        if self.depends > self.core.log.durable() { self.depends } else { 0 }
+    }
+
+    /// Makes the replies depend on everything written so far, by any thread.
+    pub fn depend_on_tail(&mut self) {
+        self.depends = self.depends.max(self.core.log.written());
+    }
+
+    /// Makes the replies depend on a position that [`Access::depends_on`] returned for another
+    /// access.
+    pub fn depend_on_position(&mut self, position: Lsn) {
+        self.depends = self.depends.max(position);
+    }
+
+    /// Counts a hit in the read cache, so that the record stays cached.
+    #[inline]
+    fn count_read(&self, address: u64) {
+        if region(address) == Region::Cache {
+            self.core.chunks.touch(address, &self.guard);
+        }
+    }
+
+    /// The replies depend on the record at `address`, if it is one of the log.
+    fn depend_on(&mut self, address: u64) {
+        if is_in_log(address) {
+            self.depends = self.depends.max(address + 1);
+        }
+    }
+}
+
+impl<'e> Locked<'_, 'e> {
+    pub(crate) fn core(&self) -> &'e Core {
+        self.access.core
+    }
+}
+
+impl Drop for Access<'_> {
+    fn drop(&mut self) {
+        if self.transaction.is_some() {
+            self.roll_back();
+        }
+        self.release_kept();
+        if self.wrote && !self.commits {
+            self.core.log.kick();
+        }
+        if self.uses > 0 {
+            self.core.objects.uses.fetch_add(self.uses, Ordering::Relaxed);
+        }
+    }
+}

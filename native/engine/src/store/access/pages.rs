@@ -1,0 +1,354 @@
+//! Values with pages: spilling, giving them another name, and reading many of their pages.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use smallvec::SmallVec;
+
+use super::find::Location;
+use super::{Access, Entry, Key, Locked, Op};
+use crate::format::address::is_in_log;
+use crate::format::error::{ReadError, WriteError};
+use crate::format::meta::Meta;
+use crate::format::spaces::PAGES;
+use crate::keyspace::missing::Part;
+use crate::keyspace::object::Object;
+use crate::keyspace::paged::{NewPage, PageError, PageId, PageRequest, Paged};
+use crate::log::Tier;
+use crate::store::observer::Change;
+use crate::store::pages::{PageReader, Pages, keys};
+
+/// Maximum bytes spilled after one command, on a non-blocking and on a blocking thread. Both exceed
+/// what such a command usually adds. The rest is left to the background.
+const QUICK_SPILL: usize = 1 << 20;
+const LONG_SPILL: usize = 32 << 20;
+/// Maximum values spilled after one command or transaction.
+const MAX_DUE: usize = 64;
+
+/// A value whose root has grown too large.
+pub(super) struct Due {
+    /// The generation of its key space, since the same batch may change the space's number.
+    space: u32,
+    shard: u16,
+    name: Box<[u8]>,
+}
+
+/// The data that must stay unchanged during a long read of pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// Only the pages, except on a follower, where reading one that has been deleted meanwhile is
+    /// an error. Where possible, the locks are released and not taken again.
+    Pages,
+    /// All keys of the locked shards, because the command uses them afterwards.
+    Keys,
+}
+
+/// Keeps the pages of a snapshot from being collected.
+struct Pinned<'p>(&'p Pages, Arc<dyn Object>);
+
+impl Drop for Pinned<'_> {
+    fn drop(&mut self) {
+        let mut readers = self.0.readers.lock();
+        if let Some(at) = readers.iter().position(|root| Arc::ptr_eq(root, &self.1)) {
+            readers.swap_remove(at);
+        }
+    }
+}
+
+impl<'e> Access<'e> {
+    /// A reader for a few pages that are in memory, to be used while their root is locked.
+    #[inline]
+    pub fn page_reader(&self) -> PageReader<'e> {
+        PageReader::new(self.core, false)
+    }
+
+    /// Notes as missing the pages that a reader has found [cold](PageError::Cold).
+    #[inline]
+    pub fn note_pages(&mut self, reader: PageReader<'_>) {
+        for &(shard, slot) in &reader.missing {
+            self.missing.add(shard, PAGES, slot, Part::Value);
+        }
+    }
+
+    /// Notes as missing the page at one end of a value, if its root is in memory. Only a hint.
+    pub fn look_for_end_page(&mut self, key: &Key<'_>, is_last: bool) {
+        if self.is_in_transaction() {
+            return;
+        }
+        let Ok(shard) = self.wait_to_look(key.shard) else { return };
+        let space = &shard.spaces[usize::from(key.space)];
+        let mut page = None;
+        space.index.find(key.hash, |slot| {
+            let chain = space.chains.of_slot(slot).filter(|(_, chain)| *chain.key == *key.bytes);
+            page = chain.and_then(|(_, chain)| chain.object.as_ref()?.paged()?.end_page(is_last));
+            chain.is_some()
+        });
+        if let Some(page) = page {
+            let mut reader = self.page_reader();
+            reader.look_for(page);
+            self.note_pages(reader);
+        }
+    }
+
+    /// Schedules a value to be spilled when the running command or transaction is done with its
+    /// locks.
+    pub(super) fn note_spill(&mut self, key: &Key<'_>, space: u32) {
+        let is_noted = |due: &Due| due.space == space && *due.name == *key.bytes;
+        if self.spills.len() < MAX_DUE && !self.spills.iter().any(is_noted) {
+            self.spills.push(Due { space, shard: key.shard, name: key.bytes.into() });
+        }
+    }
+
+    /// Snapshots of the roots with pages of `family` that have this name in any key space. Those
+    /// that have expired count until they are removed.
+    pub(crate) fn roots(
+        &mut self,
+        name: &[u8],
+        family: u64,
+    ) -> Result<Vec<Box<dyn Object>>, ReadError> {
+        let core = self.core;
+        let any = self.key(0, core.shard_of(name), name);
+        let (mut locked, mut roots) = (self.acquire(&any)?, Vec::new());
+        for key in (0..core.reserved_space()).map(|space| any.in_space(space)) {
+            let Some(found) = locked.locate(&key)? else { continue };
+            if matches!(found.value, Location::Lost(false)) {
+                return Err(ReadError::Damaged);
+            }
+            if !core.is_root(found.meta) {
+                continue;
+            }
+            let found = locked.with_object(&key, found)?;
+            let object = locked.entry(&key, &found).object.ok_or(ReadError::Damaged)?;
+            if object.paged().is_some_and(|paged| paged.footprint().family == family) {
+                roots.push(object.snapshot().ok_or(ReadError::Damaged)?);
+            }
+        }
+        Ok(roots)
+    }
+
+    /// The newest records of all keys that may have this name, found without reading from disk.
+    /// `None` if one of them can still change in place.
+    pub(crate) fn newest_records(&mut self, name: &[u8]) -> Result<Option<Vec<u64>>, ReadError> {
+        let (core, hash) = (self.core, self.core.hash(name));
+        let shard = self.wait_to_read(core.shard_of(name))?;
+        let mut records = Vec::new();
+        for space in &shard.spaces[..usize::from(core.reserved_space())] {
+            space.index.find(hash, |slot| {
+                records.push(self.newest_record(space, slot));
+                false
+            });
+        }
+        let is_final = |&address: &u64| !is_in_log(address) || address < core.log.submitted();
+        Ok(records.iter().all(is_final).then_some(records))
+    }
+}
+
+impl<'e> Locked<'_, 'e> {
+    /// See [`Access::page_reader`].
+    #[inline]
+    pub fn page_reader(&self) -> PageReader<'e> {
+        self.access.page_reader()
+    }
+
+    /// See [`Access::note_pages`].
+    #[inline]
+    pub fn note_pages(&mut self, reader: PageReader<'_>) {
+        self.access.note_pages(reader);
+    }
+
+    /// Calls `read` with a snapshot of the key's object and a reader for any number of its pages,
+    /// which waits for the disk. No lock is held meanwhile. Only for a thread that may block.
+    ///
+    /// # Errors
+    /// The key has no object in memory: the command has not looked it up first.
+    pub fn read_pages<R>(
+        &mut self,
+        key: &Key<'_>,
+        keep: Keep,
+        read: impl FnOnce(Entry<'_>, &mut PageReader<'e>) -> R,
+    ) -> Result<R, ReadError> {
+        let core = self.access.core;
+        let entry = self.peek(key)?.ok_or(ReadError::Damaged)?;
+        let (meta, idle_seconds) = (entry.meta, entry.idle_seconds);
+        let root = entry.object.and_then(Object::snapshot).ok_or(ReadError::Damaged)?;
+        let root: Arc<dyn Object> = root.into();
+        let mut reader = PageReader::new(core, true);
+        // A script that pops one element after another reads each page once.
+        reader.loaded = self.access.loaded_page.take();
+        let read = || {
+            let result = read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
+            (result, { reader }.loaded)
+        };
+        // A follower must not block replication, so it deletes pages even while they are being
+        // read. The read then fails, and the leader answers it.
+        if keep == Keep::Pages && !self.access.is_in_transaction() {
+            core.pages.readers.lock().push(Arc::clone(&root));
+            let _pinned = Pinned(&core.pages, Arc::clone(&root));
+            self.release();
+            return Ok(self.access.guard.repin_after(read).0);
+        }
+        let is_reserved = self.shards.iter().any(|(_, shard)| shard.is_reserved());
+        let unreserved = self.shards.iter_mut().filter(|_| !is_reserved);
+        let _reserved: Vec<_> = unreserved.map(|(_, shard)| shard.reserve()).collect();
+        let (result, loaded) = self.unlocked(|access| access.guard.repin_after(read));
+        self.access.loaded_page = loaded;
+        // The root may have been evicted meanwhile. Restarting the command for that might never
+        // finish.
+        for attempts in 0.. {
+            if self.peek(key).err() != Some(ReadError::Cold) {
+                break;
+            }
+            self.unlocked(|access| access.wait_unlocked(attempts));
+        }
+        Ok(result)
+    }
+
+    /// Runs `act` without the locks of the shards, which are reserved.
+    fn unlocked<R>(&mut self, act: impl FnOnce(&mut Access<'e>) -> R) -> R {
+        self.end_trials();
+        let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
+        let (core, result) = (self.access.core, act(self.access));
+        self.shards.extend(numbers.iter().map(|&it| (it, core.shards[usize::from(it)].write())));
+        result
+    }
+
+    /// Lets `target` refer to the pages of `source`, if it has any. Must be called before the value
+    /// is renamed or copied, under the same locks. Has no effect that clients can see.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub fn share_pages(&mut self, source: &Key<'_>, target: &Key<'_>) -> Result<(), WriteError> {
+        let core = self.access.core;
+        if !self.about(source)?.is_some_and(|about| core.is_root(about.meta)) {
+            return Ok(());
+        }
+        let paged = self.peek(source)?.and_then(|entry| entry.object?.paged());
+        let family = paged.map_or(0, |paged| paged.footprint().family);
+        if family == 0 || source.bytes == target.bytes {
+            return Ok(());
+        }
+        let holder = core.holder_key(family, target.bytes).ok_or(WriteError::NoObject)?;
+        core.pages.registry.lock().add_holder(family, &holder);
+        self.put(&self.key(core.page_space(), target.shard, &holder), Meta::default(), &[])
+    }
+
+    /// Spills the scheduled values. A failure is not reported to the client: the value is intact
+    /// either way, and the next change or the background retries.
+    #[cold]
+    pub(super) fn spill_due(&mut self) {
+        if self.shards.is_empty() || self.access.is_in_transaction() || std::thread::panicking() {
+            return self.access.spills.clear();
+        }
+        let most = if self.access.blocking { LONG_SPILL } else { QUICK_SPILL };
+        for Due { space, shard, name } in std::mem::take(&mut self.access.spills) {
+            if self.shards.iter().any(|(locked, _)| *locked == shard)
+                && let Some(space) = self.space_with(space)
+            {
+                let _ = self.spill(&self.key(space, shard, &name), most);
+            }
+        }
+        self.access.spills.clear();
+    }
+
+    /// Moves up to about `most` bytes from a root to pages. False if there was nothing to move.
+    pub(crate) fn spill(&mut self, key: &Key<'_>, most: usize) -> Result<bool, WriteError> {
+        let core = self.access.core;
+        let mut written = 0;
+        while written < most {
+            let len = self.add_page(key, |object, paged, request| {
+                Ok(core.is_spill_due(object).then(|| paged.spill(request)).flatten())
+            })?;
+            let Some(len) = len else { break };
+            written += len;
+        }
+        self.access.spills.clear();
+        Ok(written > 0)
+    }
+
+    /// Replaces some short slices of a fragmented root by one page. False if there are none.
+    pub(crate) fn merge_slices(&mut self, key: &Key<'_>) -> Result<bool, WriteError> {
+        let (core, mut reader) = (self.access.core, self.page_reader());
+        let len = self.add_page(key, |_, paged, request| {
+            if !core.is_fragmented(&paged.footprint()) {
+                return Ok(None);
+            }
+            paged.merge(request, &mut reader).map_err(|error| match error {
+                PageError::Cold => WriteError::Cold,
+                PageError::Long | PageError::Damaged | PageError::Deleted => WriteError::Damaged,
+                PageError::Unavailable => WriteError::Unavailable,
+                PageError::Closed => WriteError::Closed,
+            })
+        });
+        self.note_pages(reader);
+        self.access.spills.clear();
+        let Some(len) = len? else { return Ok(false) };
+        // The value's size is unchanged, so its root does not account for the replaced bytes.
+        core.sizes[usize::from(key.shard)].release(len as u64);
+        Ok(true)
+    }
+
+    /// Writes the page, if any, that `make` builds from the key's object, and returns its length.
+    fn add_page(
+        &mut self,
+        key: &Key<'_>,
+        make: impl FnOnce(&dyn Object, &dyn Paged, PageRequest) -> Result<Option<NewPage>, WriteError>,
+    ) -> Result<Option<usize>, WriteError> {
+        let core = self.access.core;
+        let found = self.locate(key)?.filter(|it| !it.meta.end().is_over(self.access.now_ms));
+        let Some(found) = found else { return Ok(None) };
+        let Some(object) = self.entry(key, &found).object else { return Ok(None) };
+        let Some(paged) = object.paged() else { return Ok(None) };
+        let footprint = paged.footprint();
+        let family = if footprint.family == 0 { fastrand::u64(1..) } else { footprint.family };
+        let id = core.random_page(family, key.shard).ok_or(WriteError::NoObject)?;
+        let len = core.page_len(&footprint);
+        // A refusal would stop the writes of clients that still fit.
+        let free = core.log.admission.spill_limit().saturating_sub(core.log.position());
+        let max_len = if self.access.blocking { usize::MAX } else { QUICK_SPILL.max(2 * len) };
+        let max_len = max_len.min(usize::try_from(free / 2).unwrap_or(usize::MAX));
+        let Some(page) = make(object, paged, PageRequest { id, len, max_len })? else {
+            return Ok(None);
+        };
+        let flags = found.meta.flags | core.codec.paged_flag(found.meta.kind);
+        self.write_page(key, Meta { flags, ..found.meta }, id, &page)?;
+        Ok(Some(page.bytes.len()))
+    }
+
+    /// Writes a page, the holder if there is none yet, and the root's delta, in one batch.
+    fn write_page(
+        &mut self,
+        root: &Key<'_>,
+        meta: Meta,
+        id: PageId,
+        page: &NewPage,
+    ) -> Result<(), WriteError> {
+        let (core, name) = (self.access.core, keys::of_page(id));
+        let key = self.key(core.page_space(), root.shard, &name);
+        if self.index(&key).find(key.hash, |_| true).is_some() {
+            // A page with this number may exist. The next attempt draws another number.
+            return Err(WriteError::Busy);
+        }
+        let holder = match core.pages.registry.lock().has_holder(id.family, root.bytes) {
+            true => None,
+            false => Some(core.holder_key(id.family, root.bytes).ok_or(WriteError::NoObject)?),
+        };
+        let plain = Meta::default();
+        let mut ops: SmallVec<[Op<'_>; 3]> = SmallVec::new();
+        ops.push(Op::Put { key, meta: plain, value: &page.bytes });
+        ops.extend(holder.iter().map(|holder| Op::Put {
+            key: self.key(key.space, key.shard, holder),
+            meta: plain,
+            value: &[],
+        }));
+        ops.push(Op::Patch { key: *root, meta, delta: &page.delta });
+        let tier = std::mem::replace(&mut self.access.tier, Tier::Write);
+        let outcome = self.write_arranged(&ops, &[Change::Tended; 3], None);
+        self.access.tier = tier;
+        outcome?;
+        let mut registry = core.pages.registry.lock();
+        registry.add_page(id);
+        holder.iter().for_each(|holder| registry.add_holder(id.family, holder));
+        core.pages.written.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+}

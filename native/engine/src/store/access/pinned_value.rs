@@ -1,0 +1,75 @@
+//! Pinned values. They stay readable in place after their batch has ended, so that a large reply
+//! need not be copied before it is sent.
+
+use crossbeam_epoch::Guard;
+
+use super::{Access, Entry, Key};
+use crate::keyspace::object::Object;
+use crate::store::core::Core;
+
+/// The bytes of a pinned value. No store reclaims memory while it exists, so its holder must not
+/// block.
+pub struct Loan<'e> {
+    bytes: *const [u8],
+    /// The snapshot that has the bytes, unless they are in a record.
+    snapshot: Option<Box<dyn Object>>,
+    guard: Guard,
+    core: &'e Core,
+}
+
+impl Loan<'_> {
+    /// The value's bytes.
+    pub fn bytes(&self) -> &[u8] {
+        // SAFETY: the bytes are in a record that no longer changes. It was found under a pin of the
+        // epoch that `guard` has continued without a gap, and its store outlives `self`. Or
+        // they belong to `snapshot`, which is on the heap and is never changed.
+        unsafe { &*self.bytes }
+    }
+
+    /// Rebinds the value to the lifetime of `core`, if it came from that store.
+    pub(crate) fn of(self, core: &Core) -> Option<Loan<'_>> {
+        let Loan { bytes, snapshot, guard, .. } = self;
+        std::ptr::eq(self.core, core).then_some(Loan { bytes, snapshot, guard, core })
+    }
+}
+
+impl<'e> Access<'e> {
+    /// Pins the key's value for [`Access::take_loan`] and returns its length. Requires that
+    /// `is_wanted` accepts the value, and that it is readable without a lock or is an object only
+    /// because its metadata has changed. Notes no access to the key.
+    pub fn lend(
+        &mut self,
+        key: &Key<'_>,
+        is_wanted: impl FnOnce(&Entry<'_>) -> bool,
+    ) -> Option<usize> {
+        if self.is_in_transaction() {
+            return None;
+        }
+        let core = self.core;
+        let (bytes, snapshot) = match self.find_settled(key) {
+            Some((entry, depends)) => {
+                let bytes = is_wanted(&entry).then_some(std::ptr::from_ref(entry.value))?;
+                self.depends = self.depends.max(depends);
+                (bytes, None)
+            }
+            None => {
+                // A snapshot of a value that is updated in place would force its next update to
+                // copy it.
+                let is_plain = |it: &Entry<'_>| !core.codec.is_object(it.meta, it.value.len());
+                let snapshot = self.read(key, false, |entry| {
+                    entry.filter(|it| is_plain(it) && is_wanted(it))?.object?.snapshot()
+                });
+                // The caller meets an error again when it reads the value itself.
+                let snapshot = snapshot.ok()??;
+                (std::ptr::from_ref(snapshot.bytes()), Some(snapshot))
+            }
+        };
+        self.loan = Some(Loan { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
+        Some(bytes.len())
+    }
+
+    /// Takes the most recently pinned value.
+    pub fn take_loan(&mut self) -> Option<Loan<'e>> {
+        self.loan.take()
+    }
+}

@@ -1,0 +1,80 @@
+//! The first delta of a long value that is an ordinary record: the record becomes a chain's base.
+
+use super::find::{Found, Location};
+use super::object::DECODED_AT_ONCE;
+use super::{Key, Locked};
+use crate::format::error::{ReadError, WriteError};
+use crate::format::record::delta::Member;
+use crate::keyspace::chains::{Chain, Records};
+use crate::keyspace::missing::Part;
+
+/// A value up to this length that is no object takes no deltas: it is put again.
+pub const MAX_REWRITTEN: usize = 4 << 10;
+/// Up to this length, putting a value again is also the better way to change its metadata: it costs
+/// about as much as a sync's padding, and the value needs no chain and can be read without a lock.
+pub const MAX_REWRITTEN_FOR_META: usize = 16 << 10;
+
+impl Locked<'_, '_> {
+    /// Whether the entry's metadata should be changed with an empty delta.
+    pub(super) fn prefers_meta_delta(&self, found: &Found) -> bool {
+        let len = match found.value {
+            Location::Chain(_) => return true,
+            Location::Record(record) => u64::from(record.header().value_len),
+            Location::Disk => found.slot.size_bound() - 1,
+            Location::Lost(_) => return false,
+        };
+        len > MAX_REWRITTEN_FOR_META as u64 && self.access.core.codec.takes_deltas(found.meta)
+    }
+
+    /// Makes a chain of an ordinary record for a delta of `delta_len` bytes, and returns its
+    /// handle. For an empty delta the value is neither read nor copied, unless it is short.
+    pub(super) fn begin_chain(
+        &mut self,
+        key: &Key<'_>,
+        found: &Found,
+        delta_len: usize,
+    ) -> Result<u32, WriteError> {
+        let (core, position) = (self.access.core, self.position(key));
+        if !core.codec.takes_deltas(found.meta) {
+            return Err(WriteError::NoObject);
+        }
+        let needs_object = match found.value {
+            Location::Record(record) => {
+                let len = record.header().value_len as usize;
+                if len <= MAX_REWRITTEN {
+                    return Err(WriteError::NoObject);
+                }
+                // Otherwise the next read would have to load data that is in memory now.
+                let is_cheap = len <= DECODED_AT_ONCE && !core.codec.is_object(found.meta, len);
+                delta_len > 0 || is_cheap && core.objects.has_room()
+            }
+            _ if delta_len == 0 && self.prefers_meta_delta(found) => false,
+            _ => {
+                let (shard, id) = (&self.shards[position].1, self.space_id(key));
+                return Err(self.access.miss(shard, key.shard, id, found.slot, Part::Value).into());
+            }
+        };
+        let handle = match needs_object {
+            true => self.decode(key, *found)?.handle(),
+            false => self.chain_without_object(key, found),
+        };
+        // Memory runs out before handles do.
+        Ok(handle.ok_or(ReadError::Cold)?)
+    }
+
+    /// Makes a chain of an ordinary record, in memory or not. The length of one on disk is an
+    /// estimate until it is loaded.
+    pub(super) fn chain_without_object(&mut self, key: &Key<'_>, found: &Found) -> Option<u32> {
+        let (core, position) = (self.access.core, self.position(key));
+        let put =
+            Member::bounded(core.origin(found.slot, &self.access.guard), found.slot.size_bound());
+        let image_len = match found.value {
+            Location::Record(record) => u64::from(record.header().value_len),
+            _ => put.weight(),
+        };
+        let (named, records) = ((key.bytes, key.hash), Records::put(put, image_len));
+        let chain = Chain::new(named, found.meta, records, None, self.access.now_s);
+        let (shard, number) = (&mut *self.shards[position].1, usize::from(key.space));
+        core.enter_chain(shard, number, found.place, chain, &self.access.guard)
+    }
+}

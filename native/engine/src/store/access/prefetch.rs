@@ -1,0 +1,56 @@
+//! Prefetching a batch's keys into the CPU caches.
+
+use smallvec::SmallVec;
+
+use super::{Access, Hint};
+use crate::base::prefetch::prefetch;
+use crate::keyspace::index::Slot;
+
+/// With at most this many index tables, of up to 4,096 keys each, a key space and its small records
+/// fit into the CPU caches.
+const CACHED_TABLES: usize = 4;
+
+impl Access<'_> {
+    /// Whether a key space is too large for the CPU caches, so that [`Access::warm_up`] is
+    /// worthwhile.
+    pub fn is_large(&self, space: u16) -> bool {
+        let spaces = self.core.views.iter().filter_map(|view| view.space(space, &self.guard));
+        spaces.map(|space| space.index.len(&self.guard)).sum::<usize>() > CACHED_TABLES
+    }
+
+    /// The number of the key space with this generation, if [`Access::is_large`] and its shards are
+    /// free.
+    pub(crate) fn large_space(&self, id: u32) -> Option<u16> {
+        let shard = self.core.shards[0].try_read()?;
+        let number = shard.spaces.iter().position(|space| space.id == id)? as u16;
+        self.is_large(number).then_some(number)
+    }
+
+    /// Prefetches index slots and records of these keys, so that their cache misses overlap. Only a
+    /// hint: it changes nothing and never blocks.
+    pub fn warm_up(&mut self, hints: &[Hint]) {
+        let (core, guard) = (self.core, &self.guard);
+        let spaces = hints.iter().filter_map(|hint| {
+            Some((hint, core.views[usize::from(hint.shard)].space(hint.space, guard)?))
+        });
+        // First all slots, then all records: the misses of each pass overlap.
+        spaces.clone().for_each(|(hint, space)| space.index.prefetch(hint.hash, guard));
+        let mut chains: SmallVec<[(&Hint, Slot); 16]> = SmallVec::new();
+        for (hint, space) in spaces {
+            let Some(slot) = space.index.find(hint.hash, guard, |_| true) else { continue };
+            match core.at(slot.address(), guard) {
+                Some(at) => prefetch(at),
+                None => chains.push((hint, slot)),
+            }
+        }
+        if chains.is_empty() {
+            return;
+        }
+        self.release_kept();
+        for (hint, slot) in chains {
+            if let Some(shard) = core.shards[usize::from(hint.shard)].try_read() {
+                shard.spaces[usize::from(hint.space)].chains.prefetch(slot);
+            }
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Reading one key without its shard's lock.
+//!
+//! The index is searched under the epoch that the access holds anyway, and the record is read in
+//! place: records that were handed to the committer never change, and memory outlives the epoch. A
+//! record that may still be updated in place, and a value that is an object, are read under the
+//! shared lock. A read that changes something takes the exclusive lock: to remove an expired key,
+//! or to turn a value into an object.
+
+use super::find::{Found, Location};
+use super::locks::KeptLock;
+use super::object::Need;
+use super::{About, Access, Entry, Key};
+use crate::format::address::is_in_log;
+use crate::format::error::ReadError;
+use crate::format::meta::Meta;
+use crate::format::record::in_memory::RecordRef;
+use crate::keyspace::missing::Part;
+use crate::keyspace::shard::NO_BATCH;
+
+/// Result of a lookup without the lock.
+enum Look<'a> {
+    /// The value, and the address of its record.
+    Entry(Entry<'a>, u64),
+    Absent,
+    /// The lookup has to be repeated under the lock.
+    Unclear,
+}
+
+/// Options of a lookup.
+#[derive(Clone, Copy)]
+struct Purpose {
+    /// Whether to record it as an access to the key.
+    touch: bool,
+    /// Whether the value itself is needed.
+    value: bool,
+}
+
+/// Result of reading under the shared lock.
+enum Together<R, F> {
+    Done(R),
+    /// The exclusive lock is needed.
+    NotPossible(F),
+}
+
+impl Access<'_> {
+    /// Passes the key's live value, if it has one, to `use_entry`, and notes the access if `touch`
+    /// is set. Takes a lock only where needed, subject to the lock timeout.
+    ///
+    /// # Errors
+    /// The key is not in memory, or damaged; or its shard is locked for too long. `use_entry` has
+    /// not been called then.
+    #[inline]
+    pub fn read<R>(
+        &mut self,
+        key: &Key<'_>,
+        touch: bool,
+        use_entry: impl FnOnce(Option<Entry<'_>>) -> R,
+    ) -> Result<R, ReadError> {
+        // If the lock is held already, a lookup without it would gain nothing, and would miss a
+        // transaction's pending writes.
+        let (look, depends) = if self.has_locked(key.shard) {
+            (Look::Unclear, 0)
+        } else {
+            self.look_at(key, Purpose { touch, value: true })
+        };
+        match look {
+            Look::Unclear => {}
+            Look::Absent => {
+                let result = use_entry(None);
+                self.depends = self.depends.max(depends);
+                return Ok(result);
+            }
+            Look::Entry(entry, _) => {
+                let result = use_entry(Some(entry));
+                self.depends = self.depends.max(depends);
+                return Ok(result);
+            }
+        }
+        let use_entry = match self.read_together(key, touch, use_entry)? {
+            Together::Done(result) => return Ok(result),
+            Together::NotPossible(use_entry) => use_entry,
+        };
+        let mut locked = self.acquire(key)?;
+        let entry = if touch { locked.get(key)? } else { locked.peek(key)? };
+        Ok(use_entry(entry))
+    }
+
+    /// [`Access::read`] under the shared lock, if the value exists and reading it changes nothing.
+    fn read_together<R, F: FnOnce(Option<Entry<'_>>) -> R>(
+        &mut self,
+        key: &Key<'_>,
+        touch: bool,
+        use_entry: F,
+    ) -> Result<Together<R, F>, ReadError> {
+        if self.has_locked(key.shard) {
+            return Ok(Together::NotPossible(use_entry));
+        }
+        let shard = self.wait_to_read(key.shard)?;
+        let space = &shard.spaces[usize::from(key.space)];
+        let now_s = self.now_s;
+        let found = self
+            .find(&shard, key, Part::Value)?
+            .filter(|found| !found.meta.end().is_over(self.now_ms));
+        let Some(found) = found else { return Ok(Together::NotPossible(use_entry)) };
+        let Found { place, slot, meta, value, changed } = found;
+        let object = match value {
+            Location::Record(..) if self.check_object(&shard, key, &found)? == Need::Nothing => {
+                None
+            }
+            // The LRU order is updated once a second, which needs the exclusive lock.
+            Location::Chain(handle) => match space.chains.get(handle) {
+                Some(chain) if !touch || chain.used_s() == now_s => chain.object.as_deref(),
+                _ => None,
+            },
+            Location::Record(..) | Location::Disk | Location::Lost(_) => {
+                return Ok(Together::NotPossible(use_entry));
+            }
+        };
+        let value = match value {
+            // SAFETY: records change only under the exclusive lock, and `shard` is dropped after
+            // the last use of the value.
+            Location::Record(record) => unsafe { record.content(&record.header()).1 },
+            Location::Chain(_) | Location::Disk | Location::Lost(_) => match object {
+                Some(object) => object.bytes(),
+                None => return Ok(Together::NotPossible(use_entry)),
+            },
+        };
+        if touch {
+            let stamp = self.core.usage.next(slot, now_s);
+            if stamp != slot.stamp() {
+                space.index.touch(place, stamp);
+            }
+            self.count_read(slot.address());
+            self.uses += u64::from(object.is_some());
+        }
+        self.depends = self.depends.max(space.lsn);
+        self.depend_on(changed);
+        let entry = Entry { meta, value, object, idle_seconds: slot.idle_s(now_s) };
+        let result = use_entry(Some(entry));
+        if self.keeps {
+            self.kept = KeptLock::Shared(key.shard, shard);
+        }
+        Ok(Together::Done(result))
+    }
+
+    /// The metadata of the key's live value; see [`super::Locked::about`].
+    ///
+    /// # Errors
+    /// As for [`Access::read`].
+    pub fn about(&mut self, key: &Key<'_>) -> Result<Option<About>, ReadError> {
+        let (look, depends) = match self.has_locked(key.shard) {
+            true => (Look::Unclear, 0),
+            false => self.look_at(key, Purpose { touch: false, value: false }),
+        };
+        let about = match look {
+            Look::Unclear => return self.acquire(key)?.about(key),
+            Look::Absent => None,
+            Look::Entry(Entry { meta, idle_seconds, .. }, _) => {
+                Some(About { meta, is_object: false, idle_seconds })
+            }
+        };
+        self.depends = self.depends.max(depends);
+        Ok(about)
+    }
+
+    /// A version of the key's live value, which the key never has for another value while the store
+    /// is open. A caller that caches the value with its version can cheaply check that the copy is
+    /// current; the check counts as a use of the key.
+    ///
+    /// `None` if there is no value, if it is on disk only, and briefly after each change: until a
+    /// change is submitted to the disk, further ones may replace it in place. Contents that expire
+    /// by themselves, such as fields of a hash, do not change the version.
+    pub fn version(&mut self, key: &Key<'_>) -> Option<u64> {
+        match self.look_at(key, Purpose { touch: true, value: true }).0 {
+            Look::Entry(_, address) => return Some(number([0, 0, address])),
+            Look::Absent => return None,
+            Look::Unclear => {}
+        }
+        let shard = self.wait_to_read(key.shard).ok()?;
+        let space = &shard.spaces[usize::from(key.space)];
+        let found = self.find(&shard, key, Part::Name).ok().flatten();
+        drop(self.take_missing());
+        let Found { place, slot, meta, value: Location::Chain(handle), changed } = found? else {
+            return None;
+        };
+        if changed >= self.core.log.submitted() || meta.end().is_over(self.now_ms) {
+            return None;
+        }
+        let stamp = self.core.usage.next(slot, self.now_s);
+        if stamp != slot.stamp() {
+            space.index.touch(place, stamp);
+        }
+        let chain = space.chains.get(handle)?;
+        Some(number([u64::from(space.id), chain.stamp(), changed]))
+    }
+
+    /// The key's value if it is in a record that no longer changes, and the log position that it
+    /// depends on.
+    pub(super) fn find_settled(&self, key: &Key<'_>) -> Option<(Entry<'_>, u64)> {
+        match self.look_at(key, Purpose { touch: false, value: true }) {
+            (Look::Entry(entry, _), depends) => Some((entry, depends)),
+            _ => None,
+        }
+    }
+
+    /// Looks a key up without the lock. Also returns the log position that the answer depends on.
+    #[inline]
+    fn look_at(&self, key: &Key<'_>, Purpose { touch, value }: Purpose) -> (Look<'_>, u64) {
+        const UNCLEAR: (Look<'_>, u64) = (Look::Unclear, 0);
+        let (core, guard) = (self.core, &self.guard);
+        let view = &core.views[usize::from(key.shard)];
+        let below = view.settled_below();
+        let Some(space) = view.space(key.space, guard).filter(|_| below > 0) else {
+            return UNCLEAR;
+        };
+        let mut record: Option<RecordRef> = None;
+        let found = space.index.find(key.hash, guard, |slot| {
+            let address = slot.address();
+            // Loaded before the record is read: records below this position no longer change.
+            let settled = !is_in_log(address) || address < core.log.submitted();
+            record = if settled { core.record(address, guard) } else { None };
+            // A record that cannot be read here may be the key's: the search ends there.
+            record.is_none_or(|record| record.has_key(key.bytes))
+        });
+        let Some(slot) = found else {
+            let deleted = view.deleted(key.hash).max(space.lsn);
+            // An index that was emptied meanwhile loses its keys without a note in this view.
+            let current = view.space(key.space, guard);
+            let unchanged = current.is_some_and(|current| std::ptr::eq(current, space));
+            // A multi-key change that is still in progress may have deleted the key.
+            let unchanged = unchanged && below == NO_BATCH && view.settled_below() == NO_BATCH;
+            return if unchanged { (Look::Absent, deleted) } else { UNCLEAR };
+        };
+        let Some(record) = record else { return UNCLEAR };
+        let is_old = !is_in_log(slot.address()) || slot.address() < below;
+        if !is_old || view.settled_below() != below {
+            return UNCLEAR;
+        }
+        let header = record.header();
+        if header.end().is_over(self.now_ms) {
+            return UNCLEAR;
+        }
+        let meta = Meta::of(&header);
+        if value && core.codec.is_object(meta, header.value_len as usize) {
+            return UNCLEAR;
+        }
+        let (now_s, address) = (self.now_s, slot.address());
+        let idle_seconds = slot.idle_s(now_s);
+        if touch {
+            let stamp = core.usage.next(slot, now_s);
+            if stamp != slot.stamp() {
+                space.index.touch(key.hash, slot, stamp, guard);
+            }
+            self.count_read(address);
+        }
+        let depends = if is_in_log(address) { address + 1 } else { 0 };
+        // SAFETY: the record does not change (see above), and the access keeps its memory while the
+        // entry borrows it.
+        let (_, value) = unsafe { record.content(&header) };
+        let entry = Entry { meta, value, object: None, idle_seconds };
+        (Look::Entry(entry, address), depends.max(space.lsn))
+    }
+}
+
+/// Hashes a value's identity into a version that is short enough for the caller to keep in one
+/// machine word.
+fn number(identity: [u64; 3]) -> u64 {
+    let mut bytes = [0; 24];
+    for (part, number) in bytes.chunks_exact_mut(8).zip(identity) {
+        part.copy_from_slice(&number.to_le_bytes());
+    }
+    xxhash_rust::xxh3::xxh3_64(&bytes) >> 8
+}

@@ -1,0 +1,501 @@
+//! Transactions: several commands as one.
+//!
+//! While a transaction is open, the writes of its commands are buffered, and its reads see these
+//! pending writes, else what is stored. At the end everything is written as one atomic batch. Until
+//! then nothing has happened: if a command needs a key that is on disk only, the whole transaction
+//! is run again. The shards stay locked throughout, so it is isolated from others.
+//!
+//! A transaction that meets many such keys may wait for them instead ([`Access::let_transaction_wait`]).
+//! Its shards are reserved then rather than locked, see [`crate::keyspace::shard::Reserved`].
+
+use std::collections::HashSet;
+
+use smallvec::SmallVec;
+
+use super::arrange::Arrangement;
+use super::locks::{LockedShards, ascending};
+use super::pending::{Change, Pending, Value};
+use super::tentative::Trial;
+use super::write::check_sizes;
+use super::{About, Access, Entry, Key, Locked, Op};
+use crate::format::error::{Contended, ReadError, WriteError};
+use crate::format::meta::Meta;
+use crate::keyspace::missing::Part;
+use crate::keyspace::object::Malformed;
+use crate::keyspace::shard::{Reserved, Shard};
+use crate::store::core::Core;
+use crate::store::observer::Change as Becomes;
+
+/// Maximum bytes of pending writes: they have to fit into one batch of the log.
+const MAX_PENDING: usize = 1 << 30;
+/// After this many pauses a transaction copies objects instead of changing them in place: each
+/// pause reverts its tentative changes, and the next read applies them all again.
+const MAX_PAUSES_WITH_TRIALS: u32 = 4;
+
+/// An open transaction.
+pub(super) struct Transaction<'e> {
+    /// The locked shards, which each command borrows.
+    shards: LockedShards<'e>,
+    /// Whether it waits for keys on disk instead of being run again.
+    pub(super) waits: bool,
+    /// Its shard reservations, from the first wait on.
+    reserved: Vec<Reserved>,
+    /// Whether it has borrowed objects, and how often it has returned some to release its locks.
+    has_trials: bool,
+    pauses: u32,
+    /// A command needed a shard that is not locked.
+    widen: bool,
+    /// The pending flushes and swaps, if any.
+    arrangement: Option<Arrangement>,
+    pending: Pending,
+    /// Bytes of keys, values and deltas that were buffered.
+    bytes: usize,
+    /// Keys that count as changed though nothing is written, with their old space numbers.
+    claimed: Vec<(u16, Box<[u8]>)>,
+}
+
+/// Where the newest value of a key is, as the commands of a batch see it. The key is addressed as
+/// it was before the transaction, if there is one.
+pub(super) enum Newest<'k> {
+    /// Stored, if the key exists.
+    Stored(Key<'k>),
+    /// Written or deleted by the transaction: the index among the pending writes.
+    Pending(usize),
+    /// Flushed by the transaction.
+    Gone,
+}
+
+impl<'e> Transaction<'e> {
+    fn new(shards: LockedShards<'e>) -> Transaction<'e> {
+        Transaction {
+            shards,
+            waits: false,
+            reserved: Vec::new(),
+            has_trials: false,
+            pauses: 0,
+            widen: false,
+            arrangement: None,
+            pending: Pending::default(),
+            bytes: 0,
+            claimed: Vec::new(),
+        }
+    }
+
+    /// Lends the locked shards, if they include all of these; see [`Transaction::take_back`].
+    pub(super) fn lend(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+        let is_held = |number: &u16| self.shards.iter().any(|(held, _)| held == number);
+        if !numbers.iter().all(is_held) {
+            self.widen = true;
+            return Err(Contended);
+        }
+        Ok(std::mem::take(&mut self.shards))
+    }
+
+    /// Takes back the locks that a command borrowed.
+    pub(super) fn take_back(&mut self, shards: LockedShards<'e>) {
+        self.shards = shards;
+    }
+
+    /// See [`Access::wait_for_missing`].
+    pub(super) fn wait(&mut self, access: &mut Access<'e>, attempts: u32) {
+        self.end_trials(access.now_s);
+        access.wait_reserved(&mut self.shards, &mut self.reserved, attempts);
+    }
+
+    /// Reverts the objects that were changed in place, and returns them to their chains.
+    fn end_trials(&mut self, now_s: u32) {
+        if std::mem::take(&mut self.has_trials) {
+            self.pauses += 1;
+            self.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+        }
+    }
+
+    /// The key as the store has it, and its shard; `None` if the transaction has written the key or
+    /// has not locked the shard.
+    pub(super) fn stored<'k>(&self, key: &Key<'k>) -> Option<(&Shard, Key<'k>)> {
+        let Newest::Stored(key) = self.newest(key) else { return None };
+        let place = self.shards.binary_search_by_key(&key.shard, |(number, _)| *number).ok()?;
+        Some((&self.shards[place].1, key))
+    }
+
+    /// Where the newest value of a key is.
+    fn newest<'k>(&self, key: &Key<'k>) -> Newest<'k> {
+        let key = self.stored_key(key);
+        match self.pending.find(&key) {
+            Some(place) => Newest::Pending(place),
+            None if self.empties(key.space) => Newest::Gone,
+            None => Newest::Stored(key),
+        }
+    }
+
+    /// Marks the key as changed, though nothing is written.
+    pub(super) fn claim(&mut self, key: &Key<'_>) {
+        let key = self.stored_key(key);
+        self.claimed.push((key.space, key.bytes.into()));
+    }
+
+    /// The number that a key space had before the transaction.
+    fn space_before(&self, space: u16) -> u16 {
+        self.arrangement.as_ref().map_or(space, |it| it.order[usize::from(space)])
+    }
+
+    /// The key with the space number from before the transaction.
+    fn stored_key<'k>(&self, key: &Key<'k>) -> Key<'k> {
+        Key { space: self.space_before(key.space), ..*key }
+    }
+
+    /// Whether the key space with this old number has been emptied.
+    fn empties(&self, space: u16) -> bool {
+        self.arrangement.as_ref().is_some_and(|it| it.empties(space))
+    }
+
+    /// Empties key spaces, or exchanges two of them.
+    pub(super) fn arrange(&mut self, core: &Core, emptied: &[u16], swapped: Option<(u16, u16)>) {
+        let arrangement =
+            self.arrangement.get_or_insert_with(|| Arrangement::of(core.spaces.count));
+        for &space in emptied {
+            let space = arrangement.order[usize::from(space)];
+            arrangement.emptied[usize::from(space)] = true;
+            self.pending.forget(space);
+        }
+        if let Some((a, b)) = swapped {
+            arrangement.order.swap(usize::from(a), usize::from(b));
+        }
+    }
+
+    /// Counts the pending writes to a key space.
+    fn pending_of(&self, space: u16, now_ms: u64) -> PendingSpace {
+        let space = self.space_before(space);
+        let (mut more, mut live) = (0, 0);
+        for change in self.pending.all().filter(|change| change.space == space) {
+            more += i64::from(change.exists()) - i64::from(change.stored);
+            live += u64::from(change.is_live(now_ms));
+        }
+        PendingSpace { space, emptied: self.empties(space), more, live }
+    }
+}
+
+/// A summary of the pending writes to a key space.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingSpace {
+    /// The space's number before the transaction.
+    pub space: u16,
+    /// Whether the transaction has flushed what is stored.
+    pub emptied: bool,
+    /// By how many keys the key space grows.
+    pub more: i64,
+    /// How many of the written keys are live.
+    pub live: u64,
+}
+
+impl<'e> Access<'e> {
+    /// Opens a transaction: until [`Access::commit`] or [`Access::roll_back`], writes are buffered.
+    /// These shards, or all if it is `None`, stay locked until then.
+    ///
+    /// # Errors
+    /// One of the shards stayed locked past the timeout.
+    pub fn begin(
+        &mut self,
+        shards: Option<&mut dyn Iterator<Item = u16>>,
+    ) -> Result<(), Contended> {
+        self.keep_locked(false);
+        let numbers = shards.map_or_else(|| self.every_shard(), ascending);
+        let shards = self.take_locks(&numbers)?;
+        self.transaction = Some(Box::new(Transaction::new(shards)));
+        Ok(())
+    }
+
+    /// Lets the open transaction wait for keys on disk, on a thread that may block: scans and
+    /// [`Access::commit`] do so by themselves, and [`Access::may_block`] says that commands may.
+    /// Other writers of its shards wait as long.
+    pub fn let_transaction_wait(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.waits = self.blocking;
+        }
+    }
+
+    /// Waits for what is missing with the shards reserved instead of locked.
+    fn wait_reserved(
+        &mut self,
+        shards: &mut LockedShards<'e>,
+        reserved: &mut Vec<Reserved>,
+        attempts: u32,
+    ) {
+        if reserved.is_empty() {
+            reserved.extend(shards.iter_mut().map(|(_, shard)| shard.reserve()));
+        }
+        let numbers: SmallVec<[u16; 8]> = shards.drain(..).map(|(number, _)| number).collect();
+        self.wait_unlocked(attempts);
+        let core: &'e Core = self.core;
+        shards.extend(numbers.iter().map(|&it| (it, core.shards[usize::from(it)].write())));
+    }
+
+    /// Whether a transaction is open.
+    pub fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Bytes of the keys and values that the open transaction has written so far.
+    pub fn pending_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+    }
+
+    /// Whether the transaction needed keys whose shards it has not locked. The replies of its
+    /// commands are invalid then.
+    pub fn is_too_narrow(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.widen)
+    }
+
+    /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had
+    /// not locked: it has to be run again with all shards locked.
+    pub fn roll_back(&mut self) -> bool {
+        let Some(mut transaction) = self.transaction.take() else { return false };
+        transaction.end_trials(self.now_s);
+        transaction.widen
+    }
+
+    /// Ends the transaction by writing all that is pending, or nothing.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn commit(&mut self) -> Result<(), WriteError> {
+        let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
+        transaction.end_trials(self.now_s);
+        let Transaction { shards, waits, mut reserved, arrangement, pending, claimed, .. } =
+            *transaction;
+        let plan = arrangement.as_ref().filter(|it| !it.is_nothing());
+        let mut locked = Locked { access: self, shards };
+        pending.finish(|ops, updates| {
+            let mut attempts = 0;
+            loop {
+                let outcome = match (ops, updates, plan) {
+                    ([], _, None) => Ok(()),
+                    // A single write may overwrite the existing record in place.
+                    ([_], [Becomes::Tended], None) => locked.tend(ops),
+                    ([_], _, None) => locked.write(ops),
+                    _ => locked.write_arranged(ops, updates, plan),
+                };
+                // Data that the commands read may have been evicted during their waits.
+                if !(waits && outcome == Err(WriteError::Cold) && locked.access.misses_anything()) {
+                    return outcome;
+                }
+                locked.access.wait_reserved(&mut locked.shards, &mut reserved, attempts);
+                attempts += 1;
+            }
+        })?;
+        for (space, bytes) in &claimed {
+            let shard = locked.access.core.shard_of(bytes);
+            let key = locked.access.key(*space, shard, bytes);
+            locked.access.note_change(&key, Becomes::Updated);
+        }
+        Ok(())
+    }
+
+    /// Counts the pending writes to a key space; zeros if no transaction is open.
+    pub(super) fn pending_of(&self, space: u16) -> PendingSpace {
+        match &self.transaction {
+            None => PendingSpace { space, emptied: false, more: 0, live: 0 },
+            Some(transaction) => transaction.pending_of(space, self.now_ms),
+        }
+    }
+
+    /// The pending writes to a key space, given by its number before the transaction.
+    fn changes_of(&self, space: u16) -> impl Iterator<Item = &Change> {
+        let all = self.transaction.iter().flat_map(|transaction| transaction.pending.all());
+        all.filter(move |change| change.space == space)
+    }
+
+    /// Visits the live keys with pending writes in a key space, given by its number before the
+    /// transaction.
+    pub(super) fn visit_pending(&self, space: u16, visit: &mut dyn FnMut(&[u8], Entry<'_>)) {
+        self.changes_of(space)
+            .filter(|change| change.is_live(self.now_ms))
+            .for_each(|change| visit(change.key().bytes, change.entry()));
+    }
+
+    /// The `number`-th live key, from 0, with a pending write in the key space.
+    pub(super) fn live_pending(&self, space: u16, number: u64) -> Option<Vec<u8>> {
+        let mut live = self.changes_of(space).filter(|change| change.is_live(self.now_ms));
+        Some(live.nth(number as usize)?.key().bytes.to_vec())
+    }
+
+    /// All keys with pending writes in a key space, live or not.
+    pub(super) fn pending_keys(&self, space: u16) -> HashSet<Box<[u8]>> {
+        self.changes_of(space).map(|change| change.key().bytes.into()).collect()
+    }
+
+    /// Whether there is a pending write for this key.
+    pub(super) fn is_pending(&self, space: u16, key: &[u8]) -> bool {
+        let key = self.key(space, 0, key);
+        self.transaction.as_ref().is_some_and(|it| it.pending.find(&key).is_some())
+    }
+}
+
+impl<'e> Locked<'_, 'e> {
+    fn transaction(&mut self) -> &mut Transaction<'e> {
+        self.access.transaction.as_mut().expect("asked for in a transaction only")
+    }
+
+    /// Returns the objects that an open transaction has changed in place, before others see the
+    /// shards.
+    pub(super) fn end_trials(&mut self) {
+        let now_s = self.access.now_s;
+        if let Some(transaction) = &mut self.access.transaction {
+            transaction.take_back(std::mem::take(&mut self.shards));
+            transaction.end_trials(now_s);
+            self.shards = std::mem::take(&mut transaction.shards);
+        }
+    }
+
+    /// Where the newest value of a key is. Only this function decides between the store and an open
+    /// transaction.
+    #[inline]
+    pub(super) fn newest<'k>(&self, key: &Key<'k>) -> Newest<'k> {
+        match &self.access.transaction {
+            None => Newest::Stored(*key),
+            Some(transaction) => transaction.newest(key),
+        }
+    }
+
+    /// The pending value at an index, if it is live.
+    pub(super) fn get_pending(
+        &mut self,
+        key: &Key<'_>,
+        place: usize,
+    ) -> Result<Option<Entry<'_>>, ReadError> {
+        let (core, now_ms) = (self.access.core, self.access.now_ms);
+        let change = self.transaction().pending.at(place);
+        if !change.is_live(now_ms) {
+            return Ok(None);
+        }
+        if change.changes_only_meta() {
+            let (meta, key) = (change.meta, self.transaction().stored_key(key));
+            let stored = self.get_stored(&key, false)?.ok_or(ReadError::Damaged)?;
+            return Ok(Some(Entry { meta, idle_seconds: 0, ..stored }));
+        }
+        if change.decode(&*core.codec).map_err(|Malformed| ReadError::Damaged)? {
+            let key = self.transaction().stored_key(key);
+            self.apply_pending(&key, place)?;
+        }
+        Ok(Some(self.transaction().pending.at(place).entry()))
+    }
+
+    /// [`Locked::about`] of a pending value.
+    pub(super) fn about_pending(&mut self, place: usize) -> Option<About> {
+        let now_ms = self.access.now_ms;
+        let change = self.transaction().pending.at(place);
+        change.is_live(now_ms).then_some(About {
+            meta: change.meta,
+            is_object: true,
+            idle_seconds: 0,
+        })
+    }
+
+    /// Applies a key's pending deltas to the stored object if it can revert them, else to a copy.
+    fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
+        let codec = &*self.access.core.codec;
+        let found = self.read(key, Part::Value)?.ok_or(ReadError::Damaged)?;
+        let found = self.with_object(key, found)?;
+        // A long value may get its first delta.
+        let found = self.decode(key, found)?;
+        let handle = found.handle().ok_or(ReadError::Damaged)?;
+        let may_borrow = self.transaction().pauses < MAX_PAUSES_WITH_TRIALS;
+        let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
+            Some((stamp, object)) => {
+                self.transaction().has_trials = true;
+                let trial = Trial::new((key.shard, key.space), (handle, stamp), object);
+                self.transaction().pending.at(place).patch_on_trial(trial)
+            }
+            None => {
+                let stored = self.entry(key, &found);
+                let copy = stored.object.and_then(|object| object.snapshot());
+                let copy = copy.map_or_else(|| codec.decode(stored.meta, &stored.image()), Ok);
+                copy.and_then(|copy| self.transaction().pending.at(place).patch_copy(copy))
+            }
+        };
+        applied.map_err(|Malformed| ReadError::Damaged)
+    }
+
+    /// [`Locked::write`] in a transaction.
+    pub(super) fn buffer(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
+        if let [op] = ops {
+            let before = self.before(op)?;
+            return self.buffer_one(op, before);
+        }
+        let bytes = self.transaction().bytes;
+        let before: Result<SmallVec<[Before; 4]>, _> =
+            ops.iter().map(|op| self.before(op)).collect();
+        let before = before.inspect_err(|_| self.transaction().bytes = bytes)?;
+        for (op, Before { stored, .. }) in ops.iter().zip(before) {
+            // An earlier operation may have written the same key.
+            let transaction = self.transaction();
+            let place = transaction.pending.find(&transaction.stored_key(op.key()));
+            self.buffer_one(op, Before { place, stored })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the key's state before an operation, and checks that the operation fits into the
+    /// batch.
+    fn before(&mut self, op: &Op<'_>) -> Result<Before, WriteError> {
+        let key = op.key();
+        let len = match op {
+            Op::Put { value, .. } => value.len(),
+            Op::Patch { delta, .. } => delta.len(),
+            Op::Delete { .. } => 0,
+        };
+        check_sizes(key.bytes, len)?;
+        let before = match self.newest(key) {
+            Newest::Stored(key) => {
+                Before { place: None, stored: self.read(&key, Part::Name)?.is_some() }
+            }
+            Newest::Pending(place) => {
+                Before { place: Some(place), stored: self.transaction().pending.at(place).stored }
+            }
+            Newest::Gone => Before { place: None, stored: false },
+        };
+        let transaction = self.transaction();
+        let bytes = transaction.bytes.saturating_add(key.bytes.len() + len);
+        if bytes > MAX_PENDING {
+            return Err(WriteError::TooLarge);
+        }
+        transaction.bytes = bytes;
+        Ok(before)
+    }
+
+    fn buffer_one(
+        &mut self,
+        op: &Op<'_>,
+        Before { place, stored }: Before,
+    ) -> Result<(), WriteError> {
+        let (update, codec) = (self.access.update(), &*self.access.core.codec);
+        let transaction = self.transaction();
+        let key = transaction.stored_key(op.key());
+        let pending = &mut transaction.pending;
+        match *op {
+            Op::Put { meta, value, .. } => {
+                pending.write(&key, place, (meta, Value::image(value)), stored, update);
+            }
+            Op::Delete { .. } => {
+                let nothing = (Meta::default(), Value::Gone);
+                pending.write(&key, place, nothing, stored, Becomes::Updated);
+            }
+            Op::Patch { meta, delta, .. } => match place {
+                Some(place) => pending.at(place).patch(codec, meta, delta, update)?,
+                None if stored => {
+                    pending.write(&key, None, (meta, Value::delta(delta)), stored, update);
+                }
+                None => return Err(WriteError::NoObject),
+            },
+        }
+        Ok(())
+    }
+}
+
+/// A key's state in a transaction before an operation on it.
+struct Before {
+    /// The index of its pending write, if there is one.
+    place: Option<usize>,
+    /// Whether the store has the key.
+    stored: bool,
+}

@@ -1,0 +1,451 @@
+//! Changing values.
+
+use std::sync::atomic::Ordering;
+
+use smallvec::SmallVec;
+
+use super::arrange::{Arrangement, Arranging};
+use super::find::{Found, Location};
+use super::{Key, Locked};
+use crate::features::history::Flush;
+use crate::format::address::is_in_log;
+use crate::format::error::WriteError;
+use crate::format::meta::{End, Meta};
+use crate::format::record::delta::LEAD;
+use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
+use crate::keyspace::index::{Place, Slot};
+use crate::log::{Tier, Write};
+use crate::store::observer::Change;
+
+/// One change of an atomic batch.
+#[derive(Clone, Copy, Debug)]
+pub enum Op<'a> {
+    /// Sets the key's value, replacing any earlier one.
+    Put {
+        /// The key to write.
+        key: Key<'a>,
+        /// Type, flags and expiry.
+        meta: Meta,
+        /// The value.
+        value: &'a [u8],
+    },
+    /// The key is deleted; fine if it does not exist.
+    Delete {
+        /// The key to delete.
+        key: Key<'a>,
+    },
+    /// Applies a delta to the key's object. The object must have been read under the same lock, and
+    /// no earlier operation of the batch may have the same key. A value longer than
+    /// [`crate::MAX_REWRITTEN`] is turned into an object for this, if
+    /// [`crate::Codec::takes_deltas`].
+    Patch {
+        /// The key to change.
+        key: Key<'a>,
+        /// Type, flags and expiry afterwards.
+        meta: Meta,
+        /// The change; see [`crate::Object::apply`]. If empty, only `meta` changes, and the object
+        /// need not be in memory unless very many such deltas have accumulated.
+        delta: &'a [u8],
+    },
+}
+
+impl<'a> Op<'a> {
+    /// The key that the operation changes.
+    pub fn key(&self) -> &Key<'a> {
+        match self {
+            Op::Put { key, .. } | Op::Delete { key } | Op::Patch { key, .. } => key,
+        }
+    }
+
+    fn is_about(&self, key: &Key<'_>) -> bool {
+        self.key().space == key.space && self.key().bytes == key.bytes
+    }
+
+    fn puts(&self, key: &Key<'_>) -> bool {
+        !matches!(self, Op::Delete { .. }) && self.is_about(key)
+    }
+}
+
+/// A key's state before an operation.
+struct Old {
+    /// The address of the key's slot, 0 if it has none.
+    address: u64,
+    /// When its value expires, or has expired; `None` without a value.
+    end: Option<End>,
+    /// The prefix that is logged before the operation's own bytes.
+    lead: Lead,
+    /// How the operation is reported if there is a value.
+    update: Change,
+    /// Whether the value may have pages.
+    is_root: bool,
+}
+
+enum Lead {
+    Nothing,
+    /// For a deletion: the address of the record that it ends.
+    Ended([u8; 8]),
+    /// For a patch: the handle of its chain, the head of its record, and whether that replaces the
+    /// chain's newest one.
+    Delta(u32, [u8; LEAD], bool),
+}
+
+impl Locked<'_, '_> {
+    /// Gives the key a value. The last thing a command does.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn put(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
+        if self.access.is_in_transaction() {
+            return self.buffer(&[Op::Put { key: *key, meta, value }]);
+        }
+        self.put_one(key, meta, value)
+    }
+
+    /// Writes one value to the store.
+    #[inline]
+    fn put_one(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
+        check_sizes(key.bytes, value.len())?;
+        let write = self.record(key, Kind::Put, meta, &[], value, None);
+        let old = self.locate(key)?;
+        let (core, len) = (self.access.core, write.total_len());
+        if let Some(Found { place, slot, value: Location::Record(record), .. }) = &old {
+            let (address, header) = (slot.address(), record.header());
+            if core.log.update_in_place((key.shard, address), &header, &write, &self.access.guard) {
+                let position = self.position(key);
+                self.shards[position].1.live.lengthen(address, len - header.total_len());
+                self.point(key, Some((*place, *slot)), address, meta.end(), len);
+                self.access.note_put(key, Some(header.end()), self.access.update());
+                return Ok(());
+            }
+        }
+        if old.is_none() {
+            self.admit_key(key)?;
+        }
+        let mut address = 0;
+        core.log.append_in(
+            (key.shard, self.access.tier),
+            &[write],
+            &self.access.guard,
+            |_, at| address = at,
+        )?;
+        let end = old.as_ref().map(|found| found.meta.end());
+        self.point(key, old.map(|found| (found.place, found.slot)), address, meta.end(), len);
+        self.access.note_put(key, end, self.access.update());
+        Ok(())
+    }
+
+    /// Refuses a new key of a command that adds data, if the index is as large as it may get.
+    #[inline]
+    fn admit_key(&self, key: &Key<'_>) -> Result<(), WriteError> {
+        let core = self.access.core;
+        let is_refused = core.memory.is_index_full()
+            && self.access.tier == Tier::Write
+            && key.space < core.reserved_space();
+        if is_refused { Err(WriteError::IndexFull) } else { Ok(()) }
+    }
+
+    /// [`Locked::write`] for data that belongs to a value but is not read with it. Reported as
+    /// [`Change::Tended`].
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn tend(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
+        let tier = self.access.tier;
+        (self.access.tends, self.access.tier) = (true, tier.max(Tier::Shrink));
+        let outcome = self.write(ops);
+        (self.access.tends, self.access.tier) = (false, tier);
+        outcome
+    }
+
+    /// Deletes the key; fine if it does not exist. The last thing a command does.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn delete(&mut self, key: &Key<'_>) -> Result<(), WriteError> {
+        self.write(&[Op::Delete { key: *key }])
+    }
+
+    /// Makes all changes atomically. The last thing a command does.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    pub fn write(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
+        if self.access.is_in_transaction() {
+            return self.buffer(ops);
+        }
+        match ops {
+            [Op::Put { key, meta, value }] => self.put_one(key, *meta, value),
+            [Op::Patch { key, meta, delta }] if self.patch_last(key, *meta, delta)? => Ok(()),
+            _ => self.write_arranged(ops, &[], None),
+        }
+    }
+
+    /// [`Locked::write`], in one batch with flushes and swaps of key spaces. Keys are addressed by
+    /// the old space numbers; those written to a flushed space exist afterwards. `updates`
+    /// overrides how each operation on a live value is reported.
+    pub(super) fn write_arranged(
+        &mut self,
+        ops: &[Op<'_>],
+        updates: &[Change],
+        plan: Option<&Arrangement>,
+    ) -> Result<(), WriteError> {
+        let arranging = plan.map(|plan| self.begin_arranging(plan));
+        let arranging = arranging.as_ref();
+        let old = self.old(ops, updates, arranging)?;
+        let mut writes: SmallVec<[Write<'_>; 8]> =
+            SmallVec::with_capacity(ops.len() + usize::from(arranging.is_some()));
+        let mut effective: SmallVec<[(&Op<'_>, &Old); 8]> = SmallVec::with_capacity(ops.len());
+        let mut absent: SmallVec<[Key<'_>; 2]> = SmallVec::new();
+        let flush = plan.and_then(|plan| self.begin_flush(plan));
+        writes.extend(arranging.map(|it| table_record(&it.record, flush)));
+        for (number, (op, old)) in ops.iter().zip(&old).enumerate() {
+            let write = match (op, &old.lead) {
+                (Op::Put { key, meta, value }, _) => {
+                    self.record(key, Kind::Put, *meta, &[], value, arranging)
+                }
+                (Op::Patch { key, meta, delta }, Lead::Delta(_, head, _)) => {
+                    self.record(key, Kind::Delta, *meta, head, delta, arranging)
+                }
+                // A key that an earlier operation of the batch puts counts as existing.
+                (Op::Delete { key }, Lead::Ended(ended))
+                    if old.address != 0 || ops[..number].iter().any(|op| op.puts(key)) =>
+                {
+                    self.record(key, Kind::Delete, Meta::default(), &[], ended, arranging)
+                }
+                _ => {
+                    absent.push(*op.key());
+                    continue;
+                }
+            };
+            writes.push(write);
+            effective.push((op, old));
+        }
+        if writes.is_empty() {
+            absent.iter().for_each(|key| self.depend_on_absence(key));
+            return Ok(());
+        }
+        let mut addresses: SmallVec<[u64; 8]> = SmallVec::with_capacity(writes.len());
+        let core = self.access.core;
+        let shard = self.shards[0].0;
+        let only_deletes = writes.iter().all(|it| matches!(it.kind, Kind::Delete | Kind::Spaces));
+        let tier = self.access.tier.max(if only_deletes { Tier::Delete } else { Tier::Write });
+        let adds_key =
+            |(op, old): &(&Op<'_>, &Old)| matches!(op, Op::Put { .. }) && old.address == 0;
+        if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {
+            self.admit_key(op.key())?;
+        }
+        let mut append = |tier| {
+            core.log
+                .append_in((shard, tier), &writes, &self.access.guard, |_, at| addresses.push(at))
+        };
+        let is_flush = only_deletes && plan.is_some_and(Arrangement::is_flush);
+        match append(tier) {
+            Err(WriteError::Full) if is_flush => append(Tier::Flush),
+            appended => appended,
+        }?;
+        if is_flush {
+            core.spaces.was_flushed.store(true, Ordering::Release);
+        }
+        self.apply_all(&effective, &addresses, arranging);
+        for (op, old) in effective {
+            match op {
+                Op::Put { key, .. } => self.access.note_put(key, old.end, old.update),
+                Op::Patch { key, .. } => self.access.note_change(key, old.update),
+                Op::Delete { key } => {
+                    if old.is_root {
+                        core.pages.note_dropped();
+                    }
+                    self.access.note_change(key, Change::Deleted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates the index for the records that were written at `addresses`.
+    fn apply_all(
+        &mut self,
+        effective: &[(&Op<'_>, &Old)],
+        addresses: &[u64],
+        arranging: Option<&Arranging<'_>>,
+    ) {
+        let several = addresses.len() > 1 || arranging.is_some();
+        if several {
+            // Key spaces that are emptied or exchanged change without records of their keys.
+            let from = if arranging.is_some() { 0 } else { addresses[0] };
+            self.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(from));
+        }
+        if let Some(arranging) = arranging {
+            self.announce(arranging);
+            self.empty_spaces(arranging, addresses[0]);
+        }
+        let of_ops = &addresses[addresses.len() - effective.len()..];
+        for ((op, old), address) in effective.iter().zip(of_ops) {
+            match (op, &old.lead) {
+                (Op::Patch { key, meta, delta }, Lead::Delta(handle, _, replaces)) => {
+                    self.patch(key, (*handle, *address), *replaces, *meta, delta);
+                }
+                _ => self.apply(op, old.address, addresses[0], *address),
+            }
+        }
+        if let Some(arranging) = arranging {
+            self.end_arranging(arranging, addresses[0]);
+        }
+        if several {
+            self.shards.iter().for_each(|(_, shard)| shard.view.end_batch());
+        }
+    }
+
+    /// The key's state before each operation, and the prefix that the operation will log.
+    fn old(
+        &mut self,
+        ops: &[Op<'_>],
+        updates: &[Change],
+        arranging: Option<&Arranging<'_>>,
+    ) -> Result<SmallVec<[Old; 8]>, WriteError> {
+        let (mut old, mut is_cold) = (SmallVec::with_capacity(ops.len()), false);
+        for (number, op) in ops.iter().enumerate() {
+            let key = op.key();
+            match op {
+                Op::Put { value, .. } => check_sizes(key.bytes, value.len())?,
+                Op::Patch { delta, .. } => {
+                    check_sizes(key.bytes, delta.len() + LEAD)?;
+                    if ops[..number].iter().any(|earlier| earlier.is_about(key)) {
+                        return Err(WriteError::NoObject);
+                    }
+                }
+                Op::Delete { .. } => {}
+            }
+            let update = updates.get(number).copied().unwrap_or_else(|| self.access.update());
+            match self.old_of(op, update, arranging) {
+                Ok(before) => old.push(before),
+                // Continues, so that the data for the other operations is fetched at the same time.
+                Err(WriteError::Cold) if !self.access.is_note_full() => is_cold = true,
+                Err(error) => return Err(error),
+            }
+        }
+        if is_cold { Err(WriteError::Cold) } else { Ok(old) }
+    }
+
+    fn old_of(
+        &mut self,
+        op: &Op<'_>,
+        update: Change,
+        arranging: Option<&Arranging<'_>>,
+    ) -> Result<Old, WriteError> {
+        let key = op.key();
+        let emptied = arranging.is_some_and(|it| it.empties(key.space));
+        let found = if emptied { None } else { self.locate(key)? };
+        let lead = match op {
+            Op::Put { .. } => Lead::Nothing,
+            Op::Delete { .. } => {
+                let ended = found.as_ref().map_or(0, |found| self.newest_record(key, found));
+                Lead::Ended(ended.to_le_bytes())
+            }
+            Op::Patch { delta, .. } => {
+                let (handle, head, replaces) = self.delta_head(key, found.as_ref(), delta.len())?;
+                // `check_sizes` has verified that the length fits.
+                Lead::Delta(handle, head.lead(delta.len() as u32), replaces)
+            }
+        };
+        let end = found.as_ref().map(|found| found.meta.end());
+        let is_root = found.as_ref().is_some_and(|found| self.access.core.is_root(found.meta));
+        let address = found.map_or(0, |found| found.slot.address());
+        Ok(Old { address, end, lead, update, is_root })
+    }
+
+    #[inline]
+    pub(super) fn record<'w>(
+        &self,
+        key: &Key<'w>,
+        kind: Kind,
+        meta: Meta,
+        lead: &'w [u8],
+        value: &'w [u8],
+        arranging: Option<&Arranging<'_>>,
+    ) -> Write<'w> {
+        let space = arranging.map_or_else(|| self.space_id(key), |it| it.id(key.space));
+        let (tag, expiry_ms) = (meta.tag(), meta.end_ms());
+        Write { kind, space, tag, expiry_ms, key: key.bytes, lead, value }
+    }
+
+    /// Updates the index for the record at `address`, in a batch that begins at `first`. The key's
+    /// entry still leads to `old`, unless an earlier operation of the batch has changed it.
+    fn apply(&mut self, op: &Op<'_>, old: u64, first: u64, address: u64) {
+        let key = op.key();
+        let (core, guard) = (self.access.core, &self.access.guard);
+        let index = self.index(key);
+        let of_batch = |at: u64| {
+            (first..address).contains(&at)
+                && core.record(at, guard).is_some_and(|record| record.has_key(key.bytes))
+        };
+        let place = index.find(key.hash, |slot| slot.address() == old || of_batch(slot.address()));
+        let entry = place.map(|place| (place, index.slot(place)));
+        match op {
+            Op::Put { meta, value, .. } => {
+                let len = record::total_len(key.bytes.len(), value.len());
+                self.point(key, entry, address, meta.end(), len);
+            }
+            Op::Delete { .. } | Op::Patch { .. } => {
+                self.access.depend_on(address);
+                self.access.wrote = true;
+                self.shard(key).view.note_deletion(key.hash, address + 1);
+                if let Some((place, slot)) = entry {
+                    self.remove(key, place, slot);
+                }
+            }
+        }
+    }
+
+    /// Points the key's entry, or a new one, to the record of `len` bytes at `address`.
+    pub(super) fn point(
+        &mut self,
+        key: &Key<'_>,
+        old: Option<(Place, Slot)>,
+        address: u64,
+        end: End,
+        len: u64,
+    ) {
+        debug_assert!(is_in_log(address));
+        self.access.depend_on(address);
+        self.access.wrote = true;
+        let (now_s, usage) = (self.access.now_s, &self.access.core.usage);
+        let stamp = old.map_or_else(|| usage.first(now_s), |(_, old)| usage.next(old, now_s));
+        let slot = Slot::new(key.hash, address, len, end, stamp);
+        let (position, core) = (self.position(key), self.access.core);
+        let shard = &mut *self.shards[position].1;
+        let space = &mut shard.spaces[usize::from(key.space)];
+        space.ends.add(slot);
+        shard.live.add(address, slot, len);
+        match old {
+            Some((place, old)) => {
+                space.ends.remove(old);
+                core.leave(&mut shard.live, &mut space.chains, old, &self.access.guard);
+                shard.damages.forget(old.address());
+                space.index.set(place, slot);
+            }
+            None => space.index.insert(slot),
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &Key<'_>, place: Place, slot: Slot) {
+        let (position, core) = (self.position(key), self.access.core);
+        let shard = &mut *self.shards[position].1;
+        let space = &mut shard.spaces[usize::from(key.space)];
+        space.ends.remove(slot);
+        space.index.remove(place);
+        core.leave(&mut shard.live, &mut space.chains, slot, &self.access.guard);
+        shard.damages.forget(slot.address());
+    }
+}
+
+/// The record that lists the generation of each key space.
+fn table_record(value: &[u8], flush: Option<Flush>) -> Write<'_> {
+    let tag = flush.map_or(0, |flush| flush as u8);
+    Write { kind: Kind::Spaces, space: 0, tag, expiry_ms: 0, key: &[], lead: &[], value }
+}
+
+pub(super) fn check_sizes(key: &[u8], value_len: usize) -> Result<(), WriteError> {
+    let fits = key.len() <= MAX_KEY && value_len <= MAX_VALUE;
+    if fits { Ok(()) } else { Err(WriteError::TooLarge) }
+}

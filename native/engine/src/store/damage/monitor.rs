@@ -1,0 +1,313 @@
+//! The corruption monitor, run by the maintenance thread. It finds the keys of corrupt records,
+//! logs them, searches for more corruption, and retries failed reads.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::inspection::{Inspection, check, names, own_name};
+use super::restore::restore_from_memory;
+use crate::format::address::ChainPlace;
+use crate::format::spaces::{PAGES, is_hidden};
+use crate::keyspace::chains::ColdValue;
+use crate::keyspace::index::Slot;
+use crate::keyspace::shard::{Damage, Name, Shard};
+use crate::log::Files;
+use crate::store::core::Core;
+use crate::store::objects::settle_one;
+
+/// Corrupt records that are named and reported in one round.
+const BATCH: usize = 4096;
+/// Up to this many corrupt records get a log line each. After that, a line is logged whenever their
+/// number has doubled.
+const LINES: u64 = 100;
+/// Maximum records rechecked in one round, and the approximate time limit for that.
+const LOOKS: usize = 64;
+const LOOKING: Duration = Duration::from_millis(100);
+/// Delay before an unreadable record is retried. It doubles each time, up to the maximum.
+const FIRST_LOOK_MS: u64 = 1_000;
+const LAST_LOOK_MS: u64 = 300_000;
+/// Longest part of a key that is shown, in bytes.
+const SHOWN: usize = 100;
+
+/// The corruption monitor's state, owned by the maintenance thread.
+pub(crate) struct Attendant {
+    files: Arc<Files>,
+    /// Segments that have been inspected.
+    inspected: HashSet<u64>,
+    inspection: Option<Inspection>,
+    /// The log has moved past a corrupt segment, which the next start must not have to read.
+    wants_checkpoint: bool,
+    /// How many corrupt records have been reported, and the count at which the next summary is
+    /// logged.
+    told: u64,
+    next_line: u64,
+}
+
+/// A damaged entry: its shard's number and its address.
+type At = (usize, u64);
+
+impl Attendant {
+    pub(crate) fn new(files: Arc<Files>) -> Attendant {
+        Attendant {
+            files,
+            inspected: HashSet::new(),
+            inspection: None,
+            wants_checkpoint: false,
+            told: 0,
+            next_line: 2 * LINES,
+        }
+    }
+
+    /// Whether more work is ready now.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.inspection.is_some()
+    }
+
+    /// Whether a checkpoint is due because of corruption. Clears the request.
+    pub(crate) fn take_checkpoint_request(&mut self) -> bool {
+        std::mem::take(&mut self.wants_checkpoint)
+    }
+
+    /// Does one bounded round of work.
+    pub(crate) fn round(&mut self, core: &Core) {
+        let is_intact = core.shards.iter().all(|shard| shard.read().damages.is_empty());
+        if is_intact && self.inspection.is_none() && !core.notices.has_suspects() {
+            return;
+        }
+        core.forget_mended();
+        self.look_again(core);
+        self.tell(core);
+        self.inspect(core);
+    }
+
+    /// Up to `most` damaged entries that `wanted` accepts.
+    fn find(core: &Core, most: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
+        let mut found = Vec::new();
+        for (number, shard) in core.shards.iter().enumerate() {
+            let shard = shard.read();
+            let some = shard.damages.by_entry.iter().filter(|(_, damage)| wanted(damage));
+            let some = some.map(|(at, damage)| ((number, *at), damage.clone()));
+            found.extend(some.take(most - found.len()));
+        }
+        found
+    }
+
+    /// Finds the keys of corrupt records that have not been reported yet, and logs them.
+    fn tell(&mut self, core: &Core) {
+        let new = Self::find(core, BATCH, |damage| !damage.told);
+        let mut unnamed: BTreeMap<u64, HashSet<u64>> = BTreeMap::new();
+        for (_, damage) in &new {
+            if let Some(number) = core.log.segments.number_of(damage.record) {
+                core.notices.suspect(number);
+                if damage.name.is_none() || damage.is_meta_doubtful {
+                    unnamed.entry(number).or_default().insert(damage.record);
+                }
+            }
+        }
+        let named = unnamed.iter().flat_map(|(number, records)| names(core, *number, records));
+        let mut named: HashMap<u64, Name> = named.collect();
+        for ((number, at), damage) in new {
+            let name = named.remove(&damage.record).filter(|it| core.hash(&it.key) == damage.hash);
+            if name.is_none() && damage.name.is_none() {
+                core.name_from_record((number, at));
+            }
+            let shard = &mut *core.shards[number].write();
+            let Some((space, ..)) = damage.find(shard, at) else { continue };
+            let is_reserved = is_hidden(shard.spaces[space].id);
+            let Some(damage) = shard.damages.by_entry.get_mut(&at) else { continue };
+            if name.is_some() {
+                core.note_name(damage, name, false);
+            }
+            damage.told = true;
+            let space = (!is_reserved).then_some(space as u16);
+            self.told += 1;
+            if self.told <= LINES {
+                let text = core.describe(&self.files, damage, space).to_string();
+                core.notices.push(true, text);
+            }
+        }
+        if self.told >= self.next_line {
+            self.next_line = 2 * self.told;
+            core.notices.push(
+                true,
+                format!(
+                    "{} damaged records found so far; FERRICSTORE.DAMAGED lists their keys",
+                    self.told
+                ),
+            );
+        }
+    }
+
+    /// Retries unreadable records: the device may have been busy or offline.
+    fn look_again(&self, core: &Core) {
+        let (now_ms, began) = (core.time.now_ms(), Instant::now());
+        let due = |damage: &Damage| !damage.is_lasting && damage.next_look_ms <= now_ms;
+        // One failed request covers all records of an object that is still lost.
+        let mut lost_objects = HashSet::new();
+        for (at, damage) in Self::find(core, LOOKS, due) {
+            if began.elapsed() > LOOKING || core.stopped.load(Ordering::Relaxed) {
+                return;
+            }
+            let object = core.log.segments.number_of(damage.record);
+            let object = object.filter(|_| core.is_remote(damage.record));
+            let is_lost = object.is_some_and(|number| lost_objects.contains(&number));
+            if !is_lost && check(core, damage.record).is_ok() {
+                self.mend(core, at, &damage);
+                continue;
+            }
+            lost_objects.extend(object);
+            if let Some(damage) = core.shards[at.0].write().damages.by_entry.get_mut(&at.1) {
+                let wait =
+                    FIRST_LOOK_MS.saturating_mul(1 << damage.looks.min(20)).min(LAST_LOOK_MS);
+                (damage.looks, damage.next_look_ms) = (damage.looks + 1, now_ms + wait);
+            }
+        }
+    }
+
+    /// Clears the corruption of a record that is readable again. Its value is then read on demand,
+    /// like any other.
+    fn mend(&self, core: &Core, (number, at): At, damage: &Damage) {
+        let mut shard = core.shards[number].write();
+        if damage.find(&shard, at).is_none() {
+            return;
+        }
+        shard.damages.forget(at);
+        let unsettled = unsettle(&mut shard, at, damage);
+        drop(shard);
+        let Damage { space, hash, .. } = *damage;
+        if let Some(address) = unsettled {
+            settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
+        }
+        // A chain may have further unreadable records, or be malformed although all are readable.
+        let shard = &mut *core.shards[number].write();
+        let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
+        if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
+            (still.is_lasting, still.told) = (true, damage.told);
+        } else if damage.told {
+            let segment = core.log.segments.number_of(damage.record).unwrap_or_default();
+            let offset = damage.record - core.log.segments.start(segment);
+            let file = self.files.path_of(segment).display().to_string();
+            core.notices.push(false, format!("{file} can be read again at offset {offset}"));
+        }
+    }
+
+    fn restore(&self, core: &Core, number: u64) {
+        let file = self.files.path_of(number).display().to_string();
+        let text = match restore_from_memory(core, &self.files, number) {
+            Ok(0) => return,
+            Ok(blocks) => format!("{blocks} corrupt blocks of {file} were rewritten from memory"),
+            Err(error) => format!("cannot rewrite the corrupt blocks of {file}: {error}"),
+        };
+        core.notices.push(true, format!("{text}. Check the disk, and run the scrub again"));
+    }
+
+    /// Continues the search for more corruption in suspect segments.
+    fn inspect(&mut self, core: &Core) {
+        if self.inspection.is_none() {
+            let is_new = |number| !self.inspected.contains(&number);
+            let Some(number) = core.notices.take_suspect(is_new) else { return };
+            self.inspected.insert(number);
+            if !core.is_remote(core.log.segments.start(number)) {
+                self.restore(core, number);
+            }
+            self.inspection = Inspection::begin(core, number);
+            if self.inspection.is_none() {
+                core.notices.confirm(number);
+            }
+        }
+        let Some(inspection) = &mut self.inspection else { return };
+        if inspection.step(core) {
+            return;
+        }
+        let number = inspection.number;
+        self.inspection = None;
+        if core.is_corrupt_at(core.log.segments.start(number)) {
+            // A start reads the segment in which its checkpoint begins, and all after it.
+            core.log.leave(number);
+            self.wants_checkpoint = true;
+        }
+        if !core.damaged_segments().contains(&number) && !core.stopped.load(Ordering::Relaxed) {
+            let file = self.files.path_of(number).display().to_string();
+            let text = format!("parts of {file} could not be read; no key is affected");
+            core.notices.push(false, text);
+        }
+    }
+}
+
+/// Turns a damaged entry back into one whose value is read on demand. If its chain could not be
+/// followed to its base, returns the entry's address: the chain must be resolved again before any
+/// compaction.
+fn unsettle(shard: &mut Shard, at: u64, damage: &Damage) -> Option<u64> {
+    let handle = match ChainPlace::of(at)? {
+        ChainPlace::Newest(_) => return Some(at),
+        ChainPlace::Handle(handle) => handle,
+    };
+    let Shard { spaces, live, .. } = shard;
+    let space = spaces.iter_mut().find(|space| space.id == damage.space)?;
+    let chain = space.chains.get_mut(handle)?;
+    if !chain.records.is_broken() {
+        chain.damaged = false;
+        return None;
+    }
+    let place = space.index.find(damage.hash, |slot| slot.address() == at)?;
+    let slot = space.chains.lasting(space.index.slot(place));
+    space.chains.take(handle, live);
+    space.chains.add_unsettled();
+    space.index.set(place, slot);
+    Some(slot.address())
+}
+
+impl Core {
+    /// Gives a damaged entry the name stored in its record. Reads from disk.
+    pub(crate) fn name_from_record(&self, (number, at): At) {
+        let damage = self.shards[number].read().damages.get(at).cloned();
+        let damage = damage.filter(|damage| damage.name.is_none());
+        let name = damage.and_then(|damage| own_name_of(self, (number, at), &damage));
+        let mut shard = self.shards[number].write();
+        let damage = shard.damages.by_entry.get_mut(&at);
+        if let Some(damage) = damage.filter(|damage| damage.name.is_none() && name.is_some()) {
+            self.note_name(damage, name, true);
+        }
+    }
+
+    fn note_name(&self, damage: &mut Damage, name: Option<Name>, is_meta_doubtful: bool) {
+        // The page registry skipped this page while it had no name, so it could never be freed.
+        if damage.space == PAGES && damage.name.is_none() {
+            self.pages.is_complete.store(false, Ordering::Release);
+            self.pages.note_dropped();
+        }
+        (damage.name, damage.is_meta_doubtful) = (name, is_meta_doubtful);
+    }
+}
+
+/// The name stored in a corrupt record, if it is consistent with the index entry.
+fn own_name_of(core: &Core, (number, at): At, damage: &Damage) -> Option<Name> {
+    let (header, name) = own_name(core, damage.record)?;
+    let shard = core.shards[number].read();
+    let (_, _, slot) = damage.find(&shard, at)?;
+    let fits = header.space == damage.space
+        && core.hash(&name.key) == damage.hash
+        && Slot::new(slot.hash(), at, slot.size_bound() / 2, header.end(), 0).end() == slot.end();
+    fits.then_some(name)
+}
+
+impl std::fmt::Display for super::DamagedKey {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let super::DamagedKey { file, offset, what, .. } = self;
+        write!(out, "damaged data in {} at offset {offset}: {what}; ", file.display())?;
+        match &self.key {
+            Some(key) => {
+                let more = if key.len() > SHOWN { "…" } else { "" };
+                let shown = key[..key.len().min(SHOWN)].escape_ascii();
+                write!(out, "the value of key \"{shown}{more}\"")?;
+            }
+            None => write!(out, "the value of a key without a readable name")?,
+        }
+        match self.space {
+            Some(space) => write!(out, " in database {space} cannot be read"),
+            None => write!(out, " of the server itself cannot be read"),
+        }
+    }
+}

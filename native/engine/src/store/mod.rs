@@ -1,0 +1,13 @@
+//! Layer 5: the state of an open store, its reads and writes, and the seams for features.
+
+pub(crate) mod access;
+pub(crate) mod core;
+pub(crate) mod damage;
+pub(crate) mod objects;
+pub(crate) mod observer;
+pub(crate) mod options;
+pub(crate) mod pages;
+pub(crate) mod residency;
+pub(crate) mod retained_segments;
+pub(crate) mod seal;
+pub(crate) mod stats;

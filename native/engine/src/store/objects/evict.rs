@@ -1,0 +1,225 @@
+//! Evicts the least recently used objects.
+//!
+//! A small object with enough deltas is first written as one record, and its chain is dropped with
+//! it. Other chains stay without their object: the rule for new bases bounds the cost of reloading
+//! them.
+
+use super::base_rewrite::{SMALL_IMAGE, place_of};
+use crate::format::address::ChainPlace;
+use crate::format::record::total_len;
+use crate::keyspace::chains::{Chain, ColdValue, Discarded, IdleCursor};
+use crate::keyspace::index::Slot;
+use crate::keyspace::shard::{Shard, Space};
+use crate::store::core::Core;
+use crate::store::stats::Counters;
+
+/// Maximum objects evicted, and bytes written for them, per hold of a shard's lock.
+const BATCH: usize = 16;
+const WRITTEN: u64 = 256 << 10;
+/// An image up to this length costs less to write than its chain costs to keep.
+const TINY_IMAGE: u64 = 4 << 10;
+/// A longer image is rewritten if its deltas amount to its length divided by this.
+const WORTH: u64 = 8;
+/// Maximum chains examined to find some without an object: in total, and per hold of a shard's
+/// lock.
+const LOOKS: usize = 1 << 14;
+const LOOKS_A_HOLD: usize = 1 << 10;
+/// The last object of each table is not evicted for this many seconds after its use. Otherwise an
+/// object that exceeds the limit would be evicted before the command that needs it runs.
+const SPARED_S: u32 = 2;
+
+/// The fate of a chain whose object is evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The chain is one `Put`, to which the key's entry points from now on.
+    Plain,
+    /// Like `Plain`, after that `Put` has been written.
+    Fold,
+    Stays,
+}
+
+impl Chain {
+    fn is_idle_and_small(&self) -> bool {
+        let small = self.records.image_len <= SMALL_IMAGE;
+        let is_final = self.paged_bytes() > 0 && self.records.single_put().is_some();
+        self.object.is_none() && small && !is_final && !self.damaged && !self.folding
+    }
+
+    /// `save` means that chains without an object already take too much memory; `is_done_with`,
+    /// that the object was only needed briefly.
+    fn end(&self, save: bool, is_done_with: bool) -> End {
+        let (image, deltas) = (self.records.image_len, self.records.deltas);
+        let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
+        let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / WORTH;
+        // The chain of a large object remembers its eviction, see [`super::keep`].
+        if self.folding || self.is_large() && !is_done_with {
+            End::Stays
+        } else if self.records.single_put().is_some() {
+            End::Plain
+        } else if now <= SMALL_IMAGE && worth {
+            End::Fold
+        } else {
+            End::Stays
+        }
+    }
+}
+
+impl Core {
+    /// Evicts objects until `bytes` more fit, or nothing is left to evict. Frees them on the
+    /// calling thread, so it is for the engine's own threads.
+    pub(crate) fn trim_objects(&self, bytes: u64) {
+        loop {
+            // Other threads change both values meanwhile.
+            let wanted = self.objects.heap.used().saturating_add(bytes);
+            let excess = wanted.saturating_sub(self.objects.limit());
+            if excess == 0 {
+                return;
+            }
+            let Some((number, space, until_s)) = self.oldest_objects() else { return };
+            let mut gone: Vec<Discarded> = Vec::new();
+            let mut shard = self.shards[number].write();
+            self.let_go(&mut shard, space, until_s, excess, &mut gone);
+            drop(shard);
+            if gone.is_empty() {
+                return;
+            }
+            Counters::add(&self.log.counters.evicted, gone.len() as u64);
+        }
+    }
+
+    /// The shard and key space that have the least recently used object, and when the oldest object
+    /// elsewhere was used.
+    fn oldest_objects(&self) -> Option<(usize, usize, u32)> {
+        let now_s = self.time.now_s();
+        let mut ages: Vec<(u32, usize, usize)> = Vec::new();
+        for (number, shard) in self.shards.iter().enumerate() {
+            let shard = shard.read();
+            for (space, part) in shard.spaces.iter().enumerate() {
+                if let Some((handle, chain)) = part.chains.oldest_evictable()
+                    && !is_spared(chain, part.chains.next_newer(handle).is_none(), now_s)
+                {
+                    ages.push((now_s.saturating_sub(chain.used_s()), number, space));
+                }
+            }
+        }
+        ages.sort_unstable_by(|a, b| b.cmp(a));
+        let (_, number, space) = *ages.first()?;
+        let until_s = ages.get(1).map_or(u32::MAX, |(age, ..)| now_s.saturating_sub(*age));
+        Some((number, space, until_s))
+    }
+
+    /// Evicts some objects of one part that were last used before `until_s`, the oldest in any
+    /// case, until `excess` bytes are freed.
+    fn let_go(
+        &self,
+        shard: &mut Shard,
+        space: usize,
+        until_s: u32,
+        excess: u64,
+        gone: &mut Vec<Discarded>,
+    ) {
+        let save = self.objects.is_untidy();
+        let (now_s, mut freed, mut written) = (self.time.now_s(), 0, 0);
+        while gone.len() < BATCH && freed < excess && written < WRITTEN {
+            let chains = &shard.spaces[space].chains;
+            let Some((handle, chain)) = chains.oldest_evictable() else { return };
+            let is_last = chains.next_newer(handle).is_none();
+            if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
+                return;
+            }
+            freed += chain.heap() as u64;
+            let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save, false) };
+            if end == End::Fold {
+                written += chain.records.image_len;
+                // If the write fails, the chain stays but the object is still evicted, because
+                // memory is short.
+                let folded = self.fold_small(shard, space, handle);
+                end = if folded.is_ok() { End::Plain } else { End::Stays };
+            }
+            let discarded = match end {
+                End::Plain => self.flatten(shard, space, handle),
+                End::Fold | End::Stays => {
+                    let chains = &mut shard.spaces[space].chains;
+                    chains.get_mut(handle).into_iter().for_each(|chain| chain.was_evicted = true);
+                    chains.set_object(handle, None)
+                }
+            };
+            gone.extend(discarded);
+        }
+    }
+
+    /// Evicts a value's object that was only needed briefly.
+    pub(super) fn give_up_object(&self, value: ColdValue) {
+        let shard = &mut *self.shards[usize::from(value.shard)].write();
+        let Some((space, handle)) = place_of(shard, value) else { return };
+        let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
+        let discarded = match end {
+            Some(End::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
+            _ => None,
+        };
+        if let Some(discarded) = discarded {
+            discarded.leave_to(&self.log.trash);
+        }
+    }
+
+    /// Up to `most` values with a small image whose chains have no object, from the cursor on.
+    pub(super) fn idle_values(&self, from: &mut IdleCursor, most: usize) -> Vec<ColdValue> {
+        let (mut values, mut looks) = (Vec::new(), 0);
+        let spaces = usize::from(self.spaces.count);
+        for _ in 0..=self.shards.len() * spaces {
+            loop {
+                if looks >= LOOKS || values.len() >= most {
+                    return values;
+                }
+                looks += LOOKS_A_HOLD;
+                let (number, space) = (from.part / spaces, from.part % spaces);
+                let shard = self.shards[number].read();
+                let Space { id, chains, .. } = &shard.spaces[space];
+                let range = from.handle..from.handle.saturating_add(LOOKS_A_HOLD as u32);
+                from.handle = range.end;
+                let idle = |handle: u32| {
+                    let is_idle =
+                        |chain: &&Chain| chain.is_idle_and_small() && !shard.is_reserved();
+                    let chain = chains.get(handle).filter(is_idle)?;
+                    let (hash, stamp) = (chain.hash, chain.stamp());
+                    let address = ChainPlace::Handle(handle).address();
+                    Some(ColdValue { shard: number as u16, space: *id, hash, address, stamp })
+                };
+                values.extend(range.filter_map(idle).take(most - values.len()));
+                if from.handle as usize >= chains.handles() {
+                    break;
+                }
+            }
+            from.handle = 0;
+            from.part = (from.part + 1) % (self.shards.len() * spaces);
+        }
+        values
+    }
+
+    /// Replaces a chain that is a single `Put` by an ordinary entry; returns the object.
+    fn flatten(&self, shard: &mut Shard, space: usize, handle: u32) -> Option<Discarded> {
+        let Shard { spaces, live, .. } = shard;
+        let space = &mut spaces[space];
+        let chain = space.chains.get(handle)?;
+        if chain.paged_bytes() > 0 {
+            // Only the chain knows how much is freed when a root expires or is overwritten.
+            return space.chains.set_object(handle, None);
+        }
+        let (put, end, hash) = (chain.records.single_put()?, chain.meta.end(), chain.hash);
+        let len = total_len(chain.key.len(), chain.records.image_len as usize);
+        let is_it = |slot: Slot| space.chains.of_slot(slot).is_some_and(|(it, _)| it == handle);
+        let place = space.index.find(hash, is_it)?;
+        let old = space.index.slot(place);
+        let now_s = self.time.now_s();
+        let used_s = now_s.wrapping_sub(old.idle_s(now_s));
+        let slot = Slot::new(hash, put.address(), put.size_bound() / 2, end, used_s);
+        live.add(put.address(), slot, len);
+        let discarded = space.chains.take(handle, live);
+        space.index.set(place, slot);
+        discarded
+    }
+}
+
+fn is_spared(chain: &Chain, is_last: bool, now_s: u32) -> bool {
+    is_last && now_s.saturating_sub(chain.used_s()) < SPARED_S
+}

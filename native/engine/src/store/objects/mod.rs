@@ -1,0 +1,130 @@
+//! The thread that loads objects from disk, writes new bases of large ones, and keeps all of them
+//! within their part of the memory budget.
+//!
+//! What it is asked for is in [`crate::keyspace::chains::Objects`]. Records are read by the fetching threads, many
+//! at a time; here they are put together, and the object is given to its chain if that still has the
+//! same records.
+
+mod base_rewrite;
+mod evict;
+mod keep;
+mod load;
+mod resolve;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::keyspace::chains::{ColdValue, FoldJob, Folded, Job, Load};
+use crate::store::core::Core;
+use base_rewrite::Fold;
+pub(crate) use base_rewrite::{SMALL_IMAGE, place_of};
+pub(crate) use resolve::{Settling, follow_one, settle_one};
+
+/// Maximum loads of an object for one base rewrite, if it keeps being evicted.
+const MOST_LOADS: u32 = 3;
+/// Maximum chains without an object that are flattened at a time, when there are too many.
+const MOST_TIDIED: usize = 32;
+
+/// Works until [`crate::keyspace::chains::Objects::stop`].
+pub(crate) fn run(core: &Arc<Core>) {
+    let _ended = core.objects.begin();
+    let mut fold: Option<(Fold, FoldJob)> = None;
+    while let Some(job) = core.objects.next(fold.is_some()) {
+        match job {
+            Job::Finish(load) => match load::go_on(core, &load) {
+                true => core.objects.finished(&load),
+                false => read_window(core, load),
+            },
+            Job::Begin(value) => begin_load(core, value),
+            Job::Fold(job) => fold = begin_fold(core, job),
+            Job::GoOn => fold = fold.and_then(|fold| go_on(core, fold)),
+            Job::Trim => core.trim_objects(0),
+            Job::Tidy => tidy(core),
+        }
+    }
+    if let Some((fold, job)) = fold {
+        fold.give_up(core);
+        job.end(Folded::Refused);
+    }
+}
+
+/// Starts reading the records of a value.
+fn begin_load(core: &Arc<Core>, value: ColdValue) {
+    let Some(load) = load::begin(core, value) else { return core.objects.finish(value) };
+    core.objects.begun(&load);
+    read_window(core, Arc::new(load));
+}
+
+/// Starts reading a load's next records.
+fn read_window(core: &Arc<Core>, load: Arc<Load>) {
+    let number = core.objects.next_load();
+    let cold = load::read_window(core, &load, number);
+    core.objects.keep(number, load, cold.is_empty());
+    if !cold.is_empty() {
+        let shared = Arc::clone(core);
+        core.fetcher.fetch(cold, Box::new(move || shared.objects.landed(number)));
+    }
+}
+
+/// Writes the values of some chains without an object as one record each, so that they need no
+/// chain.
+fn tidy(core: &Arc<Core>) {
+    if core.log.follows() {
+        return;
+    }
+    for value in core.objects.tidy(|from| core.idle_values(from, MOST_TIDIED)) {
+        let shared = Arc::clone(core);
+        let tidied = move |outcome| {
+            if outcome == Folded::Done {
+                shared.give_up_object(value);
+            }
+            shared.objects.tidied(outcome);
+        };
+        core.objects.fold(value, Box::new(tidied));
+    }
+}
+
+fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
+    match Fold::begin(core, job.value, job.is_asked_for()) {
+        Ok(fold) => return Some((fold, job)),
+        Err(Folded::NotInMemory) if job.is_asked_for() && job.loads < MOST_LOADS => {
+            job.loads += 1;
+            let (shared, value) = (Arc::clone(core), job.value);
+            core.objects.load(vec![value], Box::new(move || shared.objects.push_fold(job)));
+        }
+        Err(outcome) => job.end(outcome),
+    }
+    None
+}
+
+/// Writes the next part of a base; `None` when it is the last, or has failed.
+fn go_on(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, FoldJob)> {
+    match fold.step(core) {
+        Folded::NotYet => return Some((fold, job)),
+        Folded::Busy => {
+            wait_for_room(core);
+            return Some((fold, job));
+        }
+        Folded::Done => {
+            fold.conclude(core);
+            job.end(Folded::Done);
+        }
+        outcome => {
+            fold.give_up(core);
+            job.end(outcome);
+        }
+    }
+    None
+}
+
+fn wait_for_room(core: &Arc<Core>) {
+    core.objects.wait_for_room(true);
+    let shared = Arc::clone(core);
+    let room = move |_| shared.objects.wait_for_room(false);
+    if core.log.wait_room(Box::new(room)).is_some() {
+        core.objects.wait_for_room(false);
+        // Another writer is just beginning a segment, or the last part is being written.
+        std::thread::yield_now();
+    }
+}

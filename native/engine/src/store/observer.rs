@@ -1,0 +1,84 @@
+//! Callbacks for key changes.
+
+use crate::{Access, Lsn};
+
+/// The kind of change to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The key was given a value, and had none.
+    Created,
+    /// The key's value or expiry changed.
+    Updated,
+    /// Data changed that belongs to the value but is not read with it, such as the state of a
+    /// stream's consumers.
+    Tended,
+    /// The key was deleted.
+    Deleted,
+    /// The key expired and was removed.
+    Expired,
+    /// All of the value's contents expired, so the key was removed. It had no expiry of its own.
+    Emptied,
+}
+
+/// A key and its change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Changed {
+    /// Its key space.
+    pub space: u16,
+    /// The key itself.
+    pub key: Box<[u8]>,
+    /// The kind of change.
+    pub change: Change,
+}
+
+/// Receives every change of a key outside the reserved key space. It is called under the shard's
+/// lock, so it must be quick and must not use the engine.
+pub trait Observer: Send + Sync {
+    /// Called when a key has changed. Returns true to have the change reported afterwards: to the
+    /// writer by [`crate::Access::take_changed`], or else to [`Observer::expired`].
+    fn changed(&self, space: u16, key: &[u8], change: Change) -> bool;
+
+    /// Called before key spaces are emptied or exchanged, with all shards locked. `after` gives the
+    /// old number of the space that each number will stand for; `None` if it will be empty.
+    /// `has_key` returns whether a key exists, unexpired, in the space with this old number. A key
+    /// that is not in memory may be confused with another of the same hash.
+    fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool);
+
+    /// Whether the observer needs the names of keys that expire with this [`Change`]. If not, such
+    /// a key that is on disk only is removed in the background without being read.
+    fn follows_expiry(&self, change: Change) -> bool;
+
+    /// Reports keys that expired and were removed in the background. Called while nothing is
+    /// locked.
+    fn expired(&self, keys: Vec<Changed>);
+
+    /// False while [`Observer::expired`] would reach no recipient, as just after an election. A
+    /// leader's sweep leaves expired keys in place for that long.
+    fn can_report(&self) -> bool {
+        true
+    }
+
+    /// The address from which readers of the [feed](crate::features::feed) need the log. Asked before each
+    /// round of compaction, except on a follower, with nothing locked and on a thread that may
+    /// wait. Compaction disregards the answer rather than have writes refused.
+    fn needs_log_from(&self, _access: &mut Access<'_>) -> Option<Lsn> {
+        None
+    }
+}
+
+/// An observer that ignores all changes.
+pub(crate) struct Unobserved;
+
+impl Observer for Unobserved {
+    fn changed(&self, _space: u16, _key: &[u8], _change: Change) -> bool {
+        false
+    }
+
+    fn rearranged(&self, _after: &[Option<u16>], _has_key: &dyn Fn(u16, &[u8]) -> bool) {}
+
+    fn follows_expiry(&self, _change: Change) -> bool {
+        false
+    }
+
+    fn expired(&self, _keys: Vec<Changed>) {}
+}

@@ -1,0 +1,164 @@
+//! The pages of large lists and streams: see [`crate::keyspace::paged`].
+//!
+//! Commands neither write nor delete pages. When a change leaves too much in a root, the engine
+//! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that references it.
+//! Pages that no root references any more are found and deleted in the background (`collect.rs`).
+//! Popping, trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
+//!
+//! The size of the data counts a root by its contents, and pages by their records. The bytes that
+//! roots have released are subtracted until the collector has deleted them. When that amount is
+//! unknown, as after opening the store, nothing is evicted before the collector has examined every
+//! root.
+
+mod collect;
+pub(crate) mod keys;
+mod reader;
+mod registry;
+mod tidy;
+mod worker;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::{Condvar, Mutex};
+
+pub(crate) use reader::LoadedPage;
+pub use reader::PageReader;
+pub(crate) use registry::Registry;
+pub(crate) use worker::Worker;
+
+use crate::format::meta::Meta;
+use crate::format::version::Format;
+use crate::keyspace::object::Object;
+use crate::keyspace::paged::Footprint;
+use crate::store::core::Core;
+
+/// The bounds of a page's length. Each is three quarters of a power of two, which is the estimated
+/// size of a record in its size class.
+const MIN_PAGE: u64 = 12 << 10;
+const MAX_PAGE: u64 = 192 << 10;
+/// Pages grow with their value, which has about this many until they reach the maximum length.
+const PAGES_A_VALUE: u64 = 64;
+/// A page is at most the memory budget divided by this, unless it has the minimum length.
+const PAGES_A_BUDGET: u64 = 256;
+/// While objects have memory to spare, a value gets pages when it exceeds the budget divided by
+/// `RESIDENT_PART`, or `MAX_RESIDENT` bytes.
+const RESIDENT_PART: u64 = 32;
+const MAX_RESIDENT: u64 = 8 << 20;
+
+/// The state of an open store's pages.
+#[derive(Default)]
+pub(crate) struct Pages {
+    /// Locked briefly, possibly while shards are locked.
+    pub registry: Mutex<Registry>,
+    /// Whether the registry covers the whole page key space. It does not after opening, nor once
+    /// another node has written to that key space.
+    pub is_complete: AtomicBool,
+    /// Snapshots of roots that are being read without a lock. Their pages stay.
+    pub readers: Mutex<Vec<Arc<dyn Object>>>,
+    /// Addresses of pages that could not be fetched.
+    pub suspects: Mutex<HashSet<u64>>,
+    /// How often an unknown amount of garbage arose, and how many of those times the collector has
+    /// dealt with.
+    dropped: AtomicU64,
+    collected: AtomicU64,
+    /// A caller is waiting for the collector.
+    is_urgent: AtomicBool,
+    /// How many of the bytes that roots have released the collector has dealt with.
+    collected_bytes: AtomicU64,
+    /// Records of the page key space that came from another node.
+    pub entered: AtomicU64,
+    /// Pages that were written since the store was opened.
+    pub written: AtomicU64,
+    sleep: Mutex<()>,
+    wake: Condvar,
+}
+
+impl Pages {
+    /// Records that an unknown amount of garbage may exist.
+    pub(crate) fn note_dropped(&self) {
+        self.dropped.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn wake(&self) {
+        let _sleep = self.sleep.lock();
+        self.wake.notify_one();
+    }
+}
+
+impl Core {
+    /// Bytes of pages that roots have stopped referencing, since the store was opened.
+    fn released_bytes(&self) -> u64 {
+        self.sizes.iter().map(|size| size.released()).sum()
+    }
+
+    /// The estimated bytes of pages that await collection.
+    pub(crate) fn garbage_bytes(&self) -> u64 {
+        let collected = self.pages.collected_bytes.load(Ordering::Acquire);
+        self.released_bytes().saturating_sub(collected)
+    }
+
+    /// Whether the size of the data includes an unknown amount of garbage. If so, collection starts
+    /// at once, since the caller cannot tell how much to evict until then.
+    pub(crate) fn awaits_collection(&self) -> bool {
+        let pages = &self.pages;
+        let awaits =
+            pages.dropped.load(Ordering::Acquire) != pages.collected.load(Ordering::Acquire);
+        if awaits && !self.log.follows() && !pages.is_urgent.swap(true, Ordering::AcqRel) {
+            pages.wake();
+        }
+        awaits
+    }
+
+    /// The number of the key space of pages: the last one.
+    pub(crate) fn page_space(&self) -> u16 {
+        self.spaces.count - 1
+    }
+
+    /// Whether a value has pages, or has had some.
+    #[inline]
+    pub(crate) fn is_root(&self, meta: Meta) -> bool {
+        meta.flags != 0 && meta.flags & self.codec.paged_flag(meta.kind) != 0
+    }
+
+    /// Whether the codec supports pages. Without that, as in the offline tools, the store cannot
+    /// tell which pages are needed.
+    pub(crate) fn knows_pages(&self) -> bool {
+        (0..16).any(|kind| self.codec.paged_flag(kind) != 0)
+    }
+
+    /// The length of a value's next page.
+    pub(crate) fn page_len(&self, of: &Footprint) -> usize {
+        if let Some(len) = self.codec.fixed_page_len() {
+            return len;
+        }
+        let wanted = (of.paged + of.resident as u64) / PAGES_A_VALUE;
+        let wanted = wanted.min(self.memory.max() / PAGES_A_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
+        (MIN_PAGE << (wanted / MIN_PAGE).ilog2()) as usize
+    }
+
+    /// Whether a root holds so much that some of it belongs in a page.
+    #[inline]
+    pub(crate) fn is_spill_due(&self, object: &dyn Object) -> bool {
+        let Some(footprint) = object.paged().map(|paged| paged.footprint()) else { return false };
+        let fixed = self.codec.fixed_page_len();
+        let growing = if fixed.is_some() { 0 } else { footprint.growing };
+        let resident = (footprint.resident - growing) as u64;
+        if resident < fixed.map_or(MIN_PAGE, |len| len as u64) || self.log.format.get() < Format::V5
+        {
+            return false;
+        }
+        let is_wanted = fixed.is_some() || footprint.family != 0
+            || resident >= (self.memory.max() / RESIDENT_PART).min(MAX_RESIDENT)
+            // Many values of medium size must not push each other out of memory.
+            || self.objects.heap.used() > self.objects.limit() / 2;
+        is_wanted && resident >= self.page_len(&footprint) as u64
+    }
+
+    /// Whether edits have left a root with far more slices than its size calls for.
+    pub(crate) fn is_fragmented(&self, of: &Footprint) -> bool {
+        let len = self.page_len(of) as u64;
+        of.slices as u64 > 4 + len / 256 + 4 * (of.paged / len)
+    }
+}

@@ -1,0 +1,241 @@
+//! Reading pages. They never change, so this needs no lock, whichever shard they belong to.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use crossbeam_epoch::{self as epoch, Guard};
+
+use super::keys::{self, PageKey};
+use crate::features::cloud::{RemoteFile, is_unavailable};
+use crate::format::address::{Region, region};
+use crate::format::record::compressed::decompress;
+use crate::format::record::in_memory::RecordRef;
+use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, View};
+use crate::format::spaces::PAGES;
+use crate::keyspace::fetch::{ColdRef, Landing};
+use crate::keyspace::index::Slot;
+use crate::keyspace::missing::Part;
+use crate::keyspace::paged::{PageError, PageId, PageSource};
+use crate::store::core::Core;
+
+/// Maximum pages for a non-blocking reader. They must be in memory at the same time.
+const MAX_PAGES: u32 = 8;
+/// Maximum pages read ahead, and the divisor of a shard's memory that limits their size.
+const MAX_AHEAD: usize = 8;
+const AHEAD_PART: u64 = 32;
+/// Maximum lookups of a page that compaction or the cache keeps moving.
+const MAX_MOVES: u32 = 16;
+
+/// A page that was read from disk, bypassing the cache.
+pub(crate) struct LoadedPage {
+    id: PageId,
+    bytes: Vec<u8>,
+}
+
+/// Reads the pages of a root that does not change meanwhile.
+pub struct PageReader<'e> {
+    core: &'e Core,
+    /// Keeps the memory of `current`. Taken at the first use: most values have no pages.
+    guard: Option<Guard>,
+    current: Option<(PageId, RecordRef)>,
+    /// Whether it reads from disk itself.
+    blocks: bool,
+    pages_read: u32,
+    /// For a reader that blocks, and so holds no lock: [`super::Pages::entered`] when it was made.
+    entered: Option<u64>,
+    pub(crate) loaded: Option<LoadedPage>,
+    /// The entries, with their shards, that a cold page may have.
+    pub(crate) missing: Vec<(u16, Slot)>,
+}
+
+enum Place {
+    Memory(RecordRef),
+    /// The entries with the page's hash whose records are on disk only.
+    Disk(u16, Vec<Slot>),
+}
+
+impl<'e> PageReader<'e> {
+    #[inline]
+    pub(crate) fn new(core: &'e Core, blocks: bool) -> PageReader<'e> {
+        let missing = Vec::new();
+        PageReader {
+            core,
+            guard: None,
+            current: None,
+            blocks,
+            pages_read: 0,
+            entered: blocks.then(|| core.pages.entered.load(Ordering::Acquire)),
+            loaded: None,
+            missing,
+        }
+    }
+
+    /// The store's memory budget in bytes, for callers that would copy a whole value.
+    pub fn memory_budget(&self) -> u64 {
+        self.core.memory.max()
+    }
+
+    fn find(&mut self, key: &PageKey, counts: bool) -> Place {
+        let (core, guard) = (self.core, &*self.guard.get_or_insert_with(epoch::pin));
+        let (shard, mut cold, mut record) = (core.shard_of(key), Vec::new(), None);
+        let space = core.views[usize::from(shard)].space(core.page_space(), guard);
+        let found = space.and_then(|space| {
+            space.index.find(core.hash(key), guard, |slot| {
+                record = core.record(slot.address(), guard);
+                cold.extend(record.is_none().then_some(slot));
+                record.is_some_and(|record| record.has_key(key))
+            })
+        });
+        let (Some(slot), Some(record)) = (found, record) else { return Place::Disk(shard, cold) };
+        if counts && region(slot.address()) == Region::Cache {
+            core.chunks.touch(slot.address(), guard);
+        }
+        Place::Memory(record)
+    }
+
+    /// Records the page as missing if it is on disk only.
+    pub(crate) fn look_for(&mut self, id: PageId) {
+        if let Place::Disk(shard, cold) = self.find(&keys::of_page(id), true) {
+            self.miss(shard, cold);
+        }
+    }
+
+    /// Makes the page the current or the loaded one.
+    fn open(&mut self, id: PageId) -> Result<(), PageError> {
+        self.pages_read += 1;
+        if !self.blocks && self.pages_read > MAX_PAGES {
+            return Err(PageError::Long);
+        }
+        let (key, mut tried) = (keys::of_page(id), Vec::new());
+        for _ in 0..MAX_MOVES {
+            // A long scan must not keep memory from being freed.
+            (self.current, self.guard) = (None, None);
+            let (shard, cold) = match self.find(&key, true) {
+                Place::Memory(record) => {
+                    self.current = Some((id, record));
+                    return Ok(());
+                }
+                Place::Disk(shard, cold) => (shard, cold),
+            };
+            self.guard = None;
+            let entered = self.core.pages.entered.load(Ordering::Acquire);
+            if cold.is_empty() && self.entered.is_some_and(|before| before != entered) {
+                return Err(PageError::Deleted);
+            }
+            if cold.iter().all(|slot| tried.contains(&slot.address())) {
+                break;
+            }
+            if self.core.stopped.load(Ordering::Relaxed) {
+                return Err(PageError::Closed);
+            }
+            if !self.blocks {
+                return Err(self.miss(shard, cold));
+            }
+            for address in cold.into_iter().map(Slot::address) {
+                if let Some(bytes) = self.load(address, &key)? {
+                    self.core.pages.suspects.lock().remove(&address);
+                    self.loaded = Some(LoadedPage { id, bytes });
+                    return Ok(());
+                }
+                tried.push(address);
+            }
+        }
+        tried.into_iter().for_each(|address| self.core.suspect(address));
+        Err(PageError::Damaged)
+    }
+
+    fn miss(&mut self, shard: u16, cold: Vec<Slot>) -> PageError {
+        if cold.iter().any(|slot| self.core.is_unavailable(slot.address(), Part::Value)) {
+            return PageError::Unavailable;
+        }
+        let suspects = self.core.pages.suspects.lock();
+        if cold.iter().any(|slot| suspects.contains(&slot.address())) {
+            // Fetching it again might never end. A blocking reader diagnoses the problem.
+            return PageError::Long;
+        }
+        self.missing.extend(cold.into_iter().map(|slot| (shard, slot)));
+        PageError::Cold
+    }
+
+    /// The value of the record at `address`, if that is intact and has this key.
+    fn load(&self, address: u64, key: &PageKey) -> Result<Option<Vec<u8>>, PageError> {
+        let Some(place) = self.core.locate(address) else { return Ok(None) };
+        let remote = self.core.cloud.as_ref().zip(RemoteFile::of(&*place.file));
+        let read = |len: usize| {
+            let mut bytes = vec![0; len];
+            let outcome = match remote {
+                Some((cloud, file)) => {
+                    cloud.read(self.core, file, &mut bytes, (place.offset, Instant::now()))
+                }
+                None => place.file.read_exact_at(&mut bytes, place.offset),
+            };
+            match outcome {
+                Err(error) if remote.is_some() && is_unavailable(&error) => {
+                    Err(PageError::Unavailable)
+                }
+                outcome => Ok(outcome.ok().map(|()| bytes)),
+            }
+        };
+        let header = match remote.and_then(|(_, file)| file.head(place.offset)) {
+            Some((header, _)) => Some(header),
+            None => read(HEADER)?.and_then(|head| Header::decode(head.first_chunk()?)),
+        };
+        let len = header.map(|it| HEADER + it.key_len as usize + it.value_len as usize);
+        let Some(len) = len.filter(|len| place.offset + *len as u64 <= place.end) else {
+            return Ok(None);
+        };
+        Ok(read(len)?.and_then(|bytes| value_of(bytes, address, key)))
+    }
+}
+
+/// The value of the record in `bytes`, if that is intact and has this key.
+fn value_of(mut bytes: Vec<u8>, address: u64, key: &PageKey) -> Option<Vec<u8>> {
+    let view = View::read(&bytes, address).ok().filter(|view| view.key == key)?;
+    if view.header.kind == Kind::PutCompressed {
+        return decompress(view.value, MAX_VALUE).ok();
+    }
+    bytes.drain(..HEADER + view.key.len());
+    Some(bytes)
+}
+
+impl PageSource for PageReader<'_> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        let is_loaded = |reader: &Self| reader.loaded.as_ref().is_some_and(|page| page.id == id);
+        if !is_loaded(self) && self.current.is_none_or(|(current, _)| current != id) {
+            self.open(id)?;
+        }
+        match (self.current, &self.loaded) {
+            (Some((current, record)), _) if current == id => {
+                // SAFETY: a page is written once, before its entry is published, and never updated
+                // in place. `guard` keeps the memory, and is only replaced through `&mut self`.
+                Ok(unsafe { record.content(&record.header()) }.1)
+            }
+            (_, loaded) => loaded.as_ref().map(|page| &page.bytes[..]).ok_or(PageError::Damaged),
+        }
+    }
+
+    fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>) {
+        let mut left = self.core.memory.max() / self.core.shards.len() as u64 / AHEAD_PART;
+        let mut wanted = Vec::new();
+        for id in ids.take(MAX_AHEAD) {
+            let len = match self.find(&keys::of_page(id), false) {
+                Place::Memory(record) => record.header().total_len(),
+                Place::Disk(shard, cold) => {
+                    // Size classes end at 2^31.
+                    wanted.extend(cold.iter().map(|slot| {
+                        let of = (shard, PAGES, slot.hash());
+                        ColdRef::to_cache(slot.address(), slot.size_bound() as u32, of)
+                    }));
+                    cold.iter().map(|slot| slot.weight()).sum()
+                }
+            };
+            left = left.saturating_sub(len);
+            if left == 0 {
+                break;
+            }
+        }
+        if !wanted.is_empty() {
+            self.core.fetcher.fetch(wanted, Box::new(|| {}));
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Inserting fetched records into the read cache of their shard.
+
+use std::io::Error;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crossbeam_epoch as epoch;
+
+use crate::features::cloud::{RemoteFile, is_unavailable};
+use crate::format::record::compressed::decompress;
+use crate::format::record::{Header, Kind, MAX_VALUE, View};
+use crate::format::spaces::RESERVED;
+use crate::keyspace::cache::{Candidate, Moved};
+use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, Landing, after_all};
+use crate::keyspace::missing::Missing;
+use crate::keyspace::shard::{Damage, Shard, Space};
+use crate::log::Place;
+use crate::store::core::Core;
+
+/// Attempts to insert a record into a cache that must evict a lot for it, or whose old memory is
+/// still being read. After that, the record is fetched again on the next request.
+const TRIES: u32 = 64;
+/// The first attempts run without a pause: they only make space.
+const PROMPT_TRIES: u32 = 8;
+/// The next attempts each wait `PAUSE` for readers. On a busy machine a reader may be descheduled,
+/// and without the wait other commands would repeat their fetches uselessly. The last attempts
+/// allocate more memory.
+const PATIENT_TRIES: u32 = 40;
+const PAUSE: Duration = Duration::from_millis(1);
+/// Beyond this bound on its length, a remote record's exact length is looked up before it is read.
+const LONG_REMOTE_RECORD: u32 = 64 << 10;
+
+impl Landing for Core {
+    fn locate(&self, address: u64) -> Option<Place> {
+        let mut place = self.log.segments.on_disk(address)?;
+        // A merged segment's file ends with its last frame, and a backup's where the log ended.
+        // That may be before the size bound of the last record.
+        place.end = place.end.min(place.file.len().ok()?);
+        Some(place)
+    }
+
+    fn extent(&self, cold: &ColdRef) -> Option<Extent> {
+        if cold.to == Destination::Name {
+            return self.name_extent(cold);
+        }
+        let place = self.locate(cold.address)?;
+        if self.cloud.is_some() {
+            self.log.segments.count_read(cold.address);
+        }
+        let Some(remote) = RemoteFile::of(&*place.file) else {
+            return Some(Extent::of_record(place, cold.len));
+        };
+        let is_kept = cold.space == RESERVED;
+        let head = (is_kept || cold.len > LONG_REMOTE_RECORD).then(|| remote.head(place.offset));
+        let len = head.flatten().map_or(cold.len, |(header, _)| header.total_len() as u32);
+        let kept = is_kept.then(|| remote.place_of_kept(place.offset)).flatten();
+        let end = place.end.min(remote.object_len());
+        Some(Extent::of_record(kept.unwrap_or(Place { end, ..place }), len))
+    }
+
+    fn divert(&self, job: Job) -> Option<Job> {
+        match &self.cloud {
+            Some(cloud) if RemoteFile::of(&*job.file).is_some() => cloud.download(self, job),
+            _ => return Some(job),
+        }
+        None
+    }
+
+    fn land(&self, cold: &ColdRef, bytes: &[u8]) {
+        if cold.to == Destination::Name {
+            return self.land_name(cold, bytes);
+        }
+        if let Destination::Object(number) = cold.to {
+            let load = self.objects.reading(number);
+            return load.into_iter().for_each(|load| load.land(cold.address, bytes));
+        }
+        let view = match View::read(bytes, cold.address) {
+            Ok(view) => view,
+            Err(what) => return self.note_damaged(cold, what, false),
+        };
+        if view.header.kind == Kind::PutCompressed {
+            return match decompressed(&view) {
+                Ok(record) => self.cache(cold, &record),
+                Err(what) => self.note_damaged(cold, what, true),
+            };
+        }
+        let len = view.header.total_len() as usize;
+        match bytes.get(..len) {
+            Some(record) => self.cache(cold, record),
+            // The file ends before the padding of its last record.
+            None => {
+                let mut record = bytes.to_vec();
+                record.resize(len, 0);
+                self.cache(cold, &record);
+            }
+        }
+    }
+
+    fn failed(&self, cold: &ColdRef, error: &Error) {
+        if self.note_if_unavailable(cold, error) {
+            return;
+        }
+        if cold.to == Destination::Name {
+            // A hint that cannot be read says nothing about the record.
+            return self.land_name(cold, &[]);
+        }
+        if let Destination::Object(number) = cold.to {
+            return self.objects.reading(number).into_iter().for_each(|load| {
+                load.fail(cold.address, &error.to_string());
+            });
+        }
+        // The address may be gone because the record was moved. Its slot then points elsewhere.
+        self.note_damaged(cold, &error.to_string(), false);
+    }
+}
+
+impl Core {
+    /// Requests that records be loaded into memory; see [`crate::Engine::fetch`].
+    pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
+        let folds = missing.take_folds();
+        if let [value, ..] = folds[..] {
+            // A command needs few base rewrites: it requests the next one when it is retried.
+            return self.objects.fold(value, Box::new(move |_| waiter()));
+        }
+        let boost = missing.boost();
+        if boost > 0 && self.memory.cache_boost.fetch_max(boost, Ordering::Relaxed) < boost {
+            self.boost_caches(boost);
+        }
+        self.objects.add_boost(missing.object_boost());
+        let attempts = missing.attempts();
+        let (mut records, mut names, values) = missing.into_parts();
+        self.expect_names(&mut names, attempts);
+        // So that names in one block of a hint are read together.
+        names.sort_unstable_by_key(|cold| cold.address);
+        records.append(&mut names);
+        if values.is_empty() {
+            return self.fetcher.fetch(records, waiter);
+        }
+        let mut waiters = after_all(2, waiter);
+        if let (Some(one), Some(other)) = (waiters.pop(), waiters.pop()) {
+            self.fetcher.fetch(records, one);
+            self.objects.load(values, other);
+        }
+    }
+
+    /// True if the error comes from the cloud tier, and so says nothing about the record.
+    pub(super) fn note_if_unavailable(&self, cold: &ColdRef, error: &Error) -> bool {
+        let Some(cloud) = self.cloud.as_ref().filter(|_| is_unavailable(error)) else {
+            return false;
+        };
+        cloud.note_unavailable(cold.address, cold.to == Destination::Name);
+        if let Destination::Object(number) = cold.to {
+            self.objects.reading(number).inspect(|load| load.abandon());
+        }
+        true
+    }
+
+    /// Marks the record as corrupt, if an entry still points to it.
+    pub(super) fn note_damaged(&self, cold: &ColdRef, what: &str, is_lasting: bool) {
+        let mut shard = self.shards[usize::from(cold.shard)].write();
+        if find(&mut shard.spaces, cold.space, cold.hash, cold.address).is_some() {
+            let of = (cold.space, cold.hash);
+            let damage = Damage::new(of, cold.address, what, self.time.now_ms());
+            self.note_damage(&mut shard, cold.address, damage.lasting(is_lasting));
+            drop(shard);
+            // At once, so that the command that gets the error can also list the key.
+            if !self.is_remote(cold.address) {
+                self.name_from_record((usize::from(cold.shard), cold.address));
+            }
+        }
+    }
+
+    fn cache(&self, cold: &ColdRef, record: &[u8]) {
+        let ColdRef { address, shard, space, hash, .. } = *cold;
+        for tries in 0..TRIES {
+            self.await_memory(tries);
+            let Some(candidate) = Candidate::new(address, space, hash, record, &self.chunks) else {
+                continue;
+            };
+            let guard = epoch::pin();
+            let shard = &mut *self.shards[usize::from(shard)].write();
+            let Shard { spaces, cache, .. } = shard;
+            // Overwritten, deleted, moved by compaction, or already cached.
+            if find(spaces, space, hash, address).is_none() {
+                return;
+            }
+            let inserted =
+                cache.insert(candidate, &mut |moved| self.follow_cache(spaces, moved), &guard);
+            if let Ok(to) = inserted {
+                repoint(spaces, Moved { space, hash, from: address, to });
+                return;
+            }
+        }
+    }
+
+    /// Points the entry of a record that the cache moves or evicts to its new address; false if
+    /// there is no entry. Flushed keyspaces are included: their entries are followed once more,
+    /// when they are subtracted from the live bytes, and must not point to memory that the cache
+    /// has reused.
+    pub(super) fn follow_cache(&self, spaces: &mut [Space], moved: Moved) -> bool {
+        if spaces.iter().any(|space| space.id == moved.space) {
+            return repoint(spaces, moved);
+        }
+        let mut emptied = self.spaces.emptied.lock();
+        emptied.iter_mut().any(|(_, space)| repoint(std::slice::from_mut(space), moved))
+    }
+
+    /// Gives readers time to finish, so that memory which they may be using is freed. The last
+    /// attempts get memory however long the readers take.
+    fn await_memory(&self, tries: u32) {
+        if tries == 0 {
+            return;
+        }
+        match tries {
+            0..PROMPT_TRIES => std::thread::yield_now(),
+            _ if !self.chunks.is_clogged() => {}
+            PROMPT_TRIES..PATIENT_TRIES => std::thread::sleep(PAUSE),
+            _ => self.chunks.concede(),
+        }
+        epoch::pin().flush();
+    }
+}
+
+/// The uncompressed record. It has no checksum, since checksums are not verified in memory.
+fn decompressed(view: &View<'_>) -> Result<Vec<u8>, &'static str> {
+    let value = decompress(view.value, MAX_VALUE)?;
+    let value_len = u32::try_from(value.len()).map_err(|_| "value too long")?;
+    let header = Header { kind: Kind::Put, value_len, ..view.header };
+    let mut record = header.encode().to_vec();
+    record.extend_from_slice(view.key);
+    record.extend_from_slice(&value);
+    record.resize(header.total_len() as usize, 0);
+    Ok(record)
+}
+
+/// The entry with the address `from` in the keyspace of generation `id`.
+pub(super) fn find(
+    spaces: &mut [Space],
+    id: u32,
+    hash: u32,
+    from: u64,
+) -> Option<(&mut Space, crate::keyspace::index::Place)> {
+    let space = spaces.iter_mut().find(|space| space.id == id)?;
+    let place = space.index.find(hash, |slot| slot.address() == from)?;
+    Some((space, place))
+}
+
+/// Points an entry to another address of the same record; false if the entry has changed.
+fn repoint(spaces: &mut [Space], moved: Moved) -> bool {
+    let Some((space, place)) = find(spaces, moved.space, moved.hash, moved.from) else {
+        return false;
+    };
+    let slot = space.index.slot(place).moved_to(moved.to);
+    space.index.set(place, slot);
+    true
+}

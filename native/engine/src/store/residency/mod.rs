@@ -1,0 +1,8 @@
+//! Decides which data stays in memory, and loads the rest on demand.
+
+mod balance;
+mod completion;
+mod naming;
+mod segments;
+
+pub(crate) use balance::Uses;

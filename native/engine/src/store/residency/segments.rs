@@ -1,0 +1,242 @@
+//! Enforces the memory budget by loading and evicting segments and resizing the read cache.
+
+use std::collections::HashSet;
+use std::io::{Error, ErrorKind};
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use crossbeam_epoch as epoch;
+
+use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
+use crate::base::io::is_unreadable;
+use crate::features::cloud::RemoteFile;
+use crate::format::address::is_in_log;
+use crate::keyspace::live::Share;
+use crate::log::{Buffer, Memory, SegmentState};
+use crate::store::core::{Core, open_segment_window};
+use crate::store::seal::each_record;
+
+/// Work of a shard's cache under one hold of the shard's lock, see `Cache::trim`.
+const TRIM_WORK: u64 = 64 << 10;
+/// Bytes needed besides index and segments: buffers for reads in flight, queues, stacks.
+const OVERHEAD: u64 = 4 << 20;
+/// Minimum capacity of a shard's cache in chunks, however small the budget is.
+const LEAST_CHUNKS: u64 = 4;
+/// Each round, the boost decays by its value divided by this.
+const BOOST_DECAY: u64 = 8;
+/// Bytes per read when a segment is copied into memory.
+const PIECE: usize = 1 << 20;
+
+const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory budget, and new \
+    keys may soon be refused. Raise FERRICSTORE_MAX_MEMORY or delete keys";
+
+impl Core {
+    /// Enforces the budget for one round. `uses` holds the counts of earlier rounds; `stopping` is
+    /// polled between long steps.
+    pub(crate) fn keep_to_budget(&self, uses: &mut Uses, stopping: &dyn Fn() -> bool) {
+        let durable = self.log.durable();
+        let segments = self.log.segments.states();
+        let (sealed, open): (Vec<_>, Vec<_>) = segments
+            .into_iter()
+            .filter(|segment| !segment.damaged)
+            .partition(|it| self.is_sealed(it));
+        // Records of objects are not read in place, so segments that have nothing else need not be
+        // in memory.
+        let is_read = |share: &Share| share.records > share.in_chains;
+        let size = self.log.segments.size();
+        let window = open_segment_window(self.memory.max(), size);
+        for (segment, share) in open.iter().zip(self.shares(&open)) {
+            let kept = if is_read(&share) { window.unwrap_or(u64::MAX) } else { 0 };
+            let end = durable.saturating_sub(kept);
+            self.log.segments.release(segment.number, end, &self.log.trash);
+        }
+        let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
+        // Besides the window there is the data that is not durable yet, which has the same bound.
+        let most = window.map_or(u64::MAX, |window| 2 * window);
+        let idle = self.log.buffers.trim(self.memory.max(), size, Instant::now());
+        let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
+        let (index, object_uses, fetched) = self.measure_shards();
+        if index > self.memory.max() {
+            self.notices.push_once(true, INDEX_TOO_LARGE);
+        }
+        let left = self.memory.max().saturating_sub(index + open + OVERHEAD);
+        let shares = self.shares(&sealed);
+        let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
+        let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
+        let stored = candidates.iter().map(|segment| segment.bytes).sum();
+        uses.note(object_uses, self.chunks.hits() + fetched);
+        self.objects.set_capacity(left);
+        self.keep_objects_in_use();
+        let used = self.objects.heap.used();
+        let (objects, for_records) = divide(left, used, stored, *uses);
+        self.objects.set_limit(objects);
+        let left =
+            if self.objects.kept() > 0 { for_records.min(beside(left, used)) } else { for_records };
+        let count = candidates.len();
+        let Plan { warm, cache } = plan(left, candidates);
+        let warm: HashSet<u64> = warm.into_iter().collect();
+        let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
+        self.memory.all_fits.store(all_fits, Ordering::Relaxed);
+        self.put_out(&sealed, &warm);
+        self.maintain_names();
+        self.limit_cache(cache, stopping);
+        self.bring_in(&sealed, &warm, stopping);
+    }
+
+    /// Whether all frames of a segment are on disk and no more will come.
+    fn is_sealed(&self, segment: &SegmentState) -> bool {
+        let end = self.log.segments.start(segment.number + u64::from(segment.span));
+        segment.has_file && (!is_in_log(end) || self.log.durable() >= end)
+    }
+
+    fn candidate(&self, segment: &SegmentState) -> Candidate {
+        let size = self.log.segments.size();
+        let start = self.log.segments.start(segment.number);
+        let whole = u64::from(segment.span) * size;
+        // The bytes after the last frame were never touched, and take no memory.
+        let bytes = segment.summary.map_or(whole, |summary| summary.end - start);
+        let (number, in_memory) = (segment.number, segment.is_all_in_memory());
+        Candidate { number, bytes, in_memory, in_log: is_in_log(start) }
+    }
+
+    /// Memory of all indexes in bytes, how often objects have been used, and how many records have
+    /// been fetched.
+    fn measure_shards(&self) -> (u64, u64, u64) {
+        let (mut bytes, mut fetched, mut keys) = (self.naming.bytes(), 0, 0);
+        for shard in &self.shards {
+            let shard = shard.read();
+            bytes += shard.cache.ghost_bytes() + shard.names.bytes();
+            fetched += shard.cache.counts().insertions;
+            for space in &shard.spaces {
+                bytes += space.index.bytes() + space.chains.table_bytes();
+                keys += space.index.len();
+            }
+        }
+        self.memory.note_index(bytes, keys);
+        (bytes, self.objects.uses.load(Ordering::Relaxed), fetched)
+    }
+
+    fn put_out(&self, sealed: &[SegmentState], warm: &HashSet<u64>) {
+        for segment in sealed {
+            if segment.in_memory && !warm.contains(&segment.number) {
+                self.log.segments.replace(segment.number, None, &self.log.trash);
+            }
+        }
+    }
+
+    fn bring_in(&self, sealed: &[SegmentState], warm: &HashSet<u64>, stopping: &dyn Fn() -> bool) {
+        for segment in sealed.iter().rev() {
+            if stopping() {
+                return;
+            }
+            if !segment.is_all_in_memory() && warm.contains(&segment.number) {
+                self.bring_in_one(segment);
+            }
+        }
+    }
+
+    /// Loads a newly written segment at once, if all segments fit in memory. Nothing points to it
+    /// yet.
+    pub(crate) fn warm(&self, number: u64) {
+        if self.memory.all_fits.load(Ordering::Relaxed)
+            && let Some(segment) = self.log.segments.state(number)
+        {
+            self.bring_in_one(&segment);
+        }
+    }
+
+    fn bring_in_one(&self, segment: &SegmentState) {
+        let Some(summary) = segment.summary else { return };
+        match self.load(segment, summary.end) {
+            Ok(memory) => {
+                self.log.segments.replace(segment.number, Some(memory), &self.log.trash);
+            }
+            Err(error) if is_damage(&error) => {
+                self.log.segments.set_damaged(segment.number);
+                self.notices.suspect(segment.number);
+                self.suspect(self.log.segments.start(segment.number));
+                self.log.segments.replace(segment.number, None, &self.log.trash);
+            }
+            // Out of memory or descriptors: a later round tries again.
+            Err(_) => {}
+        }
+    }
+
+    /// Loads a sealed segment whose frames end at `end`, and verifies all of them, because
+    /// checksums are not checked in memory.
+    fn load(&self, segment: &SegmentState, end: u64) -> std::io::Result<Memory> {
+        let memory = self.bytes_of(segment)?;
+        let start = self.log.segments.start(segment.number);
+        // SAFETY: a sealed segment.
+        let bytes = unsafe { memory.bytes() };
+        let intact = each_record(bytes, self.log_id, start, |_, _| {}).end == end;
+        if intact { Ok(memory) } else { Err(ErrorKind::InvalidData.into()) }
+    }
+
+    /// A copy of a segment's bytes. Its file is not mapped: a page fault would stall a scheduler,
+    /// and an unreadable page would kill the process.
+    fn bytes_of(&self, segment: &SegmentState) -> std::io::Result<Memory> {
+        let file = self.log.segments.file(segment.number).ok_or(ErrorKind::NotFound)?;
+        if RemoteFile::of(&*file).is_some() {
+            // The segment has moved to the cloud tier since it was chosen.
+            return Err(ErrorKind::NotFound.into());
+        }
+        let range = u64::from(segment.span) * self.log.segments.size();
+        let len = file.len()?.min(range);
+        let buffer = Buffer::new(range as usize)?;
+        for offset in (0..len).step_by(PIECE) {
+            let piece = PIECE.min((len - offset) as usize);
+            // SAFETY: the range is within the buffer, which no other code has yet, and whose bytes
+            // are zero until they are written here.
+            let bytes = unsafe {
+                std::slice::from_raw_parts_mut(buffer.base().add(offset as usize), piece)
+            };
+            file.read_exact_at(bytes, offset)?;
+        }
+        Ok(Memory::Buffer(buffer))
+    }
+
+    /// Lets each shard's cache grow by `boost` beyond its limit, until it is set again.
+    pub(crate) fn boost_caches(&self, boost: u64) {
+        for shard in &self.shards {
+            shard.write().cache.add_limit(boost);
+        }
+    }
+
+    /// Gives each shard's cache its share, and shrinks those that are too large.
+    fn limit_cache(&self, bytes: u64, stopping: &dyn Fn() -> bool) {
+        self.chunks.set_budget(bytes);
+        let boost = self.memory.cache_boost.load(Ordering::Relaxed);
+        let shards = self.shards.len() as u64;
+        let part = (bytes / shards).max(LEAST_CHUNKS * self.chunks.size() as u64);
+        // If a command has set a larger boost meanwhile, that one stays.
+        let less = boost - boost.div_ceil(BOOST_DECAY);
+        let _ = self.memory.cache_boost.compare_exchange(
+            boost,
+            less,
+            Ordering::Relaxed,
+            Ordering::Relaxed,
+        );
+        for shard in &self.shards {
+            shard.write().cache.set_limit(part + boost);
+            while !stopping() {
+                let guard = epoch::pin();
+                let shard = &mut *shard.write();
+                let done = shard.cache.trim(
+                    TRIM_WORK,
+                    &mut |moved| self.follow_cache(&mut shard.spaces, moved),
+                    &guard,
+                );
+                if done {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Whether the error means that the segment is corrupt, rather than temporarily unavailable.
+fn is_damage(error: &Error) -> bool {
+    is_unreadable(error)
+        || matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
+}

@@ -1,0 +1,76 @@
+//! Stores and loads the list of retained segments as a record.
+
+use super::{KEY, Kept};
+use crate::format::address::{Region, region};
+use crate::format::error::WriteError;
+use crate::format::meta::Meta;
+use crate::log::{SegmentState, Tier};
+use crate::store::core::Core;
+use crate::store::stats::Counters;
+
+impl Core {
+    /// Whether a record that is logged now may refer to the one at `address`.
+    pub(crate) fn may_be_named(&self, address: u64) -> bool {
+        // Without a list, a single server's snapshots have every segment that it still has.
+        !self.is_replayable || self.is_everywhere(address)
+    }
+
+    fn is_everywhere(&self, address: u64) -> bool {
+        region(address) == Region::Log
+            && self.log.segments.number_of(address).is_some_and(|number| self.lasting.has(number))
+    }
+
+    /// Logs that this store has compacted the segments `gone`, which still exist. May block.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; the segments must then be kept.
+    pub(crate) fn log_segments_without(&self, gone: &[u64]) -> Result<(), WriteError> {
+        let in_log =
+            |state: &SegmentState| region(self.log.segments.start(state.number)) == Region::Log;
+        let states: Vec<SegmentState> =
+            self.log.segments.states().into_iter().filter(in_log).collect();
+        let next = states.last().map_or(0, |last| last.number);
+        let numbers = states.iter().map(|state| state.number);
+        let is_kept =
+            |number: &u64| *number < next && !gone.contains(number) && self.lasting.has(*number);
+        let kept = Kept { next, numbers: numbers.filter(is_kept).collect() };
+        let mut access = crate::Access::new(self, self.time.now_ms());
+        access.tier = Tier::Compaction;
+        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
+        let mut attempts = 0;
+        loop {
+            let put = access.lock(&key).put(&key, Meta::default(), &kept.encode());
+            match put {
+                // The previous list may be on disk only.
+                Err(WriteError::Cold) => access.wait_for_missing(attempts),
+                outcome => break outcome?,
+            }
+            attempts += 1;
+        }
+        drop(access);
+        Counters::add(&self.log.counters.own_writes, 1);
+        *self.lasting.kept.write() = kept;
+        Ok(())
+    }
+
+    /// Reads the list of a store that was just opened. May block.
+    pub(crate) fn read_lasting(&self) -> Result<(), String> {
+        let mut access = crate::Access::new(self, self.time.now_ms());
+        let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
+        for attempts in 0.. {
+            let mut locked = access.lock(&key);
+            match locked.get(&key) {
+                Ok(entry) => {
+                    entry.iter().for_each(|entry| self.lasting.set(&entry.image()));
+                    break;
+                }
+                Err(crate::ReadError::Cold) => {
+                    drop(locked);
+                    access.wait_for_missing(attempts);
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+}
