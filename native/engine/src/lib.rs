@@ -31,11 +31,11 @@ pub use base::prefetch::{prefetch, prefetch_all};
 pub use base::zeroed::ZeroedBuffer;
 pub use engine::Engine;
 pub use features::backup::{Attachment, BackupDone, BackupSummary, Companion};
-pub use features::cloud::{
-    CloudOptions, CloudStats, CloudTier, Lease, OWNERSHIP_FILES, RemoteSegments,
-};
+pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES};
 pub use features::{feed, history, replica};
+pub use format::error::Corruption;
 pub use format::error::{CloseError, Contended, Failure, OpenError, ReadError, WriteError};
+pub use format::meta::Change;
 pub use format::meta::Meta;
 pub use format::origin;
 pub use format::record::compressed::Compression;
@@ -46,18 +46,24 @@ pub use keyspace::paged::{Footprint, NewPage, PageError, PageId, PageRequest, Pa
 pub use keyspace::usage::{Usage, Use};
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
 pub use log::extent::{EXTENT_FILE, verify_backup_files};
+pub use log::remote_file::RemoteStorage;
+pub use log::remote_view::RemoteSegments;
+pub use log::settings::Durability;
 pub use maintenance::disk::usable_space;
-pub use maintenance::scrub::{Corruption, ScrubStatus, Verifier, VerifyError};
+pub use maintenance::scrub::{Verifier, VerifyError};
+pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::{
     About, Access, Entry, Hint, Keep, Key, Loan, Locked, Locking, Op, Order, Source, Victim,
 };
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;
+pub use store::corruption::ScrubStatus;
 pub use store::damage::DamagedKey;
-pub use store::observer::{Change, Changed, Observer};
-pub use store::options::{Durability, Options};
+pub use store::observer::{Changed, Observer};
+pub use store::options::Options;
 pub use store::pages::PageReader;
+pub use store::stats::CloudStats;
 pub use store::stats::Stats;
 
 /// A position in the log, in bytes from its beginning. Everything below the durable position

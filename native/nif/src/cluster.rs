@@ -193,7 +193,8 @@ impl ClusterNode {
     pub(crate) fn join(&self, options: &mut Options) -> Result<(), String> {
         let place = self.node.wait_for_cluster(Duration::ZERO)?;
         options.dir = place.dir;
-        options.cloud = options.cloud.take().map(|tier| self.node.use_cloud_tier(tier));
+        options.cloud =
+            CloudTier::of(&options.cloud).map(|tier| self.node.use_cloud_tier(tier) as _);
         options.agreement = Some(self.node.agreement());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
         Ok(())

@@ -295,7 +295,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let s3 = ferric_bucket::S3Options::from_pairs(s3).map_err(|why| (atoms::config(), why))?;
     let mut engine = Options::new(&options.data_dir, disk(options.io)?);
     let cloud = options.cloud_tier.map(|tier| tier.open(&engine.io, &engine.dir, &s3)).transpose();
-    engine.cloud = cloud.map_err(|why| (atoms::config(), why))?;
+    engine.cloud = cloud.map_err(|why| (atoms::config(), why))?.map(|tier| tier as _);
     engine.shards = shards(options.shards);
     engine.durability = durability;
     engine.segment_size = options.segment_size;

@@ -79,7 +79,7 @@ impl Tiering {
 
     /// Moves data of the closed store to the tier.
     pub(super) fn make_space(&mut self, options: Options, check: &mut Check<'_>) -> Result<()> {
-        self.local = history::offload(options, check).map_err(IoError::other)?;
+        self.local = ferric_engine::offload(options, check).map_err(IoError::other)?;
         Ok(())
     }
 }

@@ -1,9 +1,13 @@
 //! The interface of an open store, and its threads.
 
+mod expiry;
+mod frames;
+mod health;
+mod pins;
 mod stats;
 mod threads;
+pub(crate) mod timeline;
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -12,27 +16,26 @@ use parking_lot::Mutex;
 use crate::Lsn;
 use crate::base::io::LockGuard;
 use crate::base::notices::Notice;
-use crate::features::backup::{Attachment, Backup, BackupDone, Companion};
-use crate::features::cloud::{self, CloudTier, Mover};
-use crate::features::history::{History, TIMELINE_FILE};
 use crate::format::error::{CloseError, OpenError};
 use crate::format::record::manifest::Identity;
+use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
 use crate::log::replication::LogEnd;
+use crate::log::settings::Durability;
 use crate::log::{Committer, Files, Waiter, commit_here, run_committer};
 use crate::maintenance::disk::Disk;
 use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
-use crate::maintenance::recovery::{self, Recovered, Report};
+use crate::maintenance::recovery::{Recovered, Report};
 use crate::maintenance::scrub;
 use crate::maintenance::sweep::Sweeper;
 use crate::store::access::{Access, Loan};
 use crate::store::core::Core;
 use crate::store::damage::DamagedKey;
-use crate::store::objects;
-use crate::store::options::{Durability, Options};
-use crate::store::pages;
+use crate::store::options::Options;
 use crate::store::stats::Stats;
+use crate::store::{objects, pages};
 use threads::Threads;
+use timeline::{History, TIMELINE_FILE};
 
 /// Reads that a fetching thread has in flight.
 const FETCH_DEPTH: usize = 128;
@@ -52,9 +55,9 @@ pub struct Engine {
     report: Report,
     files: Arc<Files>,
     /// A backup is under way.
-    backing_up: Arc<AtomicBool>,
-    threads: Threads,
-    /// The last result of [`Engine::stats`].
+    pub(crate) backing_up: Arc<AtomicBool>,
+    pub(crate) threads: Threads,
+    /// The figures that [`Engine::stats`] returned last.
     measured: Mutex<Stats>,
     /// Name of the I/O back end.
     io: &'static str,
@@ -65,26 +68,21 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Opens the store in `options.dir`, creating it if the directory has none, and recovers
-    /// everything that was durable.
-    ///
-    /// # Errors
-    /// See [`OpenError`]. Corrupt data is reported and left unchanged.
-    pub fn open(options: Options) -> Result<Arc<Engine>, OpenError> {
-        let recovered = recovery::open(&options)?;
+    /// Starts the threads of a store that has been recovered.
+    pub(crate) fn start(recovered: Recovered, options: &Options) -> Result<Arc<Engine>, OpenError> {
         let Recovered { core, files, committer, start, report, trash, lock, .. } = recovered;
         let (identity, log_end) = (recovered.identity, recovered.log_end);
         if let Some(note) = &report.note {
             core.notices.push(true, format!("{note}; the index was recovered without it"));
         }
-        let history = History::open(&files, &options, &core);
+        let history = History::open(&files, options, &core);
         let history = history.map_err(OpenError::io("update", &options.dir.join(TIMELINE_FILE)))?;
         let lock: Arc<dyn LockGuard> = Arc::from(lock);
         let (shared, segments) = (|| Arc::clone(&core), Arc::clone(&files));
-        let disk = Disk::new(shared(), Arc::clone(&files), &options);
+        let disk = Disk::new(shared(), Arc::clone(&files), options);
         let engine = Arc::new(Engine {
-            sweeper: Arc::new(Sweeper::new(shared(), segments, Arc::clone(&disk), &options, trash)),
-            maintainer: Maintainer::new(shared(), Arc::clone(&disk)),
+            sweeper: Arc::new(Sweeper::new(shared(), segments, Arc::clone(&disk), options, trash)),
+            maintainer: Maintainer::new(shared(), disk),
             pages: Arc::new(pages::Worker::new(shared())),
             core: shared(),
             committer: OnceLock::new(),
@@ -103,12 +101,9 @@ impl Engine {
         }
         // Nothing may expire before it is known whether the store follows a source.
         engine.set_has_source(true);
-        // If a thread cannot be started, dropping the engine stops the others.
-        engine.start_threads(committer, start, &options)?;
+        // If not all can be started, dropping the engine stops the others.
+        engine.start_threads(committer, start, options)?;
         engine.find_source();
-        if options.cloud.is_some() && options.maintenance && !options.is_read_only {
-            engine.start_cloud(disk).map_err(OpenError::io("start thread", &options.dir))?;
-        }
         if options.agreement.is_some() {
             engine.core.read_lasting().map_err(OpenError::Config)?;
         } else if options.replayable
@@ -188,19 +183,7 @@ impl Engine {
         self.threads.start("ferric-maintain", move || worker.run()).map_err(no_thread())
     }
 
-    fn start_cloud(&self, disk: Arc<Disk>) -> std::io::Result<()> {
-        let (core, watched) = (Arc::clone(&self.core), Arc::clone(&disk));
-        self.threads.start("ferric-claim", move || cloud::watch(&core, &watched))?;
-        let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
-        self.threads.start("ferric-tier", move || Mover::run(&core, &files, &disk))
-    }
-
-    /// See [`Options::cloud`].
-    pub fn cloud(&self) -> Option<Arc<CloudTier>> {
-        self.core.cloud.as_ref().map(|cloud| Arc::clone(&cloud.tier))
-    }
-
-    /// Stops taking writes, makes everything durable, takes a checkpoint if there is anything new,
+    /// Takes no more writes, makes everything durable, takes a checkpoint if there is anything new,
     /// stops the threads and releases the directory. Closing again does nothing.
     ///
     /// # Errors
@@ -220,14 +203,23 @@ impl Engine {
         &self.core
     }
 
-    pub(crate) fn files(&self) -> &Files {
+    pub(crate) fn files(&self) -> &Arc<Files> {
         &self.files
+    }
+
+    pub(crate) fn disk(&self) -> &Arc<Disk> {
+        &self.maintainer.disk
+    }
+
+    /// Whether the store has been closed, so that its files may be another opening's.
+    pub fn is_closed(&self) -> bool {
+        self.core().stopped.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     fn stop(&self) {
         self.core.stopped.store(true, Ordering::Relaxed);
         self.core.fetcher.stop();
-        self.core.cloud.as_ref().inspect(|cloud| cloud.stop());
+        self.core.remote.offload().inspect(|cloud| cloud.stop());
         self.core.objects.stop();
         self.core.pages.wake();
         self.core.scrub.stop();
@@ -348,81 +340,7 @@ impl Engine {
         self.maintainer.request(done);
     }
 
-    /// Writes a backup to the directory `path`, on a thread of its own. The backup is the store's
-    /// state at one moment, not before this call, and opens like any other store. `path` must be
-    /// absolute, and either empty or absent with an existing parent.
-    ///
-    /// Sealed segments are hard links to the store's own files where the file system allows that,
-    /// else copies; `companions` are copied as they are. `done` is called once with the summary or
-    /// the error, from that thread or at once. An error leaves nothing behind.
-    pub fn backup(&self, path: &Path, companions: Vec<Companion>, done: BackupDone) {
-        self.backup_with(path, companions, Vec::new(), done);
-    }
-
-    /// [`Engine::backup`], with further files that are written before the backup is complete.
-    pub fn backup_with(
-        &self,
-        path: &Path,
-        companions: Vec<Companion>,
-        attachments: Vec<Attachment>,
-        done: BackupDone,
-    ) {
-        let mut backup = self.new_backup(path, companions);
-        backup.attachments = attachments;
-        self.start_backup(backup, self.core.log.written(), done);
-    }
-
-    /// [`Engine::backup`] of what is durable now, without waiting for other writes. Those of a
-    /// leader may not be committed until another node has received this backup.
-    ///
-    /// Remote segments are not downloaded: read the files through
-    /// [`BackupSummary::remote`](crate::BackupSummary::remote).
-    pub fn backup_committed(&self, path: &Path, done: BackupDone) {
-        let mut backup = self.new_backup(path, Vec::new());
-        backup.links_remote = true;
-        self.start_backup(backup, 0, done);
-    }
-
-    /// The directory's lock, which a backup keeps while it reads the store's files.
-    pub(crate) fn lock_for_backup(&self) -> Result<Arc<dyn LockGuard>, String> {
-        let lock = self.threads.lock().filter(|_| !self.core.stopped.load(Ordering::Relaxed));
-        lock.ok_or_else(|| "the store is closed".into())
-    }
-
-    /// A backup to `path` that has not begun.
-    pub(crate) fn new_backup(&self, path: &Path, companions: Vec<Companion>) -> Backup {
-        Backup::new(Arc::clone(&self.core), Arc::clone(&self.files), path.to_owned(), companions)
-    }
-
-    /// The backup is taken once the log is durable up to `awaited`.
-    fn start_backup(&self, backup: Backup, awaited: Lsn, done: BackupDone) {
-        let lock = match self.lock_for_backup() {
-            Ok(lock) => lock,
-            Err(why) => return done(Err(why)),
-        };
-        if self.backing_up.swap(true, Ordering::AcqRel) {
-            return done(Err("a backup is already in progress".into()));
-        }
-        // Taken by the thread, or below if that cannot be started.
-        let done = Arc::new(Mutex::new(Some(done)));
-        let (running, last) = (Arc::clone(&self.backing_up), Arc::clone(&done));
-        let started = self.threads.start_unlocked("ferric-backup", move || {
-            let outcome = backup.run(awaited);
-            drop(lock);
-            running.store(false, Ordering::Release);
-            if let Some(done) = last.lock().take() {
-                done(outcome);
-            }
-        });
-        if let Err(error) = started {
-            self.backing_up.store(false, Ordering::Release);
-            if let Some(done) = done.lock().take() {
-                done(Err(format!("starting a thread: {error}")));
-            }
-        }
-    }
-
-    /// Up to `most` keys whose values are known to be unreadable. Locks each shard briefly.
+    /// Up to `most` keys whose values cannot be read, as far as that has been found out. Locks each shard for a moment.
     pub fn damaged(&self, most: usize) -> Vec<DamagedKey> {
         self.core.list_damaged(&self.files, most)
     }
@@ -430,7 +348,7 @@ impl Engine {
     /// New messages for operators; each is returned once.
     pub fn notices(&self) -> Vec<Notice> {
         let mut notices = self.core.notices.take();
-        notices.extend(self.core.cloud.iter().flat_map(|cloud| cloud.tier.notices.take()));
+        notices.extend(self.core.remote.offload().into_iter().flat_map(|tier| tier.take_notices()));
         notices
     }
 
@@ -460,17 +378,13 @@ impl Engine {
     /// that part could free the space that is needed. It cannot move to the cloud tier, so it gets
     /// at most half of the local limit.
     pub fn keepable_log(&self) -> u64 {
-        let limit = self.core.cloud.as_ref().and_then(|cloud| cloud.active_limit(&self.core));
+        let limit = self.core.remote.offload().and_then(|cloud| cloud.active_limit(&self.core));
         match self.maintainer.lacks_garbage.load(Ordering::Relaxed) {
             false => limit.map_or(u64::MAX, |limit| limit / 2),
             // A follower must be able to compact everything that its leader has compacted.
             true if self.core.log.follows() => 0,
             true => 2 * self.core.log.segments.size(),
         }
-    }
-
-    pub(crate) fn disk_budget(&self) -> crate::maintenance::disk::Budget {
-        self.maintainer.disk.budget()
     }
 
     /// Disk space that was free at the last measurement, beyond the reserve.
@@ -533,5 +447,13 @@ impl Engine {
 impl Drop for Engine {
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+impl Engine {
+    /// The newest format that may be written now. It can rise at any moment, and does not fall
+    /// while the store is open. It does not limit what a reader may meet.
+    pub fn format(&self) -> Format {
+        self.core().log.format.get()
     }
 }

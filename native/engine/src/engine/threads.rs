@@ -12,26 +12,26 @@ use crate::base::io::LockGuard;
 const STACK_BYTES: usize = 2 << 20;
 
 /// The threads that have been started.
-pub(super) struct Threads {
+pub(crate) struct Threads {
     lock: Weak<dyn LockGuard>,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Threads {
-    pub(super) fn new(lock: &Arc<dyn LockGuard>) -> Threads {
+    pub(crate) fn new(lock: &Arc<dyn LockGuard>) -> Threads {
         Threads { lock: Arc::downgrade(lock), running: Mutex::default() }
     }
 
     /// The directory's lock; `None` once all threads have ended.
-    pub(super) fn lock(&self) -> Option<Arc<dyn LockGuard>> {
+    pub(crate) fn lock(&self) -> Option<Arc<dyn LockGuard>> {
         self.lock.upgrade()
     }
 
     /// Starts a thread that keeps the directory locked until it has ended.
     ///
     /// # Errors
-    /// The system cannot create a thread.
-    pub(super) fn start(&self, name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    /// The system has none to give.
+    pub(crate) fn start(&self, name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let lock = self.lock();
         self.start_unlocked(name, move || {
             run();
@@ -42,8 +42,8 @@ impl Threads {
     /// Starts a thread that manages the directory's lock itself.
     ///
     /// # Errors
-    /// The system cannot create a thread.
-    pub(super) fn start_unlocked(
+    /// The system has none to give.
+    pub(crate) fn start_unlocked(
         &self,
         name: &str,
         run: impl FnOnce() + Send + 'static,
@@ -55,8 +55,8 @@ impl Threads {
         Ok(())
     }
 
-    /// Waits until all threads have ended.
-    pub(super) fn join(&self) {
+    /// Waits until all have ended.
+    pub(crate) fn join(&self) {
         for thread in self.running.lock().drain(..) {
             // A thread that panicked has poisoned nothing that is still used.
             drop(thread.join());

@@ -17,18 +17,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenMode};
-use crate::features::cloud::{RemoteFile, RemoteSegments, remains_of, whole_file};
+use crate::base::io::{File, Io, LockGuard, OpenMode};
+use crate::engine::Engine;
+use crate::format::error::Corruption;
+use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;
 use crate::format::record::segments_file::SegmentsFile;
 use crate::format::version::Format;
 use crate::log::extent::{EXTENT_FILE, Extent};
-use crate::log::files::{CHECKPOINT_PREFIX, LIST};
+use crate::log::files::read_list;
+use crate::log::remote_file::RemoteFile;
+use crate::log::remote_view::{RemoteSegments, remains_of, whole_file};
 use crate::log::{Files, SegmentState};
-use crate::maintenance::recovery::{MANIFEST_FILE, NEW_MANIFEST_FILE};
-use crate::maintenance::scrub::Corruption;
 use crate::store::core::Core;
 
 /// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
@@ -371,10 +375,10 @@ impl Backup {
         copies: &mut Vec<Copy>,
     ) -> IoResult<()> {
         let to = self.path.join(from.file_name().unwrap_or_default());
-        if let Some((cloud, remote)) = self.core.cloud.as_ref().zip(RemoteFile::of(&*file))
+        if let Some((storage, remote)) = self.files.cloud.as_ref().zip(RemoteFile::of(&*file))
             && self.links_remote
         {
-            self.summary.remote.add(&cloud.tier, remote);
+            self.summary.remote.add(storage, remote);
             return self.link_or_copy(from, remote.stub(), u64::MAX, copies);
         }
         let file = whole_file(file);
@@ -470,19 +474,7 @@ impl Backup {
     }
 }
 
-/// The list of segments as it is on disk, if there is one.
-pub(crate) fn read_list(files: &Files) -> IoResult<Option<SegmentsFile>> {
-    let file = match files.open(&files.list_path(), OpenMode::Read) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        file => file?,
-    };
-    let mut bytes = vec![0; file.len()? as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
-}
-
-/// Reads `bytes` block by block after a whole read has failed. Fills unreadable blocks with zeros
-/// and returns their total length.
+/// Reads block by block what cannot be read at once; returns how many bytes cannot be read, and are zeros.
 fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
     let mut missing = 0;
     for (block, at) in bytes.chunks_mut(BLOCK as usize).zip((from..).step_by(BLOCK as usize)) {
@@ -492,4 +484,79 @@ fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
         }
     }
     missing
+}
+
+impl Engine {
+    /// Writes a backup of the store to the directory `path`, which is absolute, and absent (but not
+    /// its parent) or empty, on a thread of its own: the state at one moment, not before this call.
+    /// It is a store to be opened like any other. Sealed segments are hard links to the store's own
+    /// files where the file system allows that, else copies; `companions` are copied as they are.
+    /// `done` is called once, from that thread
+    /// or at once, with what was done or why nothing was; an error leaves nothing behind.
+    pub fn backup(&self, path: &Path, companions: Vec<Companion>, done: BackupDone) {
+        self.backup_with(path, companions, Vec::new(), done);
+    }
+
+    /// [`Engine::backup`], with further files that are written before the backup is complete.
+    pub fn backup_with(
+        &self,
+        path: &Path,
+        companions: Vec<Companion>,
+        attachments: Vec<Attachment>,
+        done: BackupDone,
+    ) {
+        let mut backup = self.new_backup(path, companions);
+        backup.attachments = attachments;
+        self.start_backup(backup, self.core().log.written(), done);
+    }
+
+    /// [`Engine::backup`] of what is durable now, without waiting for other writes. Those of a
+    /// leader may not be committed until another node has received this backup.
+    ///
+    /// Remote segments are not downloaded: read the files through
+    /// [`BackupSummary::remote`](crate::BackupSummary::remote).
+    pub fn backup_committed(&self, path: &Path, done: BackupDone) {
+        let mut backup = self.new_backup(path, Vec::new());
+        backup.links_remote = true;
+        self.start_backup(backup, 0, done);
+    }
+
+    /// The directory's lock, which a backup keeps while it reads the store's files.
+    pub(crate) fn lock_for_backup(&self) -> Result<Arc<dyn LockGuard>, String> {
+        let lock = self.threads.lock().filter(|_| !self.core().stopped.load(Ordering::Relaxed));
+        lock.ok_or_else(|| "the store is closed".into())
+    }
+
+    /// A backup to `path` that has not begun.
+    pub(crate) fn new_backup(&self, path: &Path, companions: Vec<Companion>) -> Backup {
+        Backup::new(Arc::clone(self.core()), Arc::clone(self.files()), path.to_owned(), companions)
+    }
+
+    /// The backup is taken once the log is durable up to `awaited`.
+    fn start_backup(&self, backup: Backup, awaited: Lsn, done: BackupDone) {
+        let lock = match self.lock_for_backup() {
+            Ok(lock) => lock,
+            Err(why) => return done(Err(why)),
+        };
+        if self.backing_up.swap(true, Ordering::AcqRel) {
+            return done(Err("a backup is already in progress".into()));
+        }
+        // Taken by the thread, or below if that cannot be started.
+        let done = Arc::new(Mutex::new(Some(done)));
+        let (running, last) = (Arc::clone(&self.backing_up), Arc::clone(&done));
+        let started = self.threads.start_unlocked("ferric-backup", move || {
+            let outcome = backup.run(awaited);
+            drop(lock);
+            running.store(false, Ordering::Release);
+            if let Some(done) = last.lock().take() {
+                done(outcome);
+            }
+        });
+        if let Err(error) = started {
+            self.backing_up.store(false, Ordering::Release);
+            if let Some(done) = done.lock().take() {
+                done(Err(format!("starting a thread: {error}")));
+            }
+        }
+    }
 }

@@ -157,3 +157,35 @@ pub enum CloseError {
     #[error("closed after a log failure: {0}")]
     Failed(String),
 }
+
+/// Why frames were not taken. Those before them were.
+#[derive(Debug, thiserror::Error)]
+pub enum ReceiveError {
+    /// They are damaged, or do not follow the last frame of this store.
+    #[error("rejected a frame from the leader: {0}")]
+    Unfit(String),
+    /// There is no room for them on the disk.
+    #[error("the disk is full")]
+    Full {
+        /// How many bytes of them were taken.
+        taken: usize,
+    },
+    /// This store leads, or its log has failed, or it is closed.
+    #[error("the store is not a follower")]
+    NotFollowing,
+    /// What the store has does not fit to them: it needs a copy of another store.
+    #[error("the store is damaged: {0}")]
+    Damaged(String),
+}
+
+/// Bytes on disk that are not what was written, or that the device has lost.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("corrupt data in {file} at offset {offset}: {what}")]
+pub struct Corruption {
+    /// The file.
+    pub file: PathBuf,
+    /// Where in the file, in bytes.
+    pub offset: u64,
+    /// What is wrong.
+    pub what: String,
+}

@@ -1,7 +1,6 @@
 //! A value's metadata: type, flags and expiry.
 
 use crate::format::record::Header;
-use crate::store::observer::Change;
 
 /// A record of this type with this flag stores the expiry of the value's contents in place of the
 /// key's.
@@ -98,6 +97,24 @@ impl Header {
         let of_contents = self.tag & CONTENTS_MASK == CONTENTS && self.expiry_ms != 0;
         End { at_ms: self.expiry_ms, of_contents }
     }
+}
+
+/// What has become of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// It has a value, and had none.
+    Created,
+    /// It has another value, or its value another expiry.
+    Updated,
+    /// Something was changed that belongs to its value, but is not read with it: what the consumers of a
+    /// stream have got, for instance.
+    Tended,
+    /// It was deleted.
+    Deleted,
+    /// It had expired, and is gone.
+    Expired,
+    /// All of its value's contents had expired, and it is gone; nobody had given it an expiry.
+    Emptied,
 }
 
 #[cfg(test)]

@@ -10,9 +10,8 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::{FileIdentity, Io, OpenMode};
+use crate::base::io::{FileIdentity, Io, OpenMode, is_loss};
 use crate::format::record::u64_at;
-use crate::maintenance::scrub::is_loss;
 
 /// The archive's marker in a data directory.
 pub const ARCHIVE_MARKER: &str = "ORIGIN.archive";

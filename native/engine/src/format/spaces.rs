@@ -56,3 +56,13 @@ impl SpaceTable {
         valid.then_some(table)
     }
 }
+
+/// Which keyspaces a SPACES record has emptied of keys. It is that record's tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Flush {
+    /// Some of them.
+    Some = 1,
+    /// All of them.
+    All = 2,
+}

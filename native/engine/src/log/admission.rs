@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::format::error::WriteError;
-use crate::store::stats::Counters;
+use crate::log::counters::Counters;
 
 /// A write that has not been tried again for this long is no longer waiting.
 const DEMAND_LIFETIME: Duration = Duration::from_secs(1);

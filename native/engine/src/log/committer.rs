@@ -19,8 +19,8 @@ use crate::format::error::{Failure, WriteError};
 use crate::format::record::frame::{self, BLOCK, Frame, Incarnation};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::{HEADER, Header, align_up, checksum};
-use crate::format::version::Format;
-use crate::store::options::Durability;
+use crate::format::version::{Format, write_manifest};
+use crate::log::settings::Durability;
 
 /// Time between attempts to write a frame that lacked disk space or a descriptor.
 const RETRY: Duration = Duration::from_millis(100);
@@ -425,4 +425,20 @@ unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
     // SAFETY: the frame's memory begins with space for its header.
     unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), start, bytes.len()) };
     records
+}
+
+impl Committer {
+    /// Raises `STORE` to format 5, unless that has been done.
+    pub(crate) fn raise_format(&mut self) -> Result<()> {
+        if self.log.format.get() == Format::V5 {
+            return Ok(());
+        }
+        let (io, dir) = (&*self.files.io, &self.files.dir);
+        let written = write_manifest(io, dir, &self.manifest, Format::V5);
+        if written.as_ref().is_err_and(is_full) {
+            // Frames that would free space wait for this. If no file can go, the next try fails too.
+            drop(self.files.shrink_reserve(1));
+        }
+        written.map(|()| self.log.format.open())
+    }
 }

@@ -14,11 +14,10 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 
-use crate::format::error::ReadError;
+use crate::Lsn;
 use crate::format::record::{Header, Kind};
 use crate::format::spaces::RESERVED;
 use crate::log::Log;
-use crate::{Engine, Lsn};
 
 /// The key, in the reserved key space, of the record that names the server which the store follows.
 pub const SOURCE_KEY: &[u8] = b"source";
@@ -26,7 +25,7 @@ pub const SOURCE_KEY: &[u8] = b"source";
 /// The holds of one store.
 #[derive(Default)]
 pub(crate) struct ExpiryHolds {
-    count: AtomicUsize,
+    pub(crate) count: AtomicUsize,
     /// The end of the log when a hold was last released.
     released_at: AtomicU64,
     /// On a follower: the leader held expiry in the last frame received.
@@ -74,43 +73,6 @@ impl ExpiryHold {
     pub(crate) fn new(log: &Arc<Log>) -> ExpiryHold {
         log.expiry_holds.count.fetch_add(1, Release);
         ExpiryHold { log: Arc::downgrade(log) }
-    }
-}
-
-impl Engine {
-    /// Suspends the removal of expired keys.
-    pub fn hold_expiry(&self) -> ExpiryHold {
-        ExpiryHold::new(&self.core().log)
-    }
-
-    /// Whether the store has the record [`SOURCE_KEY`].
-    #[inline]
-    pub fn has_source(&self) -> bool {
-        self.core().log.expiry_holds.has_source.load(Acquire)
-    }
-
-    /// Must be called after writing or deleting the record `SOURCE_KEY`, while its shard is still
-    /// locked.
-    pub fn set_has_source(&self, has_source: bool) {
-        self.core().log.expiry_holds.has_source.store(has_source, Release);
-    }
-
-    /// Looks up the record `SOURCE_KEY` when the store opens. If it is unreadable, it counts as
-    /// present.
-    pub(crate) fn find_source(&self) {
-        let mut access = self.enter(0);
-        let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);
-        for attempt in 0.. {
-            match access.about(&key) {
-                Err(ReadError::Cold) => access.wait_for_missing(attempt),
-                found => return self.set_has_source(!matches!(found, Ok(None))),
-            }
-        }
-    }
-
-    /// The number of [`ExpiryHold`]s that exist.
-    pub fn expiry_holds(&self) -> usize {
-        self.core().log.expiry_holds.count.load(Relaxed)
     }
 }
 

@@ -12,12 +12,11 @@ use crate::Lsn;
 use crate::base::io::{Io, OpenMode, is_full, lacks_descriptors};
 use crate::format::address::MERGED;
 use crate::format::error::OpenError;
+use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, MERGED_PREFIX, PREFIX};
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::format::record::segments_file::SegmentsFile;
 use crate::format::record::{u32_at, u64_at};
 use crate::log::Files;
-use crate::log::files::{CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, PREFIX};
-use crate::maintenance::recovery::MANIFEST_FILE;
 
 /// The file's name.
 pub const EXTENT_FILE: &str = "EXTENT";

@@ -9,25 +9,17 @@ use std::time::{Duration, Instant};
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 
+use crate::Lsn;
 use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
 use crate::base::platform::{Os, Platform};
-use crate::features::cloud::{CloudTier, NEW_CACHE, NEW_STUB};
 use crate::format::address::{MERGED, Region, position, region};
+use crate::format::names::{
+    CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, NEW_CACHE, NEW_CHECKPOINT, NEW_LIST, NEW_MERGED,
+    NEW_SEGMENT, NEW_STUB, PREFIX, SPARE, UNFINISHED,
+};
 use crate::format::record::segment_header::SegmentHeader;
-
-/// A zero-filled file that waits to become the next segment.
-pub(crate) const SPARE: &str = "spare";
-/// Temporary names of files that are being created.
-pub(crate) const UNFINISHED: &str = "spare.new";
-pub(crate) const NEW_SEGMENT: &str = "segment.new";
-pub(crate) const NEW_MERGED: &str = "merged.new";
-pub(crate) const NEW_CHECKPOINT: &str = "checkpoint.new";
-pub(crate) const NEW_LIST: &str = "SEGMENTS.new";
-pub(crate) const PREFIX: &str = "segment-";
-pub(crate) const MERGED_PREFIX: &str = "merged-";
-pub(crate) const CHECKPOINT_PREFIX: &str = "checkpoint-";
-/// The list of the store's segments.
-pub(crate) const LIST: &str = "SEGMENTS";
+use crate::format::record::segments_file::SegmentsFile;
+use crate::log::remote_file::RemoteStorage;
 
 /// Bytes of the spare file that are written per call.
 const SPARE_PIECE: u64 = 4 << 20;
@@ -90,7 +82,7 @@ pub(crate) struct Files {
     pub log_id: u64,
     pub shift: u32,
     /// Where remote segments are.
-    pub cloud: Option<Arc<CloudTier>>,
+    pub cloud: Option<Arc<dyn RemoteStorage>>,
     /// Segments that are not written to any more.
     open: Arc<OpenFiles>,
     spare: AtomicU8,
@@ -455,6 +447,28 @@ impl Files {
         self.io.rename(&path, &self.list_path())?;
         self.sync_dir(&self.dir)
     }
+}
+
+/// The first address of the segment whose file this is, going by its name.
+pub(crate) fn start_of(path: &Path, shift: u32) -> Option<Lsn> {
+    let name = path.file_name()?.to_str()?;
+    let (region, id) = match name.strip_prefix(PREFIX) {
+        Some(id) => (0, id),
+        None => (MERGED, name.strip_prefix(MERGED_PREFIX)?),
+    };
+    let id = u64::from_str_radix(id, 16).ok().filter(|id| *id < MERGED >> shift)?;
+    Some(region | id << shift)
+}
+
+/// The list of segments as it is on disk, if there is one.
+pub(crate) fn read_list(files: &Files) -> Result<Option<SegmentsFile>> {
+    let file = match files.open(&files.list_path(), OpenMode::Read) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    SegmentsFile::decode(&bytes).map(Some).map_err(std::io::Error::other)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::committer::{Committer, Durable, FrameKind};
 use super::tail::Sealed;
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
 use crate::base::io::{File, is_full, lacks_descriptors};
-use crate::features::replica::ReceiveError;
+use crate::format::error::ReceiveError;
 use crate::format::record::frame::{self, BLOCK, Frame};
 use crate::log::replication::FrameAt;
 

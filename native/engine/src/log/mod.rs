@@ -10,6 +10,7 @@ mod barrier;
 mod buffer;
 mod committer;
 mod confirm;
+pub(crate) mod counters;
 pub(crate) mod expiry_hold;
 pub(crate) mod expiry_mark;
 mod extend;
@@ -19,11 +20,14 @@ mod follow;
 mod handover;
 mod publish;
 mod recycling;
+pub(crate) mod remote_file;
+pub(crate) mod remote_view;
 pub(crate) mod replication;
 mod reservation;
 pub(crate) mod reserve;
 mod runway;
 mod segments;
+pub(crate) mod settings;
 mod space;
 mod tail;
 mod waiters;
@@ -44,6 +48,7 @@ use barrier::Barriers;
 pub(crate) use buffer::Buffer;
 pub(crate) use committer::{Committer, commit_here, run as run_committer};
 use confirm::Confirmations;
+use counters::Counters;
 pub(crate) use extend::Extension;
 pub(crate) use files::{Files, Listing};
 #[cfg(test)]
@@ -55,7 +60,8 @@ use publish::{Advanced, Pending};
 use recycling::BufferPool;
 use reservation::{Claim, Reservation};
 use runway::Runway;
-pub(crate) use segments::{Memory, Place, SegmentState, Segments};
+pub(crate) use segments::{Memory, Place, SegmentState, Segments, heat};
+use settings::{Durability, LogSettings};
 use space::Standstill;
 use tail::Sealed;
 pub(crate) use tail::Tail;
@@ -72,8 +78,6 @@ use crate::format::record::{self, HEADER, Header, Kind, align_up};
 use crate::format::spaces::PAGES;
 use crate::format::version::FormatGate;
 use crate::log::expiry_hold::ExpiryHolds;
-use crate::store::options::{Durability, Options};
-use crate::store::stats::Counters;
 
 /// Values from this size on are never updated in place, so that readers need not keep the shard
 /// locked.
@@ -205,13 +209,13 @@ impl Log {
         segments: Segments,
         mut tail: Tail,
         (number, incarnation): (u64, Incarnation),
-        options: &Options,
+        settings: &LogSettings,
         trash: Trash,
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
-        // One writer for each shard, and one without a shard.
-        tail.closed = options.agreement.is_some();
-        let room = Reservation::new(usize::from(options.shards) + 1, tail.end(), tail.closed);
+        // One for each shard, and one for who has none.
+        tail.closed = settings.agreement.is_some();
+        let room = Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
         let durable = AtomicU64::new(position);
         let mark = Mark { position, number, incarnation, previous_end };
@@ -221,30 +225,30 @@ impl Log {
             counters: Counters::default(),
             trash,
             expiry_holds: ExpiryHolds::default(),
-            durability: options.durability,
-            max_undurable: options.max_undurable.min(options.max_memory / UNDURABLE_PART),
-            waiters_called: Arc::clone(&options.waiters_called),
+            durability: settings.durability,
+            max_undurable: settings.max_undurable.min(settings.max_memory / UNDURABLE_PART),
+            waiters_called: Arc::clone(&settings.waiters_called),
             room,
             tail: Mutex::new(tail),
-            shards: options.shards,
+            shards: settings.shards,
             without_shard: Mutex::default(),
             numbering: AtomicU64::new(numbering),
             durable,
             submitted,
             mark: Mutex::new(mark),
-            agreement: options.agreement.clone(),
+            agreement: settings.agreement.clone(),
             pending: Mutex::default(),
-            confirmations: (options.agreement.as_ref())
+            confirmations: (settings.agreement.as_ref())
                 .and_then(|agreement| agreement.confirms_reads().then(Confirmations::default)),
             barriers: Barriers::default(),
             recovered_end: AtomicU64::new(0),
-            follows: AtomicBool::new(options.agreement.is_some()),
+            follows: AtomicBool::new(settings.agreement.is_some()),
             sealed: OnceLock::new(),
             advanced: OnceLock::new(),
             failure: OnceLock::new(),
             failed: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
-            admission: Admission::new(options.maintenance, options.space_timeout),
+            admission: Admission::new(settings.maintenance, settings.space_timeout),
             runway: Runway::new(),
             buffers: Arc::default(),
             format: FormatGate::default(),

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use super::{Log, Mark, Waiter};
 use crate::Lsn;
 use crate::format::record::frame::{Frame, Incarnation};
+use crate::log::counters::Counters;
 use crate::log::replication::FrameAt;
-use crate::store::stats::Counters;
 
 /// See [`Log::on_advance`].
 pub(super) type Advanced = Box<dyn Fn() + Send + Sync>;

@@ -1,8 +1,8 @@
 //! The interface between a store with a replicated log and its replication layer.
 
 use crate::Lsn;
-use crate::features::history::Timeline;
 use crate::format::record::frame::Frame;
+use crate::format::timeline::Timeline;
 
 /// A frame of the log: what one group commit writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,10 +17,10 @@ use parking_lot::Mutex;
 use super::buffer::{Buffer, page_size};
 use crate::base::deferred_free::Trash;
 use crate::base::io::{File, Mapping};
-use crate::features::cloud::{RemoteFile, stored_len};
 use crate::format::address::{Region, position, region};
 use crate::format::record::summary::Summary;
 use crate::format::record::{HEADER, Header};
+use crate::log::remote_file::{RemoteFile, stored_len};
 
 /// The memory of an open segment is released in granules, 2^5 to a segment. With the default
 /// segment size a granule is a huge page.
@@ -491,4 +491,9 @@ impl Drop for Segments {
             }
         }
     }
+}
+
+/// How much a segment is read. Reads from memory are not counted, so a segment there ranks first.
+pub(crate) fn heat(state: &SegmentState) -> u64 {
+    if state.in_memory { u64::MAX } else { state.reads }
 }

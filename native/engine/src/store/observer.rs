@@ -1,26 +1,9 @@
 //! Callbacks for key changes.
 
+use crate::format::meta::Change;
 use crate::{Access, Lsn};
 
-/// The kind of change to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// The key was given a value, and had none.
-    Created,
-    /// The key's value or expiry changed.
-    Updated,
-    /// Data changed that belongs to the value but is not read with it, such as the state of a
-    /// stream's consumers.
-    Tended,
-    /// The key was deleted.
-    Deleted,
-    /// The key expired and was removed.
-    Expired,
-    /// All of the value's contents expired, so the key was removed. It had no expiry of its own.
-    Emptied,
-}
-
-/// A key and its change.
+/// A key with what has become of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// Its key space.

@@ -7,30 +7,18 @@ use std::time::Duration;
 
 use crate::base::clock::{Clock, SystemClock};
 use crate::base::io::Io;
-use crate::features::cloud::CloudTier;
-use crate::features::history::PinOptions;
 use crate::format::error::OpenError;
 use crate::format::record::compressed::Compression;
 use crate::format::record::manifest::Identity;
 use crate::keyspace::object::{Codec, NoObjects};
 use crate::keyspace::usage::Usage;
+use crate::log::remote_file::RemoteStorage;
 use crate::log::replication::Agreement;
+use crate::log::settings::{Durability, LogSettings};
 use crate::store::observer::{Observer, Unobserved};
+use crate::store::pins::PinOptions;
 
 pub(crate) const DEFAULT_SEGMENT_SIZE: u64 = 64 << 20;
-
-/// When a write counts as done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// When it is on stable storage. Replies wait for their writes, and for the writes that they
-    /// have read.
-    Quorum,
-    /// At once; it is on stable storage at most about `interval` later.
-    Async {
-        /// Time between two syncs while there is something to sync.
-        interval: Duration,
-    },
-}
 
 /// Settings of a store.
 #[derive(Clone)]
@@ -111,8 +99,8 @@ pub struct Options {
     /// Takes no writes and does no maintenance. Set by [`crate::ReadOnlyStore::open`].
     pub is_read_only: bool,
     /// The bucket for segments beyond a local limit. A store with remote segments needs it.
-    pub cloud: Option<Arc<CloudTier>>,
-    /// The I/O back end for the files.
+    pub cloud: Option<Arc<dyn RemoteStorage>>,
+    /// Where the files are.
     pub io: Arc<dyn Io>,
     /// The source of time.
     pub clock: Arc<dyn Clock>,
@@ -163,7 +151,20 @@ impl Options {
         }
     }
 
-    /// Checks between the steps of opening that it is not cancelled or out of memory.
+    pub(crate) fn log_settings(&self) -> LogSettings {
+        LogSettings {
+            shards: self.shards,
+            durability: self.durability,
+            max_undurable: self.max_undurable,
+            max_memory: self.max_memory,
+            maintenance: self.maintenance,
+            space_timeout: self.space_timeout,
+            agreement: self.agreement.clone(),
+            waiters_called: Arc::clone(&self.waiters_called),
+        }
+    }
+
+    /// Between the steps of opening: whether to go on.
     pub(crate) fn go_on(&self) -> Result<(), OpenError> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(OpenError::Cancelled(self.dir.clone()));

@@ -3,15 +3,14 @@
 use crossbeam_epoch as epoch;
 
 use crate::base::io::{File, Mapping, is_full, write_in_pieces};
-use crate::format::record::View;
-use crate::format::record::frame::{self, BLOCK};
-use crate::format::record::hint::{Frames, Hint, HintWriter};
+use crate::format::record::frame::BLOCK;
+use crate::format::record::hint::{Frames, Hint, HintWriter, each_record};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::summary::Summary;
+use crate::format::segment_reader::visit_intact;
 use crate::log::Segments;
+use crate::log::counters::Counters;
 use crate::store::core::Core;
-use crate::store::stats::Counters;
-use crate::tools::visit_intact;
 
 /// Records the summary of a sealed segment whose frames are all durable, and appends its hint to
 /// its file unless it has one. False if `provide` has no space for a hint of that many bytes: the
@@ -114,28 +113,7 @@ fn list_records(
     Ok((writer, frames))
 }
 
-/// Visits the records of the frames of a segment that begins at `start`, and says which frames
-/// these are.
-pub(crate) fn each_record<'a>(
-    bytes: &'a [u8],
-    log_id: u64,
-    start: u64,
-    mut visit: impl FnMut(u64, &View<'a>),
-) -> Frames {
-    let mut frames = Frames { end: start + BLOCK, ..Frames::default() };
-    while let Some(rest) = bytes.get((frames.end - start) as usize..)
-        && let Ok((frame, records)) = frame::read(rest, log_id, frames.end)
-        && (frames.last == 0 || frame.number == frames.last + 1)
-    {
-        records.for_each(|(address, record)| visit(address, &record));
-        let first = if frames.first == 0 { frame.number } else { frames.first };
-        let (last, incarnation) = (frame.number, frame.incarnation);
-        frames = Frames { end: frame.end(), first, last, incarnation };
-    }
-    frames
-}
-
-/// Where the segment's frames end according to the next segment's header, if there is one.
+/// Where the segment's frames end by the header of the next one, if there is one.
 pub(crate) fn expected_end(
     segments: &Segments,
     number: u64,

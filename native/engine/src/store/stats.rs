@@ -1,7 +1,5 @@
 //! The engine's statistics.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use crate::keyspace::live::ENTRY;
 
 /// A snapshot of the engine's counters. Sizes are bytes; counts are since the store was opened.
@@ -187,32 +185,74 @@ fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-/// Counters the committer and the sweeper add to.
-#[derive(Default)]
-pub(crate) struct Counters {
-    pub groups: AtomicU64,
-    pub group_bytes: AtomicU64,
-    pub group_records: AtomicU64,
-    pub record_bytes: AtomicU64,
-    pub syncs: AtomicU64,
-    pub expired: AtomicU64,
-    pub last_sync_s: AtomicU64,
-    pub recovery_ms: AtomicU64,
-    pub damaged: AtomicU64,
-    /// Objects loaded in the background, bases written, and objects evicted.
-    pub loaded: AtomicU64,
-    pub folds: AtomicU64,
-    pub evicted: AtomicU64,
-    pub merges: AtomicU64,
-    pub hints: AtomicU64,
-    pub merge_read: AtomicU64,
-    pub merge_written: AtomicU64,
-    /// Writes that compaction has made like a client.
-    pub own_writes: AtomicU64,
+/// A snapshot of the cloud tier's state. Counts are since the process started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CloudStats {
+    /// `ok`; `starting` before a prefix is claimed; `unavailable` during an outage; `failing` if
+    /// segments cannot move; `unfinalized` while the disk format forbids remote segments.
+    pub state: &'static str,
+    /// The cause of `unavailable` or `failing`.
+    pub error: Option<String>,
+    /// The bucket, and the prefix in it that is claimed, or else that of a remote segment.
+    pub location: String,
+    /// 0 if there is none.
+    pub local_limit: u64,
+    /// What counts against it, the disk cache included.
+    pub local_bytes: u64,
+    /// Segments whose frames are only in the bucket.
+    pub remote_segments: u64,
+    /// The size of their objects.
+    pub remote_bytes: u64,
+    /// Those whose objects still belong to another copy of the store.
+    pub foreign_segments: u64,
+    /// The size of the disk cache.
+    pub cache_bytes: u64,
+    /// Reads of commands that the disk cache answered.
+    pub cache_hits: u64,
+    /// Those that needed the bucket.
+    pub misses: u64,
+    /// Reads that failed because the bucket was unavailable.
+    pub failed_reads: u64,
+    /// Segments that were uploaded.
+    pub uploaded_segments: u64,
+    /// Segments that came back to the local disk.
+    pub returned_segments: u64,
+    /// Unused objects that await deletion.
+    pub garbage_objects: u64,
+    /// Other copies of the store that have suspended deletions.
+    pub holds: u64,
+    /// Prefixes that this directory was copied from or has lost, and has not taken over.
+    pub unowned_prefixes: u64,
+    /// The tier's requests.
+    pub requests: ferric_bucket::Stats,
 }
 
-impl Counters {
-    pub(crate) fn add(counter: &AtomicU64, n: u64) {
-        counter.fetch_add(n, Ordering::Relaxed);
+impl CloudStats {
+    /// All numbers, by the names that operators see.
+    pub fn numbers(&self) -> [(&'static str, u64); 21] {
+        let requests = &self.requests;
+        [
+            ("local_limit", self.local_limit),
+            ("local_bytes", self.local_bytes),
+            ("remote_segments", self.remote_segments),
+            ("remote_bytes", self.remote_bytes),
+            ("foreign_segments", self.foreign_segments),
+            ("cache_bytes", self.cache_bytes),
+            ("cache_hits", self.cache_hits),
+            ("misses", self.misses),
+            ("failed_reads", self.failed_reads),
+            ("uploaded_segments", self.uploaded_segments),
+            ("returned_segments", self.returned_segments),
+            ("garbage_objects", self.garbage_objects),
+            ("holds", self.holds),
+            ("unowned_prefixes", self.unowned_prefixes),
+            ("get_requests", requests.gets),
+            ("put_requests", requests.puts),
+            ("list_requests", requests.lists),
+            ("delete_requests", requests.deletes),
+            ("failed_requests", requests.errors),
+            ("uploaded_bytes", requests.bytes_uploaded),
+            ("downloaded_bytes", requests.bytes_downloaded),
+        ]
     }
 }

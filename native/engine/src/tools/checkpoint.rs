@@ -8,9 +8,9 @@ use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
 use crate::base::io::{Io, OpenMode};
 use crate::format::address::lasting_record;
+use crate::format::names::CHECKPOINT_PREFIX;
 use crate::format::spaces::is_hidden;
 use crate::keyspace::index::Slot;
-use crate::log::files::CHECKPOINT_PREFIX;
 use crate::maintenance::checkpoint::{Footer, SectionReader, read_footer};
 
 /// The summary of an intact checkpoint.

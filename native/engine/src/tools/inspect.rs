@@ -14,19 +14,19 @@ use super::checkpoint::verify_all;
 use super::layout::{Layout, SMALLEST_RECORD, SegmentFile};
 use super::meter::Meter;
 use super::report::{CheckReport, Meaning};
-use super::segment::{Chain, Reader, Run, Seen, Visit, Walked, key_hash};
-use super::window::Window;
 use crate::base::io::Io;
-use crate::features::cloud::RemoteFile;
 use crate::format::error::OpenError;
+use crate::format::names::LIST;
 use crate::format::record::delta::Member;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, Hint, HintHeader, LEN as HINT_HEADER};
 use crate::format::record::summary::Summary;
 use crate::format::record::{HEADER as RECORD_HEADER, Header, Kind};
+use crate::format::segment_reader::{Chain, Reader, Run, Seen, Visit, Walked, key_hash};
 use crate::format::spaces::{PAGES, SpaceTable, is_hidden};
+use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
-use crate::log::files::LIST;
+use crate::log::remote_file::RemoteFile;
 
 /// Maximum number of keyspace generations that are tracked. Each flush creates one.
 const MAX_SPACES: usize = 1 << 20;

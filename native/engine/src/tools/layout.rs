@@ -6,28 +6,31 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::report::{CheckReport, Meaning};
-use crate::base::io::{File, Io, OpenFiles, OpenMode};
-use crate::features::cloud::{NEW_CACHE, NEW_STUB, OWNERSHIP_FILES, RemoteFile, is_stub};
+use crate::base::io::{File, Io, LOCK_FILE, OpenFiles, OpenMode};
+use crate::features::cloud::OWNERSHIP_FILES;
 use crate::format::address::{MERGED, Region};
 use crate::format::error::OpenError;
+use crate::format::names;
+use crate::format::names::{MANIFEST_FILE, NEW_CACHE, NEW_MANIFEST_FILE, NEW_STUB};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::{Listed, SegmentsFile};
+use crate::format::stub::is_stub;
 use crate::log::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
-use crate::log::files::{self, merged_path, segment_path};
-use crate::maintenance::recovery::{LOCK_FILE, MANIFEST_FILE, NEW_MANIFEST_FILE};
+use crate::log::files::{merged_path, segment_path};
+use crate::log::remote_file::RemoteFile;
 
 /// Unfinished and spare files, which hold no data of the store.
 const MEANINGLESS: [&str; 9] = [
     NEW_STUB,
     NEW_CACHE,
-    files::SPARE,
-    files::UNFINISHED,
-    files::NEW_SEGMENT,
-    files::NEW_MERGED,
-    files::NEW_CHECKPOINT,
-    files::NEW_LIST,
+    names::SPARE,
+    names::UNFINISHED,
+    names::NEW_SEGMENT,
+    names::NEW_MERGED,
+    names::NEW_CHECKPOINT,
+    names::NEW_LIST,
     NEW_MANIFEST_FILE,
 ];
 
@@ -132,19 +135,19 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
         };
         if name == MANIFEST_FILE {
             names.manifest = true;
-        } else if name == files::LIST {
+        } else if name == names::LIST {
             names.list = true;
-        } else if let Some(id) = id(files::PREFIX) {
+        } else if let Some(id) = id(names::PREFIX) {
             names.log.insert(id, path);
-        } else if let Some(id) = id(files::MERGED_PREFIX) {
+        } else if let Some(id) = id(names::MERGED_PREFIX) {
             names.merged.insert(id, path);
-        } else if let Some(id) = id(files::CHECKPOINT_PREFIX) {
+        } else if let Some(id) = id(names::CHECKPOINT_PREFIX) {
             names.checkpoints.insert(id, path);
         } else if MEANINGLESS.contains(&name.as_str()) {
             report.note(format!("{name}: unfinished or spare file, ignored"));
         } else if name != LOCK_FILE
-            && name != crate::features::replica::OWNER_FILE
-            && name != crate::features::history::TIMELINE_FILE
+            && name != crate::format::names::OWNER_FILE
+            && name != crate::engine::timeline::TIMELINE_FILE
             && !OWNERSHIP_FILES.contains(&name.as_str())
             && name != crate::maintenance::scrub::PROGRESS_FILE
             && name != EXTENT_FILE
@@ -175,10 +178,10 @@ impl Layout {
             return Ok(None);
         };
         let list =
-            names.list.then(|| read_list(&**io, &dir.join(files::LIST), log_id, report)).flatten();
+            names.list.then(|| read_list(&**io, &dir.join(names::LIST), log_id, report)).flatten();
         if !names.list && !names.merged.is_empty() {
             let what = "the file is missing, but the directory has merged segments";
-            report.damage(&dir.join(files::LIST), (0, 0), what, Meaning::Store);
+            report.damage(&dir.join(names::LIST), (0, 0), what, Meaning::Store);
         }
         let mut layout = Layout {
             dir: dir.to_owned(),
@@ -225,7 +228,7 @@ impl Layout {
         });
         for Shortfall { file, len, what, .. } in shortfalls {
             if report.damages.iter().all(|known| known.file != file) {
-                let is_segment = crate::maintenance::scrub::start_of(&file, self.shift).is_some();
+                let is_segment = crate::log::files::start_of(&file, self.shift).is_some();
                 if is_segment {
                     let bytes = (1u64 << self.shift).saturating_sub(len);
                     report.loss.ranges += 1;

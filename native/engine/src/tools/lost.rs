@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use super::inspect::Inspection;
 use super::layout::{Layout, SegmentFile};
-use super::segment::{Reader, Run};
-use super::window::Window;
 use crate::format::record::frame::HEADER as FRAME_HEADER;
 use crate::format::record::hint::Hint;
 use crate::format::record::{HEADER, Header, checksum, u32_at};
+use crate::format::segment_reader::{Reader, Run};
+use crate::format::window::Window;
 
 /// Bytes of a corrupt record that are searched for a flipped bit.
 const MAX_SEARCHED_BYTES: u64 = 16 << 20;
@@ -49,7 +49,7 @@ impl Lost {
         // The ends of the intact records among the corrupt ones, by their offsets.
         let mut intact = BTreeMap::new();
         for run in corrupt {
-            let add = &mut |at, seen: &super::segment::Seen| {
+            let add = &mut |at, seen: &crate::format::segment_reader::Seen| {
                 _ = intact.insert(at, at + seen.header.total_len())
             };
             // Searching a corrupt run does not fail.

@@ -14,20 +14,17 @@ mod meter;
 mod report;
 mod roots;
 mod salvage;
-mod segment;
 mod stat;
 mod target;
-mod window;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::base::clock::{Clock, SystemClock};
-use crate::base::io::{Io, LockGuard};
+use crate::base::io::{Io, LOCK_FILE, LockGuard};
 use crate::features::cloud::CloudTier;
 use crate::format::error::OpenError;
 use crate::keyspace::object::{Codec, NoObjects};
-use crate::maintenance::recovery::LOCK_FILE;
 
 pub use check::check;
 pub use layout::is_auxiliary_file;
@@ -36,7 +33,6 @@ pub use report::{
     ChangedKey, CheckReport, Damage, KeyLoss, Loss, Meaning, SalvageReport, StatReport, Totals,
 };
 pub use salvage::salvage;
-pub(crate) use segment::{verify_frames, visit_intact};
 pub use stat::stat;
 
 /// The settings of a tool run.

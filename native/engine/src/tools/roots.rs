@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::inspect::Inspection;
-use super::segment::key_hash;
+use crate::format::segment_reader::key_hash;
 use crate::format::spaces::PAGES;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::PageId;

@@ -5,12 +5,12 @@ use std::path::Path;
 use super::checkpoint::{Verified, verify_all};
 use super::layout::{Layout, SegmentFile, expect_store};
 use super::meter::Meter;
-use super::segment::Reader;
-use super::window::Window;
 use super::{CheckReport, Settings, StatReport};
 use crate::format::error::OpenError;
 use crate::format::record::hint::Hint;
 use crate::format::record::{Header, Kind};
+use crate::format::segment_reader::Reader;
+use crate::format::window::Window;
 
 /// Describes the store in the data directory `dir`, from headers and hints where they exist and
 /// otherwise from the records. Verifies little, writes nothing and takes no lock, so the statistics

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::{Io, OpenMode};
+use crate::base::io::{Io, LOCK_FILE, OpenMode};
 use crate::format::error::OpenError;
-use crate::maintenance::recovery::{LOCK_FILE, MANIFEST_FILE};
+use crate::format::names::MANIFEST_FILE;
 
 /// The subdirectory that holds the new store until it is complete.
 const UNFINISHED: &str = "salvage.new";

@@ -353,7 +353,7 @@ fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
     let _closed = gate.write();
     let open = |timeout| {
         let bucket = Arc::new(Hanging(Arc::clone(&node.bucket), Arc::clone(&gate), 0.into()));
-        let cloud = Some(CloudTier::new(CloudOptions { bucket, timeout, ..node.cloud(TINY) }));
+        let cloud = Some(CloudTier::new(CloudOptions { bucket, timeout, ..node.cloud(TINY) }) as _);
         Engine::open(Options { cloud, ..node.options(TINY) }).expect("open")
     };
     let engine = open(Duration::from_secs(3600));
@@ -384,7 +384,7 @@ fn a_slow_upload_does_not_hold_up_the_next_one() {
     let hanging = Arc::new(Hanging(Arc::clone(&node.bucket), Arc::clone(&gate), 0.into()));
     let timeout = Duration::from_secs(3600);
     let cloud = CloudOptions { bucket: hanging.clone(), timeout, ..node.cloud(TINY) };
-    let cloud = Some(CloudTier::new(cloud));
+    let cloud = Some(CloudTier::new(cloud) as _);
     let engine = Engine::open(Options { cloud, ..node.options(TINY) }).expect("open");
     eventually("uploads overlap", || hanging.2.load(Ordering::Relaxed) > 1);
     drop(closed);

@@ -62,6 +62,11 @@ impl From<Unreadable> for Error {
     }
 }
 
+/// Whether a failed read means that the bytes are gone.
+pub(crate) fn is_loss(error: &Error) -> bool {
+    is_unreadable(error) || error.kind() == ErrorKind::UnexpectedEof
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

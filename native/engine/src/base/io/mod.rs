@@ -24,6 +24,7 @@ pub(crate) mod uring;
 mod volume;
 
 pub use batch::{BatchReader, Read, Waker};
+pub(crate) use errors::is_loss;
 pub use errors::{Unreadable, is_full, is_unreadable, lacks_descriptors};
 #[cfg(test)]
 pub(crate) use ferric_test_support::TempDir;
@@ -262,3 +263,5 @@ pub struct Descriptors<'a> {
     /// Bypasses the page cache (O_DIRECT), where the file system allows that.
     pub direct: Option<BorrowedFd<'a>>,
 }
+
+pub(crate) const LOCK_FILE: &str = "LOCK";

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use super::batch::PoolReader;
-use super::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
+use super::{BatchReader, Descriptors, File, Io, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::base::platform::{Os, Platform, is_unsupported};
-use crate::maintenance::recovery::LOCK_FILE;
 
 /// Largest single write of [`File::fill_zero`]: large enough to keep the device busy, small enough
 /// not to matter as memory.

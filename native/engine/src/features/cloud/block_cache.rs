@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::stub::{NEW_CACHE, create_afresh};
 use crate::base::io::File;
+use crate::format::names::NEW_CACHE;
+use crate::format::stub::create_afresh;
 use crate::log::Files;
 
 /// Neighboring records are unrelated, so longer blocks would mostly waste the cache.

@@ -3,7 +3,7 @@
 //! A request runs on a thread of its own, which its caller abandons at the deadline. A back end
 //! that hangs, as a lost network mount does, therefore holds up neither a command nor a shutdown.
 
-use std::io::{Error as IoError, ErrorKind};
+use std::io::Error as IoError;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,17 +27,7 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Objects per page of a listing.
 const PAGE: usize = 1000;
 
-/// The error of a read that says nothing about the data: the bucket cannot be used now.
-pub(super) fn unavailable(cause: impl ToString) -> IoError {
-    IoError::new(ErrorKind::NetworkDown, cause.to_string())
-}
-
-/// Whether reading a remote segment failed for a reason that says nothing about the data.
-pub(crate) fn is_unavailable(error: &IoError) -> bool {
-    error.kind() == ErrorKind::NetworkDown
-}
-
-/// Wakes a thread from its current or next wait.
+/// Ends a thread's sleep, or its next one.
 #[derive(Default)]
 pub(super) struct Signal {
     is_raised: Mutex<bool>,

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 use ferric_bucket::ObjectInfo;
 
 use super::client::Session;
-use super::leases::{ObjectName, prefix};
 use super::owner::holds_folder;
-use super::remote_file::RemoteFile;
 use super::tier::{CloudTier, Failure};
+use crate::format::stub::{ObjectName, prefix};
+use crate::log::remote_file::RemoteFile;
 use crate::store::core::Core;
 
 /// Time between two listings, by the store's clock.

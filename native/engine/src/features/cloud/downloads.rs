@@ -4,22 +4,18 @@
 //! ends within the tier's timeout. A failure is recorded, so that the command finds the value
 //! unavailable when it runs again.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::Result;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Weak;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
 use super::Cloud;
-use super::client::unavailable;
-use super::remote_file::RemoteFile;
-use crate::keyspace::chains::Chain;
 use crate::keyspace::fetch::Job;
-use crate::keyspace::missing::Part;
+use crate::log::remote_file::{RemoteFile, unavailable};
 use crate::store::core::Core;
 
 /// Maximum concurrent reads. A thread ends when the queue is empty.
@@ -28,9 +24,6 @@ const MAX_THREADS: usize = 32;
 const LARGE_READ: u64 = 2 << 20;
 /// A read larger than this fraction (1/n) of the disk cache bypasses it.
 const CACHE_PART: u64 = 8;
-/// How long a failure is remembered, and for how many records.
-const FAILURE_MEMORY: Duration = Duration::from_secs(1);
-const MAX_FAILURES: usize = 1 << 16;
 
 #[derive(Default)]
 struct Queue {
@@ -43,17 +36,6 @@ struct Queue {
 pub(super) struct Downloads {
     queue: Mutex<Queue>,
     large: Mutex<()>,
-    /// When reading a record last failed, by its address and whether only its name was wanted.
-    failures: Mutex<HashMap<(u64, bool), Instant>>,
-    has_failures: AtomicBool,
-}
-
-impl Downloads {
-    pub(super) fn forget_failures(&self) {
-        let mut failures = self.failures.lock();
-        *failures = HashMap::new();
-        self.has_failures.store(false, Ordering::Release);
-    }
 }
 
 impl Cloud {
@@ -64,7 +46,7 @@ impl Cloud {
         if queue.threads >= MAX_THREADS {
             return;
         }
-        let shared = self.core.get().and_then(Weak::upgrade);
+        let shared = self.core.upgrade();
         let work = move || shared.iter().for_each(|core| work(core));
         match std::thread::Builder::new().name("ferric-download".into()).spawn(work) {
             Ok(_) => queue.threads += 1,
@@ -79,7 +61,7 @@ impl Cloud {
     }
 
     /// Reads a range of a remote segment's frames through the disk cache.
-    pub(crate) fn read(
+    pub(crate) fn read_cached(
         &self,
         core: &Core,
         remote: &RemoteFile,
@@ -120,11 +102,9 @@ impl Cloud {
         }
         counters.misses.fetch_add(1, Ordering::Relaxed);
         let bytes = remote.download(start..end, since, &is_closed)?;
-        if let Some(files) = self.files.get() {
-            let mut parts = blocks().zip(bytes.chunks(block_len as usize));
-            // A block that cannot be written is a miss the next time.
-            drop(parts.try_for_each(|(block, part)| self.cache.insert(files, block, part)));
-        }
+        let mut parts = blocks().zip(bytes.chunks(block_len as usize));
+        // A block that cannot be written is a miss the next time.
+        drop(parts.try_for_each(|(block, part)| self.cache.insert(&self.files, block, part)));
         Ok((start, bytes))
     }
 
@@ -136,26 +116,14 @@ impl Cloud {
             return Err(unavailable("another large value is being downloaded"));
         }
         let mut bytes = vec![0; job.len() as usize];
-        self.read(core, remote, &mut bytes, (job.start, since))?;
+        self.read_cached(core, remote, &mut bytes, (job.start, since))?;
         Ok(bytes)
-    }
-
-    /// Notes that the record at `address` could not be downloaded. `for_name` is true only if the
-    /// stub's hint is corrupt.
-    pub(crate) fn note_unavailable(&self, address: u64, for_name: bool) {
-        let mut failures = self.downloads.failures.lock();
-        if failures.len() >= MAX_FAILURES {
-            // A command whose failure is forgotten retries the download.
-            failures.clear();
-        }
-        failures.insert((address, for_name), Instant::now());
-        self.downloads.has_failures.store(true, Ordering::Release);
     }
 }
 
 /// Serves the queue until it is empty.
 fn work(core: &Core) {
-    let Some(cloud) = &core.cloud else { return };
+    let Some(cloud) = Cloud::of(core) else { return };
     loop {
         let mut queue = cloud.downloads.queue.lock();
         let Some((job, since)) = queue.jobs.pop_front() else {
@@ -168,36 +136,4 @@ fn work(core: &Core) {
         // A panic has been reported, and the queue still needs this thread.
         drop(catch_unwind(AssertUnwindSafe(|| core.fetcher.finish(&job, core, &outcome))));
     }
-}
-
-impl Core {
-    /// Whether downloading this part of the record at `address` has just failed.
-    #[inline]
-    pub(crate) fn is_unavailable(&self, address: u64, part: Part) -> bool {
-        self.cloud.as_ref().is_some_and(|Cloud { downloads, .. }| {
-            downloads.has_failures.load(Ordering::Acquire)
-                && downloads
-                    .failures
-                    .lock()
-                    .get(&(address, part == Part::Name))
-                    .is_some_and(is_recent)
-        })
-    }
-
-    /// Whether a chain has no object, and its base has just failed to download. A base of several
-    /// parts is in the log.
-    pub(crate) fn is_base_unavailable(&self, chain: &Chain) -> bool {
-        let base = chain.records.parts().first().filter(|_| chain.object.is_none());
-        base.is_some_and(|base| self.is_unavailable(base.address(), Part::Value))
-    }
-
-    /// Whether the record at `address` is in a remote segment.
-    pub(crate) fn is_remote(&self, address: u64) -> bool {
-        let place = self.cloud.as_ref().and_then(|_| self.log.segments.on_disk(address));
-        place.is_some_and(|place| RemoteFile::of(&*place.file).is_some())
-    }
-}
-
-fn is_recent(at: &Instant) -> bool {
-    at.elapsed() < FAILURE_MEMORY
 }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::client::Session;
-use super::leases::prefix;
 use super::owner::epoch_name;
 use super::tier::{CloudTier, Failure};
 use crate::format::origin::{Marker, TIER_MARKER};
+use crate::format::stub::prefix;
 
 /// A marker holds the directory's own prefix, and two values for each former one. The objects
 /// under any further prefix stay in the bucket.

@@ -10,50 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The object with a segment's frames. No name is used twice, so that a request which arrives
-/// late can neither replace nor delete an object that is in use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ObjectName {
-    /// The copy of the store that may delete it.
-    pub owner: u64,
-    /// The ID of the merged segment.
-    pub segment: u64,
-    pub nonce: u64,
-}
-
-/// The folder with everything that belongs to an owner.
-pub(super) fn prefix(owner: u64) -> String {
-    format!("tier/{owner:016x}")
-}
-
-/// A nonce is the object's number, followed by this many random bits.
-pub(super) const RANDOM_BITS: u32 = 28;
-
-impl ObjectName {
-    /// Objects under one prefix are numbered in the order of their creation, from 1.
-    pub(super) fn number(&self) -> u64 {
-        self.nonce >> RANDOM_BITS
-    }
-
-    pub(super) fn folder(owner: u64) -> String {
-        format!("{}/segments", prefix(owner))
-    }
-
-    /// `None` for an object in the owner's folder that the tier has not made.
-    pub(super) fn parse(owner: u64, name: &str) -> Option<ObjectName> {
-        let (segment, nonce) = name.rsplit_once('/')?.1.split_once('-')?;
-        let number = |hex| u64::from_str_radix(hex, 16).ok();
-        let parsed = ObjectName { owner, segment: number(segment)?, nonce: number(nonce)? };
-        (parsed.to_string() == name).then_some(parsed)
-    }
-}
-
-impl fmt::Display for ObjectName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let folder = ObjectName::folder(self.owner);
-        write!(out, "{folder}/{:012x}-{:016x}", self.segment, self.nonce)
-    }
-}
+use crate::format::stub::ObjectName;
 
 #[derive(Default)]
 struct Use {

@@ -11,44 +11,46 @@ mod downloads;
 mod former;
 mod leases;
 mod mover;
+mod object;
 mod owner;
 mod placement;
-mod remote_file;
 mod stats;
-mod stub;
 mod tier;
-mod view;
 mod watcher;
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock, Weak};
+use std::any::Any;
+use std::io::Result;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
+use crate::base::notices::Notice;
+use crate::engine::Engine;
+use crate::format::version::Format;
+use crate::keyspace::fetch::Job;
 use crate::log::Files;
+use crate::log::remote_file::RemoteFile;
 use crate::store::core::Core;
+use crate::store::disk_budget::Budget;
+use crate::store::offload::{Demand, Offload};
+use crate::store::stats::CloudStats;
 use block_cache::BlockCache;
 use client::Signal;
-pub(crate) use client::is_unavailable;
 use downloads::Downloads;
 pub use leases::Lease;
-pub(crate) use mover::Mover;
+use mover::Mover;
 pub use owner::OWNERSHIP_FILES;
-pub(crate) use placement::{Placement, heat};
-pub(crate) use remote_file::{RemoteFile, stored_len};
-pub use stats::CloudStats;
-pub(crate) use stub::{NEW_CACHE, NEW_STUB, is_stub};
+pub(crate) use placement::Placement;
 pub use tier::{CloudOptions, CloudTier};
-pub use view::RemoteSegments;
-pub(crate) use view::{remains_of, whole_file};
-pub(crate) use watcher::watch;
 
 /// The cloud tier state that the threads of one open store share.
 pub(crate) struct Cloud {
     pub tier: Arc<CloudTier>,
     /// For the download threads, which start on demand.
-    core: OnceLock<Weak<Core>>,
-    files: OnceLock<Arc<Files>>,
+    core: Weak<Core>,
+    files: Arc<Files>,
     cache: BlockCache,
     downloads: Downloads,
     /// Wakes the mover.
@@ -60,20 +62,21 @@ pub(crate) struct Cloud {
     /// An upload or a download of a whole segment is under way.
     is_transferring: AtomicBool,
     /// Set by compaction: its inputs that await removal, and the size of the checkpoints.
-    pub retired: Mutex<Vec<u64>>,
-    pub checkpoint_bytes: AtomicU64,
-    /// Set by compaction: whether it has work, and whether the store is above its local limit.
+    retired: Mutex<Vec<u64>>,
+    checkpoint_bytes: AtomicU64,
+    /// Set by compaction: whether it has work.
     pub is_compacting: AtomicBool,
-    pub is_over_limit: AtomicBool,
 }
 
 impl Cloud {
-    pub(crate) fn new(tier: Arc<CloudTier>, segment_size: u64) -> Cloud {
-        Cloud {
+    /// Gives a recovered store its cloud tier, if it has one. Must precede the first read.
+    pub(crate) fn attach(core: &Arc<Core>, files: &Arc<Files>) {
+        let Some(tier) = CloudTier::of(&files.cloud) else { return };
+        core.remote.attach(Arc::new(Cloud {
             tier,
-            core: OnceLock::new(),
-            files: OnceLock::new(),
-            cache: BlockCache::new(segment_size),
+            core: Arc::downgrade(core),
+            files: Arc::clone(files),
+            cache: BlockCache::new(core.log.segments.size()),
             downloads: Downloads::default(),
             work: Signal::default(),
             repairs: Mutex::default(),
@@ -82,39 +85,98 @@ impl Cloud {
             retired: Mutex::default(),
             checkpoint_bytes: AtomicU64::new(0),
             is_compacting: AtomicBool::new(false),
-            is_over_limit: AtomicBool::new(false),
-        }
+        }));
     }
 
-    /// To be called once, before anything is read.
-    pub(crate) fn attach(&self, core: &Arc<Core>, files: &Arc<Files>) {
-        self.core.get_or_init(|| Arc::downgrade(core));
-        self.files.get_or_init(|| Arc::clone(files));
+    pub(crate) fn of(core: &Core) -> Option<&Cloud> {
+        (core.remote.offload()? as &dyn Any).downcast_ref()
     }
 
-    /// False during an outage.
-    pub(crate) fn is_available(&self) -> bool {
+    /// Starts the threads that claim the bucket and move segments.
+    pub(crate) fn start_threads(engine: &Engine) -> Result<()> {
+        let shared = || (Arc::clone(engine.core()), Arc::clone(engine.disk()));
+        let (core, disk) = shared();
+        engine.threads.start("ferric-claim", move || watcher::watch(&core, &disk))?;
+        let ((core, disk), files) = (shared(), Arc::clone(engine.files()));
+        engine.threads.start("ferric-tier", move || Mover::run(&core, &files, &disk))
+    }
+}
+
+impl Engine {
+    /// See [`Options::cloud`](crate::Options::cloud).
+    pub fn cloud(&self) -> Option<Arc<CloudTier>> {
+        CloudTier::of(&self.files().cloud)
+    }
+}
+
+impl Offload for Cloud {
+    fn fetch(&self, core: &Core, job: Job) {
+        self.download(core, job);
+    }
+
+    fn read(
+        &self,
+        core: &Core,
+        remote: &RemoteFile,
+        buf: &mut [u8],
+        at: (u64, Instant),
+    ) -> Result<()> {
+        self.read_cached(core, remote, buf, at)
+    }
+
+    fn is_available(&self) -> bool {
         self.tier.client.outage().is_none()
     }
 
-    /// Wakes the mover to look for work now.
-    pub(crate) fn wake(&self) {
-        self.work.raise();
-    }
-
-    /// Wakes the tier's threads, so that they see that the store is closing.
-    pub(crate) fn stop(&self) {
-        self.work.raise();
-        self.tier.client.suspicion.raise();
-        self.cache.set_capacity(0);
-    }
-
-    /// Schedules the stub of a remote segment to be rebuilt from its object.
-    pub(crate) fn repair(&self, number: u64) {
+    fn repair(&self, number: u64) {
         let mut repairs = self.repairs.lock();
         if !repairs.contains(&number) {
             repairs.push(number);
         }
         self.work.raise();
+    }
+
+    fn active_limit(&self, core: &Core) -> Option<u64> {
+        self.tier.local_limit().filter(|_| core.log.format.get() >= Format::V5)
+    }
+
+    fn demand(&self, core: &Core, budget: &Budget) -> Demand {
+        let placement = self.placement(core, budget);
+        Demand {
+            is_over_limit: placement.excess > 0,
+            is_above_ceiling: placement.is_above_ceiling(),
+            wants_release: placement.wants_release(),
+            // During an outage the copies could not leave.
+            to_demote: if self.can_upload() { placement.to_demote() } else { 0 },
+        }
+    }
+
+    fn pace(&self, core: &Core, budget: &Budget) -> (bool, Option<u64>) {
+        self.write_pace(core, budget)
+    }
+
+    fn compacted(&self, retired: &[u64], checkpoint_bytes: u64, is_compacting: bool) {
+        *self.retired.lock() = retired.to_vec();
+        self.checkpoint_bytes.store(checkpoint_bytes, Ordering::Relaxed);
+        self.is_compacting.store(is_compacting, Ordering::Relaxed);
+        self.wake();
+    }
+
+    fn wake(&self) {
+        self.work.raise();
+    }
+
+    fn stop(&self) {
+        self.work.raise();
+        self.tier.client.suspicion.raise();
+        self.cache.set_capacity(0);
+    }
+
+    fn stats(&self, core: &Core, budget: &Budget) -> Option<CloudStats> {
+        self.measure(core, budget)
+    }
+
+    fn take_notices(&self) -> Vec<Notice> {
+        self.tier.notices.take()
     }
 }

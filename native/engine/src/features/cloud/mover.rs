@@ -12,18 +12,21 @@ use ferric_bucket::Error as BucketError;
 use super::Cloud;
 use super::client::Session;
 use super::leases::Lease;
+use super::object::lease_of;
 use super::placement::{Candidate, Placement};
-use super::remote_file::RemoteFile;
-use super::stub::{Contents, NEW_STUB, create_afresh};
 use super::tier::Failure;
-use crate::base::io::{File, write_in_pieces};
+use crate::base::io::{File, is_loss, write_in_pieces};
+use crate::format::names::NEW_STUB;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::summary::Summary;
+use crate::format::stub::{Contents, create_afresh};
 use crate::log::Files;
+use crate::log::remote_file::RemoteFile;
 use crate::maintenance::compaction::is_mostly_dead;
-use crate::maintenance::disk::{Budget, Disk};
-use crate::maintenance::scrub::is_loss;
+use crate::maintenance::disk::Disk;
 use crate::store::core::{Core, HintState};
+use crate::store::disk_budget::Budget;
+use crate::store::offload::Offload;
 
 /// Time between two checks for work.
 const ROUND: Duration = Duration::from_millis(200);
@@ -68,7 +71,7 @@ pub(crate) struct Mover<'m> {
 impl Mover<'_> {
     /// Runs until the store is closed.
     pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
-        let Some(cloud) = &core.cloud else { return };
+        let Some(cloud) = Cloud::of(core) else { return };
         let _ended = Ended(cloud);
         let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::new() };
         let (mut failures, mut retry_at, mut cooled_at) = (0, Instant::now(), Instant::now());
@@ -269,7 +272,7 @@ impl Mover<'_> {
 
     fn rebuild_stub(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
         let (_, contents) = self.download(remote)?;
-        remote.lease().map_or(Ok(()), |lease| self.write_stub(segment, lease, &contents))
+        lease_of(remote).map_or(Ok(()), |lease| self.write_stub(segment, lease, &contents))
     }
 
     /// Gives a segment whose object belongs to another copy of the store an object of its own.
@@ -285,8 +288,8 @@ impl Mover<'_> {
         let lease = tier.new_object(owner, old.segment)?;
         let copied = session.copy(old.to_string(), lease.name.to_string(), remote.object_len());
         let is_lost = matches!(copied, Err(BucketError::NotFound(_)));
-        // A hold for a missing object would suspend the other copy's deletions forever.
-        remote.lease().inspect(|lease| lease.set_lost(is_lost));
+        // A hold for an object that is gone would suspend the other copy's deletions for good.
+        lease_of(remote).inspect(|lease| lease.set_lost(is_lost));
         if is_lost {
             return Err(Failure::Corrupt);
         }
@@ -308,7 +311,7 @@ impl Mover<'_> {
         self.replace(
             segment,
             |file| contents.write_stub(file, lease.name),
-            |stub| Arc::new(RemoteFile::new(stub, header, Some(&self.cloud.tier))),
+            |stub| Arc::new(RemoteFile::new(stub, header, Some(self.cloud.tier.clone()))),
         )
     }
 
@@ -345,7 +348,7 @@ impl Mover<'_> {
             }
             files.sync_dir(&files.dir).inspect_err(|_| {
                 // A crash may bring the old file back, so its object stays until the next start.
-                let old = RemoteFile::of(&*segment.file).and_then(RemoteFile::lease);
+                let old = RemoteFile::of(&*segment.file).and_then(lease_of);
                 self.cloud.tier.kept.lock().extend(old.cloned());
             })
         };

@@ -17,12 +17,12 @@ use std::sync::atomic::Ordering;
 
 use super::client::Session;
 use super::former::Former;
-use super::leases::{ObjectName, RANDOM_BITS, prefix};
 use super::tier::{CloudTier, Failure};
 use crate::base::io::OpenMode;
+use crate::base::random::random_u64;
 use crate::format::origin::{ARCHIVE_MARKER, TIER_MARKER};
 use crate::format::record::u64_at;
-use crate::maintenance::recovery::random_u64;
+use crate::format::stub::{ObjectName, RANDOM_BITS, prefix};
 
 const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
@@ -144,7 +144,8 @@ impl Owner {
 
     fn save(&mut self, tier: &CloudTier, identity: Identity) -> Result<(), Failure> {
         let unfinished = tier.dir.join(NEW_FILE);
-        super::stub::create_afresh(&*tier.io, &unfinished)?.write_durable(&identity.encode(), 0)?;
+        crate::format::stub::create_afresh(&*tier.io, &unfinished)?
+            .write_durable(&identity.encode(), 0)?;
         tier.io.rename(&unfinished, &tier.dir.join(FILE))?;
         tier.io.sync_dir(&tier.dir)?;
         self.identity = Some(identity);

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Cloud;
-use super::remote_file::{RemoteFile, stored_len};
 use crate::base::io::File;
 use crate::format::address::is_in_log;
-use crate::format::version::Format;
-use crate::log::SegmentState;
-use crate::maintenance::disk::Budget;
+use crate::log::remote_file::{RemoteFile, stored_len};
+use crate::log::{SegmentState, heat};
 use crate::store::core::Core;
+use crate::store::disk_budget::Budget;
+use crate::store::offload::Offload;
 
 /// Levels in sixteenths of the limit. Above `URGENT`, a segment does not wait for a colder one
 /// that has yet to be compacted.
@@ -33,15 +33,6 @@ const MAX_CACHE: u64 = 16 << 30;
 const PROMOTION_FACTOR: u64 = 4;
 const BYTES_PER_READ: u64 = 64 << 10;
 const MIN_PROMOTION_READS: u64 = 64;
-/// The longest value that compaction rewrites as one record, which can then leave the log. It is
-/// also limited to `1 / IMAGE_MEMORY_PART` of the memory budget.
-const MAX_SINGLE_IMAGE: u64 = 64 << 20;
-const IMAGE_MEMORY_PART: u64 = 8;
-
-/// How much a segment is read. Reads from memory are not counted, so a segment there ranks first.
-pub(crate) fn heat(state: &SegmentState) -> u64 {
-    if state.in_memory { u64::MAX } else { state.reads }
-}
 
 /// A sealed segment.
 #[derive(Clone)]
@@ -69,17 +60,11 @@ pub(crate) struct Placement {
 }
 
 impl Cloud {
-    /// The local limit, once the format allows remote segments.
-    pub(crate) fn active_limit(&self, core: &Core) -> Option<u64> {
-        self.tier.local_limit().filter(|_| core.log.format.get() >= Format::V5)
-    }
-
     pub(crate) fn placement(&self, core: &Core, budget: &Budget) -> Placement {
         let retired = self.retired.lock().clone();
         let mut placement = Placement {
             limit: self.active_limit(core).unwrap_or(0),
-            local: self.checkpoint_bytes.load(Ordering::Relaxed)
-                + self.files.get().map_or(0, |files| files.held_bytes()),
+            local: self.checkpoint_bytes.load(Ordering::Relaxed) + self.files.held_bytes(),
             ..Placement::default()
         };
         for (state, file) in core.log.segments.with_files() {
@@ -114,9 +99,8 @@ impl Cloud {
         !cannot_claim && !self.is_failing.load(Ordering::Relaxed) && self.is_available()
     }
 
-    /// Whether uploads are about to free local space, so that a full disk is no reason to refuse
-    /// a write; and how many bytes writers may add before they have to wait for that.
-    pub(crate) fn pace(&self, core: &Core, budget: &Budget) -> (bool, Option<u64>) {
+    /// See [`Offload::pace`].
+    pub(crate) fn write_pace(&self, core: &Core, budget: &Budget) -> (bool, Option<u64>) {
         if self.active_limit(core).is_none() || !self.can_upload() {
             return (false, None);
         }
@@ -139,26 +123,11 @@ impl Cloud {
             self.active_limit(core).unwrap_or(0).min(budget.capacity() + self.cache.bytes());
         let share = (limit / 16 * (16 - CEILING)).min(MAX_CACHE);
         match budget.blocked() {
-            Some(_) if !self.pace(core, budget).0 => 0,
+            Some(_) if !self.write_pace(core, budget).0 => 0,
             _ if budget.is_tight() => share.min(self.cache.bytes()),
             // The measured capacity varies a little, which must not empty the cache.
             _ if self.cache.bytes() <= share + share / 16 => share.max(self.cache.bytes()),
             _ => share,
-        }
-    }
-}
-
-impl Core {
-    /// Whether data had to move to the cloud tier at compaction's last check.
-    pub(crate) fn is_over_local_limit(&self) -> bool {
-        self.cloud.as_ref().is_some_and(|cloud| cloud.is_over_limit.load(Ordering::Relaxed))
-    }
-
-    /// The longest value whose new base compaction wants as one record; 0 if it has no reason to.
-    pub(crate) fn max_single_image(&self) -> u64 {
-        match self.is_over_local_limit() {
-            true => MAX_SINGLE_IMAGE.min(self.memory.max() / IMAGE_MEMORY_PART),
-            false => 0,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A node's cloud tier. It survives reopening the store, as its leases must.
 
+use std::any::Any;
 use std::fmt;
 use std::io::Error as IoError;
 use std::path::{Path, PathBuf};
@@ -13,17 +14,18 @@ use parking_lot::Mutex;
 use super::client::{Client, Session};
 use super::collector::Collector;
 use super::former::Former;
-use super::leases::{Lease, Leases, ObjectName, prefix};
+use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
-use super::stub::{Contents, NEW_STUB, create_afresh};
 use crate::base::io::{File, Io, Mapping, OpenMode};
 use crate::base::notices::Notices;
+use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
+use crate::format::stub::{Contents, HEADER_LEN, ObjectName, create_afresh, prefix};
 use crate::format::version::Format;
-use crate::log::files::MERGED_PREFIX;
-use crate::maintenance::recovery::MANIFEST_FILE;
+use crate::log::remote_file::{RemoteFile, RemoteStorage};
+use crate::log::remote_view::{View, whole_file};
 
 /// Settings of a cloud tier.
 #[derive(Clone)]
@@ -146,6 +148,11 @@ impl CloudTier {
         };
         tier.has_history.store(Owner::has_history(&tier), Ordering::Relaxed);
         Arc::new(tier)
+    }
+
+    /// The tier behind [`Options::cloud`](crate::Options::cloud).
+    pub fn of(storage: &Option<Arc<dyn RemoteStorage>>) -> Option<Arc<CloudTier>> {
+        (storage.clone()? as Arc<dyn Any + Send + Sync>).downcast().ok()
     }
 
     /// Bytes that the store may keep on the local disk, if that is limited.
@@ -291,5 +298,22 @@ struct Prefix(Mapping, usize);
 impl AsRef<[u8]> for Prefix {
     fn as_ref(&self) -> &[u8] {
         &self.0[..self.1]
+    }
+}
+
+impl CloudTier {
+    /// The segment at `path` as the local file that it was, if [`CloudTier::offload`] has returned
+    /// `lease` for it. Reading its frames downloads them.
+    pub fn offloaded(self: &Arc<Self>, path: &Path, lease: &Lease) -> Option<Arc<dyn File>> {
+        let (stub, mut head) = (self.io.open(path, OpenMode::Read).ok()?, [0; HEADER_LEN as usize]);
+        stub.read_exact_at(&mut head, 0).ok()?;
+        let remote = RemoteFile::open(stub, &head, Some(self.clone())).ok()?;
+        (remote.header.object == lease.name).then(|| whole_file(Arc::new(remote)))
+    }
+
+    /// The disk `io`, on which a stub that is opened for reading is the segment that it stands
+    /// for. Reading the frames downloads them; the header and the hint are local.
+    pub fn view(self: &Arc<Self>, io: Arc<dyn Io>) -> Arc<dyn Io> {
+        View::over(io, self.clone(), Vec::new())
     }
 }

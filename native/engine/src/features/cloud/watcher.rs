@@ -10,6 +10,7 @@ use crate::format::record::frame::BLOCK;
 use crate::format::version::Format;
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
+use crate::store::offload::Offload;
 
 /// Time between two probes: during an outage, during a transfer, and otherwise.
 const OUTAGE_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +33,7 @@ impl Drop for Watching<'_> {
 
 /// Runs until the store is closed.
 pub(crate) fn watch(core: &Core, disk: &Disk) {
-    let Some(cloud) = &core.cloud else { return };
+    let Some(cloud) = Cloud::of(core) else { return };
     let tier = &*cloud.tier;
     tier.client.set_watched(true);
     let _watching = Watching(tier);
@@ -117,7 +118,7 @@ impl Watcher<'_> {
             self.failures[0] = 0;
             if was_down {
                 tier.client.set_outage(None);
-                self.cloud.downloads.forget_failures();
+                self.core.remote.forget_failures();
                 self.cloud.wake();
             }
             if std::mem::take(&mut self.reported_outage) {

@@ -4,10 +4,10 @@ use crossbeam_epoch as epoch;
 
 use super::{FeedError, Position};
 use crate::Lsn;
+use crate::base::io::is_loss;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
 use crate::log::{Mark, Memory, SegmentState};
-use crate::maintenance::scrub::is_loss;
 use crate::store::core::Core;
 
 /// Bytes that are read ahead, from memory and from disk.

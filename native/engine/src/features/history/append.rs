@@ -7,12 +7,13 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{LogFrame, LogPosition};
+use super::LogFrame;
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenMode};
 use crate::format::record::frame::{self, BLOCK};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::segment_header::SegmentHeader;
+use crate::format::timeline::LogPosition;
 use crate::log::Files;
 
 /// Frames are buffered up to this many bytes before they are written.

@@ -3,19 +3,8 @@
 use crate::Lsn;
 use crate::format::record::frame::{self, Frame, HEADER};
 use crate::format::record::{Kind, u64_at};
-use crate::format::spaces::is_hidden;
-
-use super::LogPosition;
-
-/// Which keyspaces a SPACES record has emptied of keys. It is that record's tag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Flush {
-    /// Some of them.
-    Some = 1,
-    /// All of them.
-    All = 2,
-}
+use crate::format::spaces::{Flush, is_hidden};
+use crate::format::timeline::LogPosition;
 
 /// A frame in a buffer. Its header is intact; its records have not been verified.
 #[derive(Clone, Copy)]

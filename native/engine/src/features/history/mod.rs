@@ -5,32 +5,27 @@
 //!   walks them.
 //! - [Pins](PinOptions) keep compaction from removing frames that have not been read yet.
 //! - A [`Snapshot`] is the store's files at a frame boundary. An [`Appender`] adds later frames to
-//!   a copy of them, which gives the store as it was at any of those frames. [`fn@offload`] makes
+//!   a copy of them, which gives the store as it was at any of those frames. [`fn@crate::offload`] makes
 //!   space in such a copy.
 
 mod append;
 mod frames;
-mod offload;
-mod pins;
 mod read;
 mod snapshot;
-mod timeline;
 
 use std::path::Path;
 
 use crate::base::io::{Io, OpenMode};
+pub use crate::engine::timeline::{Lineage, TIMELINE_FILE, Upload};
 use crate::format::error::OpenError;
+pub use crate::format::spaces::Flush;
+pub use crate::format::timeline::LogPosition;
+pub use crate::format::timeline::Timeline;
+pub use crate::store::pins::PinOptions;
 pub use append::Appender;
-pub use frames::{Flush, LogFrame, frames};
-pub use offload::offload;
-pub use pins::PinOptions;
-pub use read::{LogError, LogPosition};
+pub use frames::{LogFrame, frames};
+pub use read::LogError;
 pub use snapshot::{Snapshot, SnapshotFile};
-pub use timeline::{Lineage, TIMELINE_FILE, Timeline, Upload};
-
-pub(crate) use pins::Pins;
-pub(crate) use snapshot::Snapshots;
-pub(crate) use timeline::History;
 
 /// Marks a directory whose restore has not finished.
 pub const RESTORE_MARKER: &str = "RESTORING";

@@ -3,22 +3,13 @@
 use std::io::ErrorKind;
 
 use crate::Lsn;
+use crate::base::io::is_loss;
 use crate::engine::Engine;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
+use crate::format::timeline::LogPosition;
 use crate::log::replication::FrameAt;
-use crate::maintenance::scrub::is_loss;
 use crate::store::seal::expected_end;
-
-/// A boundary between two frames.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogPosition {
-    /// The number of the next frame.
-    pub frame: u64,
-    /// Where that frame begins, unless it is the first of a later segment. One boundary can
-    /// therefore have several addresses: compare positions by `frame`.
-    pub address: Lsn,
-}
 
 /// Why frames could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -50,11 +41,6 @@ impl Engine {
     pub fn committed(&self) -> LogPosition {
         let mark = self.core().log.mark();
         LogPosition { frame: mark.number, address: mark.position }
-    }
-
-    /// Whether the store has been closed. A later instance may then own its files.
-    pub fn is_closed(&self) -> bool {
-        self.core().stopped.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Appends the committed frames from `from` on to `out`, without their padding, until it has

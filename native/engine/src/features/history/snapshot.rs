@@ -5,72 +5,26 @@
 //! writes wait for that space. A remote segment reads as the local file that it was: its frames are
 //! downloaded once, and its fingerprint needs no download.
 
-use std::collections::HashSet;
 use std::io::{Error, ErrorKind, Result};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
-use super::LogPosition;
 use crate::Lsn;
-use crate::base::io::{File, OpenMode};
+use crate::base::io::{File, OpenMode, is_loss};
 use crate::engine::Engine;
-use crate::features::cloud::{RemoteFile, remains_of, whole_file};
 use crate::format::address::is_in_log;
+use crate::format::names::LIST;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{HintHeader, LEN as HINT_HEADER};
 use crate::format::record::segments_file::SegmentsFile;
-use crate::log::files::LIST;
-use crate::log::{Files, SegmentState};
+use crate::format::timeline::LogPosition;
+use crate::log::SegmentState;
+use crate::log::remote_file::RemoteFile;
+use crate::log::remote_view::{remains_of, whole_file};
 use crate::maintenance::checkpoint::read_footer;
-use crate::maintenance::scrub::{VerifyError, is_loss, verify_checkpoint, verify_segment};
-use crate::store::core::Core;
-
-/// An open file, until the disk budget revokes it.
-type Slot = Mutex<Option<Arc<dyn File>>>;
-
-/// The files that snapshots of a store keep open.
-#[derive(Default)]
-pub(crate) struct Snapshots(Mutex<Vec<(PathBuf, Weak<Slot>)>>);
-
-impl Snapshots {
-    fn hold(&self, path: PathBuf, file: Arc<dyn File>) -> Arc<Slot> {
-        let slot = Arc::new(Mutex::new(Some(file)));
-        self.0.lock().push((path, Arc::downgrade(&slot)));
-        slot
-    }
-
-    fn forget_released(&self) {
-        self.0.lock().retain(|(_, slot)| slot.strong_count() > 0);
-    }
-
-    /// Redirects snapshots to a segment's copy in the cloud tier, so that its local file is freed.
-    pub(crate) fn follow_to_tier(&self, path: &Path, remote: &Arc<dyn File>) {
-        let held = self.0.lock();
-        let slots = held.iter().filter(|(it, _)| it == path).filter_map(|(_, slot)| slot.upgrade());
-        for slot in slots {
-            slot.lock().iter_mut().for_each(|file| *file = whole_file(Arc::clone(remote)));
-        }
-    }
-
-    /// Closes the files that are no longer part of the store. False if there are none.
-    pub(crate) fn revoke_removed(&self, core: &Core, files: &Files) -> bool {
-        self.forget_released();
-        let mut held = self.0.lock();
-        if held.is_empty() {
-            return false;
-        }
-        let (states, checkpoints) = (core.log.segments.states(), files.listing());
-        let checkpoints = checkpoints.map(|listing| listing.checkpoints).unwrap_or_default();
-        let segments = states.iter().map(|state| files.path_of(state.number));
-        let present: HashSet<PathBuf> =
-            segments.chain(checkpoints.iter().map(|id| files.checkpoint_path(*id))).collect();
-        let removed = held.extract_if(.., |(path, _)| !present.contains(path));
-        removed.filter_map(|(_, slot)| slot.upgrade()?.lock().take()).count() > 0
-    }
-}
+use crate::maintenance::scrub::{VerifyError, verify_checkpoint, verify_segment};
+use crate::store::held_files::Slot;
 
 /// A store as it was at one frame boundary.
 pub struct Snapshot {
@@ -124,7 +78,7 @@ impl Engine {
         // After the lock, so that the checkpoint ends before it; and before the segments are
         // listed, so that they have all frames up to it.
         let mark = core.log.mark();
-        let mut list = crate::features::backup::read_list(files)?;
+        let mut list = crate::log::files::read_list(files)?;
         let (mut sources, mut replayed_from) = (Vec::new(), None);
         if let Some(list) = list.as_mut().filter(|list| list.newest != 0) {
             list.older = 0;

@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use crate::engine::Engine;
+use crate::format::error::ReceiveError;
 use crate::format::record::frame;
 use crate::log::Received;
 use crate::log::expiry_mark::{self, RESET};
@@ -12,26 +13,6 @@ use crate::store::core::LOG_TIME_UNIT_MS;
 
 /// Number of records that are looked up ahead, so that their cache misses overlap.
 const WINDOW: usize = 16;
-
-/// Why frames were rejected. Earlier frames were accepted.
-#[derive(Debug, thiserror::Error)]
-pub enum ReceiveError {
-    /// The frames are corrupt, or do not follow this store's last frame.
-    #[error("rejected a frame from the leader: {0}")]
-    Unfit(String),
-    /// The disk has no space for the frames.
-    #[error("the disk is full")]
-    Full {
-        /// Bytes that were accepted.
-        taken: usize,
-    },
-    /// This store leads, or its log has failed, or it is closed.
-    #[error("the store is not a follower")]
-    NotFollowing,
-    /// The store's data is inconsistent with the frames: it needs a snapshot from another store.
-    #[error("the store is damaged: {0}")]
-    Damaged(String),
-}
 
 impl Engine {
     /// Accepts consecutive whole frames as [`Engine::read_frame`] returns them. They are on disk

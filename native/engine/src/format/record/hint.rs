@@ -8,7 +8,8 @@ mod blocks;
 
 use std::sync::Arc;
 
-use super::{Header, Kind, MAX_KEY, MAX_VALUE, u32_at, u64_at};
+use super::frame::BLOCK;
+use super::{Header, Kind, MAX_KEY, MAX_VALUE, View, frame, u32_at, u64_at};
 use crate::base::io::File;
 use crate::format::record::summary::Summary;
 pub(crate) use blocks::HintBlocks;
@@ -315,6 +316,27 @@ fn put_signed(out: &mut Vec<u8>, n: u64) {
 fn get_signed(rest: &mut &[u8]) -> Option<u64> {
     let n = get(rest)?;
     Some((n >> 1) ^ (n & 1).wrapping_neg())
+}
+
+/// Visits the records of the frames of a segment that begins at `start`, and says which frames
+/// these are.
+pub(crate) fn each_record<'a>(
+    bytes: &'a [u8],
+    log_id: u64,
+    start: u64,
+    mut visit: impl FnMut(u64, &View<'a>),
+) -> Frames {
+    let mut frames = Frames { end: start + BLOCK, ..Frames::default() };
+    while let Some(rest) = bytes.get((frames.end - start) as usize..)
+        && let Ok((frame, records)) = frame::read(rest, log_id, frames.end)
+        && (frames.last == 0 || frame.number == frames.last + 1)
+    {
+        records.for_each(|(address, record)| visit(address, &record));
+        let first = if frames.first == 0 { frame.number } else { frames.first };
+        let (last, incarnation) = (frame.number, frame.incarnation);
+        frames = Frames { end: frame.end(), first, last, incarnation };
+    }
+    frames
 }
 
 #[cfg(test)]

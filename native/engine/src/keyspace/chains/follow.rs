@@ -5,10 +5,10 @@
 //! read in address order, and neighbours in one read.
 
 use super::Records;
-use crate::features::cloud::RemoteFile;
 use crate::format::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
 use crate::format::record::{HEADER, Header, Kind, View, u32_at};
 use crate::log::Place;
+use crate::log::remote_file::RemoteFile;
 
 /// Size of the first read of a record. It covers a typical delta, and all that is needed of an
 /// image.

@@ -4,17 +4,10 @@
 //! next one replaces it by referring to the record before it. A chain therefore does not grow, and
 //! is not rewritten, however often its expiry is renewed.
 
-use crossbeam_epoch as epoch;
-
-use super::{Chain, ColdValue, Records};
-use crate::format::record::Kind;
+use super::{Chain, Records};
 use crate::format::record::delta::{DeltaHead, Deltas, Member, change_len};
 use crate::format::version::Format;
 use crate::keyspace::live::Live;
-use crate::keyspace::shard::Shard;
-use crate::log::Write;
-use crate::store::core::Core;
-use crate::store::objects::place_of;
 
 impl Records {
     /// The head of a delta that takes the place of the newest record, if that is a delta.
@@ -52,31 +45,5 @@ impl Chain {
             records.deltas = Deltas { count: count.saturating_sub(1), bytes };
         }
         records
-    }
-}
-
-impl Core {
-    /// Logs a value's newest delta again if it changes only metadata and is the value's only record
-    /// that `is_leaving`. Otherwise the caller has the base rewritten.
-    pub(crate) fn move_meta_delta(&self, value: ColdValue, is_leaving: impl Fn(&[Member]) -> bool) {
-        let shard = &mut *self.shards[usize::from(value.shard)].write();
-        let Some((number, handle)) = place_of(shard, value) else { return };
-        let Shard { spaces, live, .. } = shard;
-        let Some(chain) = spaces[number].chains.get_mut(handle) else { return };
-        let Some(head) = chain.replacing_head(self.log.format.get()) else { return };
-        let members = chain.records.members();
-        let (others, last) = members.split_at(members.len() - 1);
-        if self.log.follows() || chain.damaged || !is_leaving(last) || is_leaving(others) {
-            return;
-        }
-        let (tag, expiry_ms, lead) = (chain.meta.tag(), chain.meta.end_ms(), &head.lead(0));
-        let (kind, space, key) = (Kind::Delta, value.space, &*chain.key);
-        let write = Write { kind, space, tag, expiry_ms, key, lead, value: &[] };
-        let (mut address, len) = (0, write.total_len());
-        if self.log.append(&[write], &epoch::pin(), |_, at| address = at).is_ok() {
-            chain.records.replace_last(Member::new(address, len), live);
-            chain.open = false;
-            self.log.kick();
-        }
     }
 }

@@ -164,7 +164,7 @@ fn needed(core: &Core, value: &ColdValue, needs: impl Fn(&Chain) -> bool) -> Opt
     let space = shard.spaces.iter_mut().find(|space| space.id == value.space)?;
     let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
     let chain = space.chains.with_stamp(handle, value.stamp)?;
-    let is_unavailable = core.is_base_unavailable(chain);
+    let is_unavailable = core.remote.is_base_unavailable(chain);
     needs(chain).then_some(Needed {
         len: chain.image_len(),
         damaged: chain.damaged,

@@ -7,7 +7,7 @@ use super::estimate::Estimate;
 use super::remote::coldest_of_log;
 use super::statistics::{Known, Survey};
 use crate::format::address::Region;
-use crate::maintenance::disk::USUAL_GARBAGE;
+use crate::store::disk_budget::USUAL_GARBAGE;
 
 /// Limits of one round: its inputs, and the data copied and read, in segment sizes.
 const MAX_INPUTS: usize = 8;

@@ -40,16 +40,16 @@ pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 
 use crate::base::io::lacks_descriptors;
-use crate::features::cloud::{RemoteFile, is_unavailable, stored_len};
 use crate::format::address::is_in_log;
 use crate::format::record::compressed::Compression;
 use crate::format::record::hint::Hint;
 use crate::log::Files;
+use crate::log::counters::Counters;
+use crate::log::remote_file::{RemoteFile, is_unavailable, stored_len};
 use crate::maintenance::checkpoint::Checkpointer;
 use crate::store::access::Access;
 use crate::store::core::Core;
 use crate::store::options::Options;
-use crate::store::stats::Counters;
 use control::{Halted, Throttle};
 use decay::Decay;
 use estimate::Estimate;
@@ -363,7 +363,7 @@ impl Merger {
     /// write has to be copied and the rate would cap the writers.
     fn rate_for(&self, survey: &Survey) -> u64 {
         let (live, all) = survey.live_and_all();
-        if all > BEHIND * live || self.core.is_over_local_limit() { 0 } else { self.rate }
+        if all > BEHIND * live || self.core.remote.is_over_limit() { 0 } else { self.rate }
     }
 
     /// Retires all inputs or none: dropping tombstones assumed that all would be retired.
@@ -409,7 +409,9 @@ impl Merger {
     fn unreadable(&mut self, number: u64, failure: ReadFailure) -> MergeError {
         let file = self.files.path_of(number).display().to_string();
         match failure {
-            ReadFailure::Io(error) if self.core.cloud.is_some() && is_unavailable(&error) => {
+            ReadFailure::Io(error)
+                if self.core.remote.offload().is_some() && is_unavailable(&error) =>
+            {
                 MergeError::Unavailable
             }
             ReadFailure::Io(error) => {

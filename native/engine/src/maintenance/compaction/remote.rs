@@ -23,7 +23,7 @@ pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
 
 /// The remote segments that are not to be compacted now.
 pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Vec<u64> {
-    let Some(cloud) = core.cloud.as_ref().filter(|_| !survey.remote.is_empty()) else {
+    let Some(cloud) = core.remote.offload().filter(|_| !survey.remote.is_empty()) else {
         return Vec::new();
     };
     let merged = survey.known.iter().filter(|known| known.region == Region::Merged);

@@ -17,11 +17,11 @@ use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
 use crate::format::record::compressed::Compressor;
 use crate::format::record::{HEADER, Header, Kind, View, total_len};
+use crate::format::segment_reader::visit_intact;
 use crate::log::Files;
+use crate::log::counters::Counters;
 use crate::maintenance::checkpoint::Checkpointer;
 use crate::store::core::Core;
-use crate::store::stats::Counters;
-use crate::tools::visit_intact;
 
 /// The address in a tombstone that compaction writes. It is zero, because addresses are not stable.
 const NO_ADDRESS: [u8; 8] = [0; 8];
@@ -301,8 +301,8 @@ impl<'m> Round<'m> {
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
         repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
-        // It can be uploaded while the round continues.
-        self.core.cloud.as_ref().inspect(|cloud| cloud.wake());
+        // It can be uploaded while the round goes on.
+        self.core.remote.offload().inspect(|cloud| cloud.wake());
         Ok(())
     }
 
@@ -329,7 +329,7 @@ impl<'m> Round<'m> {
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
         // The restore of a tiered store compacts as a follower does.
         let is_tiered =
-            self.core.cloud.as_ref().and_then(|it| it.active_limit(self.core)).is_some();
+            self.core.remote.offload().and_then(|it| it.active_limit(self.core)).is_some();
         let is_followed = log.is_shared() || self.core.is_replayable && is_tiered;
         if !is_followed || log.follows() || !inputs.iter().any(|it| is_in_log(it.start)) {
             return Ok(());

@@ -2,11 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::features::cloud::heat;
 use crate::format::address::{Region, region};
 use crate::format::record::summary::Summary;
 use crate::keyspace::live::Share;
-use crate::log::SegmentState;
+use crate::log::{SegmentState, heat};
 use crate::store::core::Core;
 
 /// A segment whose contents are known.
@@ -90,7 +89,7 @@ impl Survey {
                 _ => unknown = true,
             }
         }
-        let tiered = states.iter().filter(|_| core.cloud.is_some());
+        let tiered = states.iter().filter(|_| core.remote.offload().is_some());
         Survey {
             remote: tiered.clone().filter(|it| it.is_remote).map(|it| it.number).collect(),
             heat: tiered.map(|it| (it.number, heat(it))).collect(),

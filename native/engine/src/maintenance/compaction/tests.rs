@@ -1,6 +1,8 @@
 //! Checks that compaction preserves the data in the segment files, by reading the files themselves.
 //! A key's record with the highest sequence among the store's segments is authoritative.
 
+use crate::maintenance::compaction::tests::Leaving;
+use crate::maintenance::compaction::tests::Leaving;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -23,6 +25,7 @@ use crate::keyspace::index::Slot;
 use crate::keyspace::live::Share;
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::Space;
+use crate::maintenance::compaction::base_rewrite::Leaving;
 use crate::maintenance::recovery;
 use crate::maintenance::sweep::{Precision, sweep_table};
 use crate::store::access::{Access, Source};

@@ -3,10 +3,10 @@
 use std::io::{ErrorKind, Result};
 use std::path::Path;
 
-use super::budget::{AMPLE, Budget, Measurement};
 use crate::base::io::{Io, OpenMode, Volume};
-use crate::log::files::{MERGED_PREFIX, PREFIX};
+use crate::format::names::{MERGED_PREFIX, PREFIX};
 use crate::log::reserve::RESERVE_PREFIX;
+use crate::store::disk_budget::{AMPLE, Budget, Measurement};
 use crate::store::options::DEFAULT_SEGMENT_SIZE;
 
 /// A new store's segment takes at most this fraction (1/n) of the disk, since the reserve is a few

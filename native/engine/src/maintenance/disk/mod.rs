@@ -6,7 +6,6 @@
 //! Further files cover the writes that are admitted between two measurements (`log/runway.rs`).
 //! `maintain/reclaim.rs` acts on the result.
 
-mod budget;
 mod estimate;
 
 use std::sync::Arc;
@@ -20,10 +19,9 @@ use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::log::{Files, Grant, TIERS, Tier};
 use crate::store::core::Core;
+use crate::store::disk_budget::{AMPLE, Budget, Measurement};
 use crate::store::options::Options;
 use crate::store::stats::Stats;
-use budget::{AMPLE, Measurement};
-pub(crate) use budget::{Budget, USUAL_GARBAGE};
 pub(crate) use estimate::largest_segment;
 pub use estimate::usable_space;
 use estimate::usual_runway;
@@ -136,7 +134,7 @@ impl Disk {
         self.fit_runway(&mut state);
         let mut budget = self.measure(&mut state);
         let now_ms = self.core.time.steady_ms();
-        let cloud = self.core.cloud.as_ref().filter(|_| self.holds_reserve);
+        let cloud = self.core.remote.offload().filter(|_| self.holds_reserve);
         let (is_offloading, headroom) =
             cloud.map_or((false, None), |it| it.pace(&self.core, &budget));
         log.admission.grant(&Grant {
@@ -444,7 +442,7 @@ impl Disk {
     pub(crate) fn add_to(&self, stats: &mut Stats, garbage: u64) {
         let (budget, volume) = *self.last.lock();
         let admission = &self.core.log.admission;
-        stats.cloud = self.core.cloud.as_ref().and_then(|cloud| cloud.stats(&self.core, &budget));
+        stats.cloud = self.core.remote.offload().and_then(|cloud| cloud.stats(&self.core, &budget));
         stats.disk_bytes = budget.measured.stored;
         stats.disk_free_bytes = volume.free.min(budget.measured.pool);
         stats.disk_reserve_bytes = budget.reserve();

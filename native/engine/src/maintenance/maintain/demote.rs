@@ -2,38 +2,25 @@
 //! can be uploaded, and removes retired segments before they take much of the local limit.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Worker;
 use crate::maintenance::compaction::{Effort, Goal, Planned};
-use crate::maintenance::disk::Budget;
+use crate::store::disk_budget::Budget;
+use crate::store::offload::Demand;
 
 /// Minimum time between two checkpoints that only release remote segments.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 /// A checkpoint up to this size is taken for any remote garbage.
 const CHEAP_CHECKPOINT: u64 = 64 << 20;
 
-/// The cloud tier's requests to a step of compaction.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Demand {
-    pub is_over_limit: bool,
-    pub wants_release: bool,
-    to_demote: u64,
-}
-
 impl Worker {
     pub(super) fn cloud_demand(&self, budget: &Budget) -> Demand {
         let core = &*self.shared.core;
-        let Some(cloud) = &core.cloud else { return Demand::default() };
-        let placement = cloud.placement(core, budget);
-        cloud.is_over_limit.store(placement.excess > 0, Ordering::Relaxed);
-        Demand {
-            is_over_limit: placement.excess > 0,
-            wants_release: placement.wants_release() || self.has_remote_garbage(),
-            // During an outage the copies could not be uploaded.
-            to_demote: if cloud.can_upload() { placement.to_demote() } else { 0 },
-        }
+        let Some(cloud) = core.remote.offload() else { return Demand::default() };
+        let demand = cloud.demand(core, budget);
+        core.remote.set_over_limit(demand.is_over_limit);
+        Demand { wants_release: demand.wants_release || self.has_remote_garbage(), ..demand }
     }
 
     /// Whether retired remote segments are worth the checkpoint that allows deleting their objects.
@@ -65,23 +52,20 @@ impl Worker {
 
     /// Reports the retired segments and `is_compacting` to the cloud tier.
     pub(super) fn inform_cloud(&self, is_compacting: bool) {
-        let Some(cloud) = &self.shared.core.cloud else { return };
-        *cloud.retired.lock() = self.merger.all_retired().to_vec();
-        let checkpoints = self.checkpointer.stored_bytes().iter().sum();
-        cloud.checkpoint_bytes.store(checkpoints, Ordering::Relaxed);
-        cloud.is_compacting.store(is_compacting, Ordering::Relaxed);
-        cloud.wake();
+        let Some(cloud) = self.shared.core.remote.offload() else { return };
+        let checkpoint_bytes = self.checkpointer.stored_bytes().iter().sum();
+        cloud.compacted(self.merger.all_retired(), checkpoint_bytes, is_compacting);
     }
 
     /// Whether writers wait because the store is at its local limit.
     pub(super) fn is_above_ceiling(&self, budget: &Budget) -> bool {
         let core = &*self.shared.core;
-        core.cloud.as_ref().is_some_and(|cloud| cloud.placement(core, budget).is_above_ceiling())
+        core.remote.offload().is_some_and(|cloud| cloud.demand(core, budget).is_above_ceiling)
     }
 
     /// Whether uploads are about to free local space.
     pub(super) fn expects_uploads(&self) -> bool {
         let core = &*self.shared.core;
-        core.cloud.as_ref().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
+        core.remote.offload().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::Worker;
 use crate::maintenance::compaction::{MergeError, Scatter};
-use crate::maintenance::disk::Budget;
+use crate::store::disk_budget::Budget;
 
 /// State kept between steps of compaction.
 #[derive(Default)]

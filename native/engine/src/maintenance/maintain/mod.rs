@@ -17,15 +17,17 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::keyspace::shard::Shard;
 use crate::log::Files;
+use crate::log::counters::Counters;
 use crate::maintenance::checkpoint::{Checkpointer, Taken};
-use crate::maintenance::compaction::{self, Control, Merger};
+use crate::maintenance::compaction;
+use crate::maintenance::compaction::{Control, Merger};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
 use crate::store::damage::Attendant;
 use crate::store::objects::Settling;
 use crate::store::options::Options;
 use crate::store::seal::seal;
-use crate::store::stats::{Counters, Stats};
+use crate::store::stats::Stats;
 use gather::Gather;
 use reclaim::{Manual, Reclaim};
 
@@ -234,7 +236,7 @@ impl Maintainer {
         stats.hint_bytes = counters.hints.load(Ordering::Relaxed);
         stats.merge_state = self.merge_state();
         stats.retired_bytes = self.retired_bytes.load(Ordering::Relaxed);
-        let totals = merge::totals(&self.core);
+        let totals = compaction::totals(&self.core);
         (stats.live_bytes, stats.dead_bytes) = (totals.live, totals.dead);
         self.disk.add_to(stats, totals.reclaimable);
     }

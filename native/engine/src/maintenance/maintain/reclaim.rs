@@ -13,7 +13,7 @@ use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;
 use crate::log::Tier;
 use crate::maintenance::compaction::{Effort, Goal, MergeError, Plan, Planned};
-use crate::maintenance::disk::{Budget, USUAL_GARBAGE};
+use crate::store::disk_budget::{Budget, USUAL_GARBAGE};
 use crate::store::seal::seal_corrupt;
 
 /// With less slack than this, compaction does not wait for more garbage: a fast writer would fill

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::Worker;
-use crate::features::history::Pins;
 use crate::maintenance::compaction::{Goal, Planned};
+use crate::store::pins::Pins;
 
 /// While writes wait, how long a reader has to move its pin at all, and to move it out of its
 /// segment. Both are well below the time after which a waiting write is refused.

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use crate::base::io::{File, Mapping, OpenMode, Unreadable};
-use crate::features::cloud::{RemoteFile, is_stub};
 use crate::format::address::{MERGED, Region};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
@@ -13,7 +12,9 @@ use crate::format::record::hint::{Frames, HintHeader};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::{Listed, SegmentsFile};
 use crate::format::record::summary::Summary;
+use crate::format::stub::is_stub;
 use crate::log::Files;
+use crate::log::remote_file::RemoteFile;
 
 /// A segment found on disk.
 pub(crate) struct SegmentFile {
@@ -180,7 +181,7 @@ fn open_segment(
     let mut block = vec![0u8; len.min(BLOCK) as usize];
     file.read_exact_at(&mut block, 0).map_err(OpenError::reading(&path))?;
     if is_stub(&block) {
-        let remote = RemoteFile::open(file, &block, files.cloud.as_ref());
+        let remote = RemoteFile::open(file, &block, files.cloud.clone());
         let remote = remote.map_err(|what| corrupt(0, &what))?;
         if files.cloud.is_none() {
             return Err(OpenError::Config(format!(

@@ -18,7 +18,6 @@ mod state;
 mod tests;
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, Hasher};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,8 +25,10 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use crate::base::deferred_free::{Trash, TrashBin, trash};
-use crate::base::io::{File, LockGuard, Mapping, OpenMode};
+use crate::base::io::{File, LOCK_FILE, LockGuard, Mapping, OpenMode};
+use crate::base::random::random_u64;
 use crate::format::error::OpenError;
+use crate::format::names::MANIFEST_FILE;
 use crate::format::record::frame::{BLOCK, Incarnation};
 use crate::format::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest};
 use crate::format::version::{Format, write_manifest};
@@ -52,9 +53,6 @@ const SEGMENT_PART: u64 = 16;
 /// The same divisor for the cloud tier's local limit.
 const LOCAL_LIMIT_PART: u64 = 64;
 
-pub(crate) const LOCK_FILE: &str = "LOCK";
-pub(crate) const MANIFEST_FILE: &str = "STORE";
-pub(crate) const NEW_MANIFEST_FILE: &str = "STORE.new";
 const SEGMENT_SHIFTS: std::ops::RangeInclusive<u32> = 16..=30;
 
 /// An opened store whose threads have not started yet.
@@ -94,7 +92,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     options.codec.opening(manifest.hash_seed);
     let files = open_files(options, &manifest)?;
     if options.agreement.is_none() {
-        let owner = options.dir.join(crate::features::replica::OWNER_FILE);
+        let owner = options.dir.join(crate::format::names::OWNER_FILE);
         files.remove_if_there(&owner).map_err(OpenError::io("remove", &owner))?;
     }
     // Now, because the segments may take all descriptors.
@@ -128,7 +126,8 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let (number, incarnation) = index.chain.last();
     // Only a shared log has terms other than 1; see FORMAT.md.
     let incarnation = Incarnation { number: incarnation.number.max(1), ..incarnation };
-    let log = Log::new(segments, resume.tail, (number + 1, incarnation), options, trash);
+    let settings = options.log_settings();
+    let log = Log::new(segments, resume.tail, (number + 1, incarnation), &settings, trash);
     if format == Format::V5 {
         log.format.open();
     }
@@ -153,7 +152,6 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         core.notices.push(true, text);
     }
     let files = Arc::new(files);
-    core.cloud.as_ref().inspect(|cloud| cloud.attach(&core, &files));
     let mut start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);
     // These segments are sealed once their frames are durable.
     start.unsealed.retain(|number| !unfinished.contains(number));
@@ -474,12 +472,6 @@ fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenEr
     }
     write_manifest(io, dir, &manifest, format).map_err(OpenError::io("create", &path))?;
     Ok(manifest)
-}
-
-/// An unpredictable number: the standard library seeds its hash maps from the system's random
-/// source.
-pub(crate) fn random_u64() -> u64 {
-    std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
 
 struct Resume {

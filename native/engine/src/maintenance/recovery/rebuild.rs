@@ -14,13 +14,12 @@ use crate::base::deferred_free::Trash;
 use crate::base::io::Mapping;
 use crate::format::address::{Region, lasting_record};
 use crate::format::error::OpenError;
-use crate::format::record::hint::Hint;
+use crate::format::record::hint::{Hint, each_record};
 use crate::format::record::{Header, Kind};
 use crate::keyspace::index::{Index, Slot};
 use crate::log::expiry_mark;
 use crate::store::core::{index_hash, long_hash};
 use crate::store::options::Options;
-use crate::store::seal::each_record;
 
 /// Bytes of memory per key, including the hash table's unused capacity.
 const BYTES_A_KEY: usize = 112;

@@ -18,13 +18,12 @@ use crate::base::io::Mapping;
 use crate::format::address::{is_in_log, lasting_record};
 use crate::format::error::OpenError;
 use crate::format::meta::End;
+use crate::format::record::hint::each_record;
 use crate::format::record::{Kind, View};
 use crate::keyspace::index::{Index, Place, Slot};
-use crate::log::Segments;
-use crate::log::expiry_mark;
+use crate::log::{Segments, expiry_mark};
 use crate::store::core::{index_hash, long_hash};
 use crate::store::options::Options;
-use crate::store::seal::each_record;
 
 /// Records per batch sent to a worker, and the number of batches that may be queued.
 const BATCH: usize = 1024;

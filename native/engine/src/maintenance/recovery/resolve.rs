@@ -5,11 +5,11 @@ use std::io::Error;
 use std::path::Path;
 
 use crate::base::io::is_unreadable;
-use crate::features::cloud::RemoteFile;
 use crate::format::error::OpenError;
 use crate::format::record::{HEADER, u32_at};
 use crate::log::Segments;
 use crate::log::files::path_at;
+use crate::log::remote_file::RemoteFile;
 
 /// Reads are coalesced across gaps of at most `MAX_GAP` bytes, up to `MAX_READ` bytes in total.
 const MAX_GAP: u64 = 4 << 10;

@@ -9,12 +9,12 @@
 use std::collections::HashMap;
 
 use crate::base::io::{BatchReader, Io, Read};
-use crate::features::cloud::RemoteFile;
 use crate::format::address::{Region, region};
 use crate::format::record::{HEADER, Header, Kind, total_len, u32_at};
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::Shard;
 use crate::log::Segments;
+use crate::log::remote_file::RemoteFile;
 
 /// Maximum number of records read per region, and how many are read at a time.
 const SAMPLES: u64 = 512;

@@ -7,34 +7,23 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenMode, is_unreadable, read_only_file};
-use crate::format::address::{MERGED, Region, is_in_log, position};
+use crate::base::io::{File, Io, OpenMode, is_loss, read_only_file};
+use crate::format::address::{Region, is_in_log, position};
+use crate::format::error::Corruption;
+use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, LEN as HINT_HEADER};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::SegmentsFile;
-use crate::log::files::{CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, PREFIX, path_at};
+use crate::format::segment_reader::verify_frames;
+use crate::log::files::{path_at, start_of};
 use crate::maintenance::checkpoint::{SectionReader, read_footer};
-use crate::maintenance::recovery::MANIFEST_FILE;
-use crate::tools::verify_frames;
 
 /// The manifest and the list of segments are read whole, up to this length.
 const MAX_METADATA: u64 = 1 << 30;
 
-/// Bytes on disk that are not what was written, or that the device has lost.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("corrupt data in {file} at offset {offset}: {what}")]
-pub struct Corruption {
-    /// The file.
-    pub file: PathBuf,
-    /// Byte offset in the file.
-    pub offset: u64,
-    /// A description of the problem.
-    pub what: String,
-}
-
-/// Why a file failed verification.
+/// Why a file was not found intact.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// The file is corrupt.
@@ -54,12 +43,7 @@ impl From<VerifyError> for Error {
     }
 }
 
-/// Whether a failed read means that the bytes are gone.
-pub(crate) fn is_loss(error: &Error) -> bool {
-    is_unreadable(error) || error.kind() == ErrorKind::UnexpectedEof
-}
-
-/// Called with the length of each read before it happens. It may wait, or fail the read.
+/// Is told the length of each read before it happens. It may wait, or fail the read.
 pub(super) type Pace = Arc<dyn Fn(u64) -> IoResult<()> + Send + Sync>;
 
 /// A file under verification. Reads bypass the page cache, and errors that do not mean corruption
@@ -177,17 +161,6 @@ impl File for Subject {
     }
 
     read_only_file!();
-}
-
-/// The first address of the segment in this file, derived from the file's name.
-pub(crate) fn start_of(path: &Path, shift: u32) -> Option<Lsn> {
-    let name = path.file_name()?.to_str()?;
-    let (region, id) = match name.strip_prefix(PREFIX) {
-        Some(id) => (0, id),
-        None => (MERGED, name.strip_prefix(MERGED_PREFIX)?),
-    };
-    let id = u64::from_str_radix(id, 16).ok().filter(|id| *id < MERGED >> shift)?;
-    Some(region | id << shift)
 }
 
 /// Verifies the files of a backup one by one, at the speed of the disk.

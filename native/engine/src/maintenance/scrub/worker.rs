@@ -7,13 +7,15 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::progress::{MAX_REMEMBERED, Progress};
-use super::verify::{Corruption, Pace, Subject, VerifyError};
+use super::verify::{Pace, Subject, VerifyError};
 use crate::base::clock::Clock;
 use crate::base::io::{File, OpenMode};
-use crate::features::cloud::{RemoteFile, whole_file};
+use crate::format::error::Corruption;
+use crate::format::names::MANIFEST_FILE;
+use crate::log::remote_file::RemoteFile;
+use crate::log::remote_view::whole_file;
 use crate::log::{Files, SegmentState};
 use crate::maintenance::maintain::Maintainer;
-use crate::maintenance::recovery::MANIFEST_FILE;
 use crate::store::core::Core;
 use crate::store::options::Options;
 use crate::store::seal::{expected_end, rewrite_hint};
@@ -282,7 +284,7 @@ impl Worker {
 
     /// Requests that a corrupt stub be rebuilt from its object.
     fn verify_stub(&self, number: u64, remote: &RemoteFile) -> IoResult<()> {
-        if let Some(cloud) = &self.core.cloud
+        if let Some(cloud) = self.core.remote.offload()
             && !remote.is_stub_intact()?
         {
             cloud.repair(number);

@@ -16,10 +16,11 @@ mod watchdog;
 
 use crate::base::deferred_free::TrashBin;
 use crate::log::Files;
+use crate::log::settings::Durability;
 use crate::maintenance::disk::Disk;
 use crate::store::access::Access;
 use crate::store::core::Core;
-use crate::store::options::{Durability, Options};
+use crate::store::options::Options;
 use crate::store::residency::Uses;
 use expiry::Expiry;
 pub(crate) use reset::reset_horizon;

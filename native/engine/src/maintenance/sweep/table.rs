@@ -5,13 +5,12 @@ use std::cell::LazyCell;
 use crossbeam_epoch as epoch;
 
 use crate::format::address::{ChainPlace, is_in_log, lasting_record};
-use crate::format::meta::End;
+use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{Ends, Shard};
+use crate::log::counters::Counters;
 use crate::store::core::Core;
-use crate::store::observer::Change;
-use crate::store::stats::Counters;
 
 /// How a sweep treats entries whose expiry or name is not in memory.
 #[derive(Clone, Copy, PartialEq, Eq)]

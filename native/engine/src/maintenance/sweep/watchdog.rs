@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use crate::base::io::{File, OpenMode};
 use crate::format::address::is_in_log;
 use crate::format::error::Failure;
+use crate::format::names::MANIFEST_FILE;
 use crate::log::Files;
-use crate::maintenance::recovery::MANIFEST_FILE;
 use crate::store::core::Core;
 
 const INTERVAL: Duration = Duration::from_secs(2);

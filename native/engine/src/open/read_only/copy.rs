@@ -32,7 +32,7 @@ impl Engine {
         let mut options = Options::new(dir, Arc::clone(&io));
         // The checkpoint is only usable with the same number of shards.
         options.shards = self.shards() as u16;
-        options.cloud = self.cloud();
+        options.cloud.clone_from(&self.files().cloud);
         Ok(TemporaryCopy { io, dir: dir.to_owned(), options, _remote: summary.remote })
     }
 }

@@ -11,14 +11,14 @@ mod io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-pub use copy::TemporaryCopy;
-
 use crate::base::io::OpenMode;
-use crate::maintenance::recovery::MANIFEST_FILE;
+use crate::format::names::MANIFEST_FILE;
 use crate::store::access::{Access, Entry, Located};
 use crate::store::core::Core;
-use crate::{Engine, Meta, Object, OpenError, Options, ReadError};
-use crate::{PageError, PageId, PageReader, PageSource};
+use crate::{
+    Engine, Meta, Object, OpenError, Options, PageError, PageId, PageReader, PageSource, ReadError,
+};
+pub use copy::TemporaryCopy;
 
 /// Keys whose records are fetched together.
 const BATCH: usize = 256;

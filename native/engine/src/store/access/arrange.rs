@@ -3,8 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Locked;
-use crate::features::history::Flush;
-use crate::format::spaces::{HIDDEN, SpaceTable, is_hidden};
+use crate::format::spaces::{Flush, HIDDEN, SpaceTable, is_hidden};
 use crate::format::version::Format;
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::Space;

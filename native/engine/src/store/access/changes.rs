@@ -1,8 +1,8 @@
 //! Reporting a batch's changes to the observer.
 
 use super::{Access, Key, Locked};
-use crate::format::meta::End;
-use crate::store::observer::{Change, Changed};
+use crate::format::meta::{Change, End};
+use crate::store::observer::Changed;
 
 impl Access<'_> {
     /// Whether [`Access::take_changed`] would return any changes.

@@ -66,7 +66,9 @@ impl Access<'_> {
             let Some(space) = locked.space_with(record.header.space) else { return Ok(()) };
             match locked.enter(&key.in_space(space), address, record) {
                 Ok(Entered::Done) => {
-                    if space == locked.access.core.reserved_space() && record.key == lasting::KEY {
+                    if space == locked.access.core.reserved_space()
+                        && record.key == retained_segments::KEY
+                    {
                         locked.access.core.lasting.set(record.value);
                     }
                     return Ok(());

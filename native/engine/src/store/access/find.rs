@@ -290,7 +290,7 @@ impl Access<'_> {
         // A download costs too much for a value that may not be needed.
         let is_guess = self.missing.max_len.is_some() && self.core.is_remote(slot.address());
         let part = if is_guess { Part::Name } else { part };
-        if self.core.is_unavailable(slot.address(), part) {
+        if self.core.remote.is_unavailable(slot.address(), part) {
             return ReadError::Unavailable;
         }
         match ChainPlace::of(slot.address()) {

@@ -8,6 +8,7 @@ use crossbeam_epoch::Guard;
 
 use crate::Lsn;
 use crate::format::address::{Region, is_in_log, region};
+use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
 use crate::log::Tier;
 use crate::store::core::Core;
@@ -284,5 +285,21 @@ impl Drop for Access<'_> {
         if self.uses > 0 {
             self.core.objects.uses.fetch_add(self.uses, Ordering::Relaxed);
         }
+    }
+}
+
+impl Access<'_> {
+    /// See [`Engine::format`].
+    #[inline]
+    pub fn format(&self) -> Format {
+        self.core().log.format.get()
+    }
+}
+
+impl Locked<'_, '_> {
+    /// See [`Engine::format`].
+    #[inline]
+    pub fn format(&self) -> Format {
+        self.core().log.format.get()
     }
 }

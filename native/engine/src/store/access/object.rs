@@ -60,7 +60,7 @@ impl Access<'_> {
                     Some(_) => return Ok(Need::Nothing),
                     None if chain.damaged => return Err(ReadError::Damaged),
                     None if stopped => return Err(ReadError::Closed),
-                    None if self.core.is_base_unavailable(chain) => {
+                    None if self.core.remote.is_base_unavailable(chain) => {
                         return Err(ReadError::Unavailable);
                     }
                     None => (chain.stamp(), chain.records.value_len()),
@@ -207,7 +207,7 @@ impl Locked<'_, '_> {
         if put.is_none_or(|address| core.may_be_named(address)) {
             return Ok(());
         }
-        if core.is_base_unavailable(chain) {
+        if core.remote.is_base_unavailable(chain) {
             return Err(WriteError::Unavailable);
         }
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {

@@ -9,13 +9,12 @@ use super::find::Location;
 use super::{Access, Entry, Key, Locked, Op};
 use crate::format::address::is_in_log;
 use crate::format::error::{ReadError, WriteError};
-use crate::format::meta::Meta;
+use crate::format::meta::{Change, Meta};
 use crate::format::spaces::PAGES;
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{NewPage, PageError, PageId, PageRequest, Paged};
 use crate::log::Tier;
-use crate::store::observer::Change;
 use crate::store::pages::{PageReader, Pages, keys};
 
 /// Maximum bytes spilled after one command, on a non-blocking and on a blocking thread. Both exceed

@@ -6,9 +6,8 @@ use smallvec::SmallVec;
 use super::tentative::Trial;
 use super::{Entry, Key, Op};
 use crate::format::error::WriteError;
-use crate::format::meta::Meta;
+use crate::format::meta::{Change as Becomes, Meta};
 use crate::keyspace::object::{Codec, Malformed, Object};
-use crate::store::observer::Change as Becomes;
 
 /// Keys and values that fit inline need no heap allocation.
 type Text = SmallVec<[u8; 64]>;

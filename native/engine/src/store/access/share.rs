@@ -10,7 +10,7 @@ use super::write::check_sizes;
 use super::{Key, Locked};
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
-use crate::format::meta::Meta;
+use crate::format::meta::{Change, Meta};
 use crate::format::record::Kind;
 use crate::format::record::delta::{Base, Member};
 use crate::keyspace::chains::{Chain, Records};
@@ -18,7 +18,6 @@ use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
 use crate::log::Write;
 use crate::store::objects::SMALL_IMAGE;
-use crate::store::observer::Change;
 
 /// Shortest value that is shared if it is not an object, such as a string. Writing a shorter one
 /// again takes about a millisecond, and the next read need not wait for an object.

@@ -19,12 +19,11 @@ use super::tentative::Trial;
 use super::write::check_sizes;
 use super::{About, Access, Entry, Key, Locked, Op};
 use crate::format::error::{Contended, ReadError, WriteError};
-use crate::format::meta::Meta;
+use crate::format::meta::{Change as Becomes, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
 use crate::keyspace::shard::{Reserved, Shard};
 use crate::store::core::Core;
-use crate::store::observer::Change as Becomes;
 
 /// Maximum bytes of pending writes: they have to fit into one batch of the log.
 const MAX_PENDING: usize = 1 << 30;

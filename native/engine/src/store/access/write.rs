@@ -7,15 +7,14 @@ use smallvec::SmallVec;
 use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
 use super::{Key, Locked};
-use crate::features::history::Flush;
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
-use crate::format::meta::{End, Meta};
+use crate::format::meta::{Change, End, Meta};
 use crate::format::record::delta::LEAD;
 use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
+use crate::format::spaces::Flush;
 use crate::keyspace::index::{Place, Slot};
 use crate::log::{Tier, Write};
-use crate::store::observer::Change;
 
 /// One change of an atomic batch.
 #[derive(Clone, Copy, Debug)]

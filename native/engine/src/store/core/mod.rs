@@ -15,8 +15,6 @@ use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 
 use crate::base::notices::Notices;
-use crate::features::cloud::Cloud;
-use crate::features::history::{Pins, Snapshots};
 use crate::format::address::{ChainPlace, Region, region};
 use crate::format::meta::End;
 use crate::format::record::compressed::Compression;
@@ -31,14 +29,17 @@ use crate::keyspace::live::{DataSize, Live, Plain, Share};
 use crate::keyspace::object::Codec;
 use crate::keyspace::shard::{Damage, Shard, View};
 use crate::keyspace::usage::Usage;
+use crate::log::counters::Counters;
 use crate::log::expiry_mark::MarkWriter;
 use crate::log::{Log, SegmentState};
-use crate::maintenance::scrub::Scrub;
+use crate::store::corruption::Scrub;
+use crate::store::held_files::Snapshots;
 use crate::store::observer::{Changed, Observer};
+use crate::store::offload::Remote;
 use crate::store::options::Options;
 use crate::store::pages::Pages;
+use crate::store::pins::Pins;
 use crate::store::retained_segments::Lasting;
-use crate::store::stats::Counters;
 use budget::Budget;
 pub(crate) use budget::open_segment_window;
 pub(crate) use naming::{HintState, Naming};
@@ -90,7 +91,7 @@ pub(crate) struct Core {
     pub chunks: Arc<Chunks>,
     pub fetcher: Arc<Fetcher>,
     pub naming: Naming,
-    pub cloud: Option<Cloud>,
+    pub remote: Remote,
     pub objects: Objects,
     pub pages: Pages,
     pub codec: Arc<dyn Codec>,
@@ -125,7 +126,7 @@ impl Core {
         let waiters_called = || Arc::clone(&options.waiters_called);
         Core {
             log,
-            cloud: options.cloud.clone().map(|tier| Cloud::new(tier, 1 << manifest.shift)),
+            remote: Remote::default(),
             naming: Naming::new(shards.len()),
             views: shards.iter_mut().map(Shard::publish).collect(),
             sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use crossbeam_epoch as epoch;
 
 use crate::base::io::File;
-use crate::features::cloud::{RemoteFile, remains_of, whole_file};
 use crate::format::address::ChainPlace;
 use crate::format::meta::Meta;
 use crate::format::record::frame::BLOCK;
@@ -18,9 +17,11 @@ use crate::format::record::hint::{Hint, HintEntry};
 use crate::format::record::{HEADER, Header, View};
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::shard::{Damage, Name, Shard};
+use crate::log::counters::Counters;
+use crate::log::remote_file::RemoteFile;
+use crate::log::remote_view::{remains_of, whole_file};
 use crate::store::access::{Access, Op};
 use crate::store::core::Core;
-use crate::store::stats::Counters;
 
 /// Approximate duration of one step. A device may be slow to fail each unreadable block.
 const STEP: Duration = Duration::from_millis(100);

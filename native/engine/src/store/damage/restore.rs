@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use crossbeam_epoch as epoch;
 
 use crate::base::io::{File, OpenMode};
-use crate::features::cloud::RemoteFile;
 use crate::format::record::frame::{self, BLOCK};
 use crate::log::Files;
+use crate::log::remote_file::RemoteFile;
 use crate::store::core::Core;
 
 /// Bytes that are compared at a time.

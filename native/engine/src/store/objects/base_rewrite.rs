@@ -17,8 +17,8 @@ use crate::keyspace::chains::{Chain, ColdValue, Folded, Records};
 use crate::keyspace::object::{Image, LiveImage, Object};
 use crate::keyspace::shard::{Shard, Space};
 use crate::log::Write;
+use crate::log::counters::Counters;
 use crate::store::core::Core;
-use crate::store::stats::Counters;
 
 /// The longest image that is written at once, under the lock.
 pub(crate) const SMALL_IMAGE: u64 = 64 << 10;

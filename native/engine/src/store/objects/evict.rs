@@ -10,8 +10,8 @@ use crate::format::record::total_len;
 use crate::keyspace::chains::{Chain, ColdValue, Discarded, IdleCursor};
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{Shard, Space};
+use crate::log::counters::Counters;
 use crate::store::core::Core;
-use crate::store::stats::Counters;
 
 /// Maximum objects evicted, and bytes written for them, per hold of a shard's lock.
 const BATCH: usize = 16;

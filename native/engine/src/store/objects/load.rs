@@ -16,8 +16,8 @@ use crate::keyspace::index::Place;
 use crate::keyspace::object::{Malformed, Object};
 use crate::keyspace::shard::{Damage, Shard};
 use crate::log::LARGE_VALUE;
+use crate::log::counters::Counters;
 use crate::store::core::Core;
-use crate::store::stats::Counters;
 
 /// Begins to load `value`; `None` if it has changed since it was requested, or is already loaded.
 pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {

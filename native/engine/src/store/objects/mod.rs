@@ -9,6 +9,7 @@ mod base_rewrite;
 mod evict;
 mod keep;
 mod load;
+mod meta_delta;
 mod resolve;
 #[cfg(test)]
 mod tests;

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use crossbeam_epoch::{self as epoch, Guard};
+use crossbeam_epoch as epoch;
+use crossbeam_epoch::Guard;
 
 use super::keys::{self, PageKey};
-use crate::features::cloud::{RemoteFile, is_unavailable};
 use crate::format::address::{Region, region};
 use crate::format::record::compressed::decompress;
 use crate::format::record::in_memory::RecordRef;
@@ -16,6 +16,7 @@ use crate::keyspace::fetch::{ColdRef, Landing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
 use crate::keyspace::paged::{PageError, PageId, PageSource};
+use crate::log::remote_file::{RemoteFile, is_unavailable};
 use crate::store::core::Core;
 
 /// Maximum pages for a non-blocking reader. They must be in memory at the same time.
@@ -145,7 +146,7 @@ impl<'e> PageReader<'e> {
     }
 
     fn miss(&mut self, shard: u16, cold: Vec<Slot>) -> PageError {
-        if cold.iter().any(|slot| self.core.is_unavailable(slot.address(), Part::Value)) {
+        if cold.iter().any(|slot| self.core.remote.is_unavailable(slot.address(), Part::Value)) {
             return PageError::Unavailable;
         }
         let suspects = self.core.pages.suspects.lock();
@@ -160,7 +161,7 @@ impl<'e> PageReader<'e> {
     /// The value of the record at `address`, if that is intact and has this key.
     fn load(&self, address: u64, key: &PageKey) -> Result<Option<Vec<u8>>, PageError> {
         let Some(place) = self.core.locate(address) else { return Ok(None) };
-        let remote = self.core.cloud.as_ref().zip(RemoteFile::of(&*place.file));
+        let remote = self.core.remote.offload().zip(RemoteFile::of(&*place.file));
         let read = |len: usize| {
             let mut bytes = vec![0; len];
             let outcome = match remote {

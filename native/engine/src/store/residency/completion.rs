@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crossbeam_epoch as epoch;
 
-use crate::features::cloud::{RemoteFile, is_unavailable};
 use crate::format::record::compressed::decompress;
 use crate::format::record::{Header, Kind, MAX_VALUE, View};
 use crate::format::spaces::RESERVED;
@@ -15,6 +14,7 @@ use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, Landing, after_a
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::{Damage, Shard, Space};
 use crate::log::Place;
+use crate::log::remote_file::{RemoteFile, is_unavailable};
 use crate::store::core::Core;
 
 /// Attempts to insert a record into a cache that must evict a lot for it, or whose old memory is
@@ -44,7 +44,7 @@ impl Landing for Core {
             return self.name_extent(cold);
         }
         let place = self.locate(cold.address)?;
-        if self.cloud.is_some() {
+        if self.remote.offload().is_some() {
             self.log.segments.count_read(cold.address);
         }
         let Some(remote) = RemoteFile::of(&*place.file) else {
@@ -59,8 +59,8 @@ impl Landing for Core {
     }
 
     fn divert(&self, job: Job) -> Option<Job> {
-        match &self.cloud {
-            Some(cloud) if RemoteFile::of(&*job.file).is_some() => cloud.download(self, job),
+        match self.remote.offload() {
+            Some(cloud) if RemoteFile::of(&*job.file).is_some() => cloud.fetch(self, job),
             _ => return Some(job),
         }
         None
@@ -145,10 +145,10 @@ impl Core {
 
     /// True if the error comes from the cloud tier, and so says nothing about the record.
     pub(super) fn note_if_unavailable(&self, cold: &ColdRef, error: &Error) -> bool {
-        let Some(cloud) = self.cloud.as_ref().filter(|_| is_unavailable(error)) else {
+        if self.remote.offload().is_none() || !is_unavailable(error) {
             return false;
-        };
-        cloud.note_unavailable(cold.address, cold.to == Destination::Name);
+        }
+        self.remote.note_unavailable(cold.address, cold.to == Destination::Name);
         if let Destination::Object(number) = cold.to {
             self.objects.reading(number).inspect(|load| load.abandon());
         }

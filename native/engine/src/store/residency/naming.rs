@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use super::completion::find;
 use crate::base::io::lacks_descriptors;
-use crate::features::cloud::RemoteFile;
 use crate::format::meta::Meta;
 use crate::format::record::hint::{Hint, HintBlocks, HintHeader};
 use crate::format::record::{Header, Kind, View};
@@ -18,6 +17,7 @@ use crate::keyspace::fetch::{ColdRef, Extent, Landing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{Name, NameLimit};
 use crate::log::Place;
+use crate::log::remote_file::RemoteFile;
 use crate::store::core::{Core, HintState};
 
 /// A hint up to this long is loaded by the fetching thread, which takes it about a millisecond.
@@ -69,7 +69,7 @@ impl Core {
     /// record.
     fn blocks_of_stub(&self, number: u64, remote: &RemoteFile) -> Option<Arc<HintBlocks>> {
         let Some(blocks) = remote.hint_blocks() else {
-            self.cloud.as_ref().inspect(|cloud| cloud.repair(number));
+            self.remote.offload().inspect(|cloud| cloud.repair(number));
             return None;
         };
         self.naming.hints.lock().insert(number, HintState::Loaded(Arc::clone(&blocks)));

@@ -9,12 +9,12 @@ use crossbeam_epoch as epoch;
 
 use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
 use crate::base::io::is_unreadable;
-use crate::features::cloud::RemoteFile;
 use crate::format::address::is_in_log;
+use crate::format::record::hint::each_record;
 use crate::keyspace::live::Share;
+use crate::log::remote_file::RemoteFile;
 use crate::log::{Buffer, Memory, SegmentState};
 use crate::store::core::{Core, open_segment_window};
-use crate::store::seal::each_record;
 
 /// Work of a shard's cache under one hold of the shard's lock, see `Cache::trim`.
 const TRIM_WORK: u64 = 64 << 10;

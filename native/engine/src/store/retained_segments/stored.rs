@@ -4,9 +4,9 @@ use super::{KEY, Kept};
 use crate::format::address::{Region, region};
 use crate::format::error::WriteError;
 use crate::format::meta::Meta;
+use crate::log::counters::Counters;
 use crate::log::{SegmentState, Tier};
 use crate::store::core::Core;
-use crate::store::stats::Counters;
 
 impl Core {
     /// Whether a record that is logged now may refer to the one at `address`.

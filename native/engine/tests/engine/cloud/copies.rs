@@ -66,7 +66,7 @@ fn a_snapshot_keeps_its_objects_and_can_be_received_into_another_tier() {
     let verifier = Verifier::open(Arc::clone(&view), from, summary.position).expect("open");
     let receiver = Node::new(22);
     let options = receiver.options(TINY);
-    let (tier, mut leases) = (options.cloud.clone().expect("a tier"), Vec::new());
+    let (tier, mut leases) = (CloudTier::of(&options.cloud).expect("a tier"), Vec::new());
     receiver.io.create_dir(&options.dir).expect("created");
     let mut paths = view.list(from).expect("listed");
     paths.sort();
@@ -264,7 +264,7 @@ fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_no
         (Node::of(node.io.volume_snapshot(), node.bucket.new_client()), node.objects());
     let open = || {
         let undo_period = Duration::from_millis(3 * LONG_MS);
-        let cloud = Some(CloudTier::new(CloudOptions { undo_period, ..twin.cloud(TINY) }));
+        let cloud = Some(CloudTier::new(CloudOptions { undo_period, ..twin.cloud(TINY) }) as _);
         Engine::open(Options { cloud, ..twin.options(TINY) }).expect("open")
     };
     let engine = open();
@@ -290,7 +290,7 @@ fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_no
 fn an_archive_snapshot_lets_go_of_the_segments_that_leave() {
     let (node, model) = Node::with_remote(25, 60);
     let options = node.options(0);
-    let tier = options.cloud.clone().expect("a tier");
+    let tier = CloudTier::of(&options.cloud).expect("a tier");
     let engine = Engine::open(options).expect("open");
     eventually("all is back", || cloud(&engine).remote_segments == 0);
     let snapshot = engine.snapshot().expect("a snapshot");

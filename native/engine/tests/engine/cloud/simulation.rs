@@ -27,7 +27,7 @@ fn a_crash_at_any_step_of_leaving_and_returning_loses_nothing() {
     let (node, mut model) = (Node::new(30), Model::new());
     let options = CloudOptions { delete_delay: Duration::ZERO, ..node.cloud(0) };
     let tier = CloudTier::new(options);
-    let options = Options { cloud: Some(Arc::clone(&tier)), ..node.options(0) };
+    let options = Options { cloud: Some(tier.clone()), ..node.options(0) };
     let engine = Engine::open(options).expect("open");
     fill(&engine, &mut model, 0..20, 0);
     let images = Arc::new(Mutex::new(Vec::new()));

@@ -82,7 +82,8 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
     let store_lock = Cell::new(Some(begin(&*io, dir).map_err(at)?));
     remove_store(&*io, dir).map_err(at)?;
     let mut template = Options::new(dir, Arc::clone(&io));
-    (template.cloud, template.clock) = (request.tier.clone(), Arc::clone(&request.clock));
+    template.cloud = request.tier.clone().map(|tier| tier as _);
+    template.clock = Arc::clone(&request.clock);
     template.max_memory = memory.max(budget::MIN);
     let options = |restored: &Restored| {
         // The engine is about to take this lock.
@@ -185,7 +186,7 @@ pub(super) fn at_start(
         }
     };
     let (io, clock) = (Arc::clone(&engine.io), Arc::clone(&engine.clock));
-    let (dir, tier) = (&engine.dir, engine.cloud.clone());
+    let (dir, tier) = (&engine.dir, CloudTier::of(&engine.cloud));
     let request =
         Request { target, timeline: None, io, dir, tier, clock, succeeds, progress: &mut progress };
     restore(archive, request, engine.max_memory)

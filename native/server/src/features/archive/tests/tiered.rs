@@ -32,14 +32,18 @@ impl Node {
 
     fn start(&self, options: ServerOptions) -> Fixture {
         Fixture::over_with(self.disk.clone(), options, |engine| {
-            (engine.dir, engine.segment_size, engine.cloud) = (DIR.into(), 1 << 16, self.tier());
+            (engine.dir, engine.segment_size, engine.cloud) =
+                (DIR.into(), 1 << 16, self.tier().map(|it| it as _));
         })
     }
 
     fn restore(&self, from: &Fixture, tier: Option<Arc<CloudTier>>) -> Result<u64, String> {
         assert!(from.server.flush_archive(TIMEOUT), "{:?}", from.server.archive_status());
         let archive = from.server.archive().expect("an archive");
-        let options = Options { cloud: tier, ..Options::new(DIR, Arc::new(self.disk.clone())) };
+        let options = Options {
+            cloud: tier.map(|it| it as _),
+            ..Options::new(DIR, Arc::new(self.disk.clone()))
+        };
         let summary = at_start(&archive, Target::Latest, &options, 0);
         summary.map(|it| it.remote_bytes).map_err(|error| error.to_string())
     }

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::window::{Unreadable, Window};
 use crate::base::io::File;
 use crate::format::address::ALIGN;
 use crate::format::record::compressed::decompress;
@@ -15,6 +14,7 @@ use crate::format::record::frame::{
 use crate::format::record::hint::Frames;
 use crate::format::record::segment_header::LEN as HEADER_LEN;
 use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, u32_at};
+use crate::format::window::{Unreadable, Window};
 
 /// Maximum size of a keyspace table: 65,536 ids and the number before them.
 const MAX_TABLE: u64 = 4 * 65_537;
@@ -24,7 +24,7 @@ const PATIENCE: u64 = 16;
 
 /// A defect and its offset in the file.
 #[derive(Debug)]
-pub(super) struct Trouble {
+pub(crate) struct Trouble {
     pub offset: u64,
     pub what: String,
 }
@@ -42,7 +42,7 @@ impl From<Unreadable> for Trouble {
 }
 
 /// An intact record.
-pub(super) struct Seen {
+pub(crate) struct Seen {
     pub header: Header,
     pub checksum: u32,
     /// Hash of the keyspace and key.
@@ -58,7 +58,7 @@ fn begin_hash(seed: u64, space: u32) -> Xxh3 {
 }
 
 /// See [`Seen::hash`].
-pub(super) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
+pub(crate) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
     let mut hash = begin_hash(seed, space);
     hash.update(key);
     hash.digest128()
@@ -66,8 +66,8 @@ pub(super) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
 
 /// How thoroughly a record is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Look {
-    /// Verify the checksum and decode the value.
+pub(crate) enum Look {
+    /// All of it, by its checksum.
     Verify,
     /// Verify only the checksum.
     Checksum,
@@ -77,7 +77,7 @@ pub(super) enum Look {
 
 /// A part of a segment's file that has intact records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Run {
+pub(crate) struct Run {
     pub range: Range<u64>,
     /// True for consecutive whole frames; false for scattered records in a corrupt range.
     pub whole: bool,
@@ -85,7 +85,7 @@ pub(super) struct Run {
 
 /// Tracks which frame may come next in the log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Chain {
+pub(crate) struct Chain {
     last: u64,
     incarnation: Incarnation,
     /// Frames may be missing before the next one, because of corruption or compaction.
@@ -105,8 +105,8 @@ impl Chain {
     }
 }
 
-/// Receives the findings in a segment.
-pub(super) trait Visit {
+/// Is told what is found in a segment.
+pub(crate) trait Visit {
     /// An intact record.
     fn record(&mut self, offset: u64, record: &Seen);
     /// A corrupt range.
@@ -119,7 +119,7 @@ pub(super) trait Visit {
 
 /// The result of walking a segment.
 #[derive(Debug, Default)]
-pub(super) struct Walked {
+pub(crate) struct Walked {
     pub runs: Vec<Run>,
     pub frames: Frames,
     pub count: u64,
@@ -186,7 +186,7 @@ pub(crate) fn visit_intact(
 }
 
 /// Reads the records of a segment's file.
-pub(super) struct Reader<'f> {
+pub(crate) struct Reader<'f> {
     window: Window<'f>,
     log_id: u64,
     /// Address of the file's first byte.
@@ -198,7 +198,7 @@ pub(super) struct Reader<'f> {
 
 impl<'f> Reader<'f> {
     /// For the segment of store `log_id` that begins at address `start`; `seed` keys the hashes.
-    pub(super) fn new(window: Window<'f>, log_id: u64, start: u64, seed: u64) -> Reader<'f> {
+    pub(crate) fn new(window: Window<'f>, log_id: u64, start: u64, seed: u64) -> Reader<'f> {
         let work = window.len().saturating_mul(PATIENCE).saturating_add(1 << 26);
         Reader { window, log_id, start, seed, work }
     }
@@ -207,7 +207,7 @@ impl<'f> Reader<'f> {
     ///
     /// # Errors
     /// There is no intact one.
-    pub(super) fn record(&mut self, offset: u64, limit: u64, look: Look) -> Result<Seen, Trouble> {
+    pub(crate) fn record(&mut self, offset: u64, limit: u64, look: Look) -> Result<Seen, Trouble> {
         if limit.saturating_sub(offset) < HEADER as u64 {
             return Err(Trouble::at(offset, "truncated record header"));
         }
@@ -297,8 +297,8 @@ impl<'f> Reader<'f> {
     /// value.
     ///
     /// # Errors
-    /// The record can no longer be read.
-    pub(super) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Trouble> {
+    /// It cannot be read any more.
+    pub(crate) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Trouble> {
         let limit = self.window.len();
         let seen = self.record(offset, limit, Look::Verify)?;
         let key_at = offset + HEADER as u64;
@@ -359,9 +359,9 @@ impl<'f> Reader<'f> {
         Ok(frame)
     }
 
-    /// Walks a segment whose frames end at the offset `end` according to other metadata. With
-    /// `None`, as at the end of the log, the frames must reach the offset `at_least`.
-    pub(super) fn walk(
+    /// Goes through a segment whose frames end at the offset `end`, as something else in the store
+    /// says; `None` if nothing does, as at the end of the log. Then they go `at_least` so far.
+    pub(crate) fn walk(
         &mut self,
         end: Option<u64>,
         at_least: u64,
@@ -503,9 +503,10 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// Visits the headers of all records, verifying only the frame headers. Returns the range of
-    /// frames, their count, and whether the last one closed the log.
-    pub(super) fn skim(&mut self, visit: &mut dyn FnMut(&Header)) -> (Frames, u64, bool) {
+    /// Goes through the frames by their headers, and those of their records, without verifying
+    /// more than the frames' headers. Says which they are, how many, and whether the last one closed
+    /// the log.
+    pub(crate) fn skim(&mut self, visit: &mut dyn FnMut(&Header)) -> (Frames, u64, bool) {
         let limit = self.window.len();
         let (mut at, mut chain, mut closed) =
             (BLOCK, Chain { gap: true, ..Chain::default() }, false);
@@ -528,7 +529,7 @@ impl<'f> Reader<'f> {
     }
 
     /// Visits the records of a part that was walked before.
-    pub(super) fn revisit(
+    pub(crate) fn revisit(
         &mut self,
         run: &Run,
         visit: &mut dyn FnMut(u64, &Seen),

@@ -12,15 +12,15 @@ const SMALL: u64 = 4096;
 
 /// A failed read.
 #[derive(Debug)]
-pub(super) struct Unreadable {
-    /// Byte offset in the file.
+pub(crate) struct Unreadable {
+    /// Where in the file.
     pub offset: u64,
     pub error: Error,
 }
 
 impl Unreadable {
-    /// A short description.
-    pub(super) fn what(&self) -> String {
+    /// In a few words.
+    pub(crate) fn what(&self) -> String {
         if self.error.kind() == ErrorKind::UnexpectedEof {
             "the file ends here".into()
         } else {
@@ -29,8 +29,8 @@ impl Unreadable {
     }
 }
 
-/// Reads a file in chunks, mostly sequentially.
-pub(super) struct Window<'f> {
+/// Reads a file piece by piece, mostly from its beginning to its end.
+pub(crate) struct Window<'f> {
     file: &'f dyn File,
     len: u64,
     buffer: Vec<u8>,
@@ -41,25 +41,25 @@ pub(super) struct Window<'f> {
 
 impl<'f> Window<'f> {
     /// The first `len` bytes of `file`.
-    pub(super) fn new(file: &'f dyn File, len: u64) -> Window<'f> {
+    pub(crate) fn new(file: &'f dyn File, len: u64) -> Window<'f> {
         Window { file, len, buffer: Vec::new(), at: 0, failed: 0..0 }
     }
 
-    /// `offset`, or the end of its chunk if reading that has just failed.
-    pub(super) fn skip_failed(&self, offset: u64) -> u64 {
+    /// `offset`, or the end of the piece around it if reading that has just failed.
+    pub(crate) fn skip_failed(&self, offset: u64) -> u64 {
         if self.failed.contains(&offset) { self.failed.end } else { offset }
     }
 
     /// Where the readable part ends.
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.len
     }
 
     /// Between 1 and `most` bytes at `offset`.
     ///
     /// # Errors
-    /// `offset` is beyond the end, or the read fails.
-    pub(super) fn piece(&mut self, offset: u64, most: u64) -> Result<&[u8], Unreadable> {
+    /// There are none, or the device says so.
+    pub(crate) fn piece(&mut self, offset: u64, most: u64) -> Result<&[u8], Unreadable> {
         let held = self.at..self.at + self.buffer.len() as u64;
         if !held.contains(&offset) {
             self.fill(offset)?;
@@ -73,7 +73,7 @@ impl<'f> Window<'f> {
     ///
     /// # Errors
     /// As [`Window::piece`].
-    pub(super) fn array<const N: usize>(&mut self, offset: u64) -> Result<[u8; N], Unreadable> {
+    pub(crate) fn array<const N: usize>(&mut self, offset: u64) -> Result<[u8; N], Unreadable> {
         let mut out = [0; N];
         let mut filled = 0;
         while filled < N {
@@ -88,7 +88,7 @@ impl<'f> Window<'f> {
     ///
     /// # Errors
     /// As [`Window::piece`].
-    pub(super) fn each_piece(
+    pub(crate) fn each_piece(
         &mut self,
         from: u64,
         to: u64,

@@ -1,28 +1,23 @@
 //! The stub: the local file that stands for a remote segment. FORMAT.md has the diagram.
 
+use std::fmt;
 use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::leases::ObjectName;
 use crate::base::io::{File, Io, OpenMode, write_in_pieces};
 use crate::format::address::{MERGED, Region};
 use crate::format::record::frame::BLOCK;
-use crate::format::record::hint::{HintHeader, HintWriter};
+use crate::format::record::hint::{HintHeader, HintWriter, each_record};
 use crate::format::record::segment_header::{self, SegmentHeader};
 use crate::format::record::{Header, Kind, total_len, u32_at, u64_at};
 use crate::format::spaces::RESERVED;
-use crate::store::seal::each_record;
 
-/// Temporary name of a stub, or of a returning segment, while it is written.
-pub(crate) const NEW_STUB: &str = "remote.new";
-/// Temporary name of the disk cache's file, until it is unlinked.
-pub(crate) const NEW_CACHE: &str = "cache.new";
 const MAGIC: u64 = u64::from_le_bytes(*b"FERCREM1");
 const VERSION: u32 = 1;
 /// Where the segment's own header is in the stub's, and where the hint begins.
 const SEGMENT_HEADER_AT: usize = 80;
-pub(super) const HEADER_LEN: u64 = SEGMENT_HEADER_AT as u64 + segment_header::LEN;
+pub(crate) const HEADER_LEN: u64 = SEGMENT_HEADER_AT as u64 + segment_header::LEN;
 /// Set if the segment's file had a hint.
 const FLAG_HINTED: u64 = 1;
 
@@ -32,12 +27,12 @@ pub(crate) fn is_stub(bytes: &[u8]) -> bool {
 }
 
 /// Whether the stub has a copy of the record: the server's own data must survive an outage.
-pub(super) fn is_kept(header: &Header) -> bool {
+pub(crate) fn is_kept(header: &Header) -> bool {
     header.space == RESERVED && matches!(header.kind, Kind::Put | Kind::PutCompressed)
 }
 
-/// Creates a file, replacing any left by an earlier attempt.
-pub(super) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
+/// Creates a file in place of whatever an earlier attempt has left.
+pub(crate) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
     match io.remove(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => io.open(path, OpenMode::Create),
@@ -46,7 +41,7 @@ pub(super) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
 
 /// The decoded header of a stub.
 #[derive(Clone, Copy)]
-pub(super) struct StubHeader {
+pub(crate) struct StubHeader {
     pub object: ObjectName,
     pub segment: SegmentHeader,
     /// The object is the segment's file up to the end of its frames.
@@ -59,7 +54,7 @@ pub(super) struct StubHeader {
 }
 
 impl StubHeader {
-    pub(super) fn decode(bytes: &[u8]) -> std::result::Result<StubHeader, String> {
+    pub(crate) fn decode(bytes: &[u8]) -> std::result::Result<StubHeader, String> {
         let bytes = bytes.get(..HEADER_LEN as usize).ok_or("the stub is truncated")?;
         if !is_stub(bytes) || crc32c::crc32c(&bytes[12..]) != u32_at(bytes, 8) {
             return Err("stub header checksum mismatch".into());
@@ -100,15 +95,15 @@ impl StubHeader {
     }
 
     /// The length of the segment's address range.
-    pub(super) fn covered(&self) -> u64 {
+    pub(crate) fn covered(&self) -> u64 {
         u64::from(self.segment.span) << self.segment.shift
     }
 
-    pub(super) fn start(&self) -> u64 {
+    pub(crate) fn start(&self) -> u64 {
         start_of(&self.segment)
     }
 
-    pub(super) fn stub_len(&self) -> u64 {
+    pub(crate) fn stub_len(&self) -> u64 {
         HEADER_LEN + self.hint_len + self.kept_len
     }
 }
@@ -117,8 +112,8 @@ fn start_of(header: &SegmentHeader) -> u64 {
     MERGED | header.id << header.shift
 }
 
-/// The parts of a merged segment that stay local.
-pub(super) struct Contents {
+/// What stays local of a merged segment.
+pub(crate) struct Contents {
     pub header: SegmentHeader,
     pub object_len: u64,
     pub hint: Vec<u8>,
@@ -129,9 +124,9 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Builds the contents from a merged segment's file, with or without its hint. `None` unless
-    /// all frames are intact.
-    pub(super) fn of_segment(bytes: &[u8]) -> Option<Contents> {
+    /// Of the bytes of a merged segment's file, with or without its hint. `None` unless all frames
+    /// are intact.
+    pub(crate) fn of_segment(bytes: &[u8]) -> Option<Contents> {
         let header = SegmentHeader::decode(bytes).ok().filter(|it| it.region == Region::Merged)?;
         let (start, covered) = (start_of(&header), (header.span as usize) << header.shift);
         let (frames, old_hint) = bytes.split_at(bytes.len().min(covered));
@@ -159,7 +154,7 @@ impl Contents {
         is_whole.then_some(Contents { header, object_len, hint, kept, raw_bytes, was_hinted })
     }
 
-    pub(super) fn stub_header(&self, object: ObjectName) -> StubHeader {
+    pub(crate) fn stub_header(&self, object: ObjectName) -> StubHeader {
         StubHeader {
             object,
             segment: self.header,
@@ -172,9 +167,55 @@ impl Contents {
     }
 
     /// Writes the stub to an empty file, durably.
-    pub(super) fn write_stub(&self, file: &dyn File, object: ObjectName) -> Result<()> {
+    pub(crate) fn write_stub(&self, file: &dyn File, object: ObjectName) -> Result<()> {
         file.write_all_at(&self.stub_header(object).encode(), 0)?;
         write_in_pieces(file, &self.hint, HEADER_LEN)?;
         write_in_pieces(file, &self.kept, HEADER_LEN + self.hint.len() as u64)
+    }
+}
+
+/// The object with a segment's frames. No name is used twice, so that a request which arrives
+/// late can neither replace nor delete an object that is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ObjectName {
+    /// The copy of the store that may delete it.
+    pub owner: u64,
+    /// The ID of the merged segment.
+    pub segment: u64,
+    /// The object's number, followed by random bits.
+    pub nonce: u64,
+}
+
+/// The folder with everything that belongs to an owner.
+pub(crate) fn prefix(owner: u64) -> String {
+    format!("tier/{owner:016x}")
+}
+
+/// A nonce is the object's number, followed by so many random bits.
+pub(crate) const RANDOM_BITS: u32 = 28;
+
+impl ObjectName {
+    /// Objects under one prefix are numbered in the order of their creation, from 1.
+    pub(crate) fn number(&self) -> u64 {
+        self.nonce >> RANDOM_BITS
+    }
+
+    pub(crate) fn folder(owner: u64) -> String {
+        format!("{}/segments", prefix(owner))
+    }
+
+    /// `None` for an object in the owner's folder that the tier has not made.
+    pub(crate) fn parse(owner: u64, name: &str) -> Option<ObjectName> {
+        let (segment, nonce) = name.rsplit_once('/')?.1.split_once('-')?;
+        let number = |hex| u64::from_str_radix(hex, 16).ok();
+        let parsed = ObjectName { owner, segment: number(segment)?, nonce: number(nonce)? };
+        (parsed.to_string() == name).then_some(parsed)
+    }
+}
+
+impl fmt::Display for ObjectName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let folder = ObjectName::folder(self.owner);
+        write!(out, "{folder}/{:012x}-{:016x}", self.segment, self.nonce)
     }
 }

@@ -35,12 +35,12 @@ const FLUSH_PART: u64 = 32;
 const MAX_FLUSH_BYTES: u64 = 16 * BLOCK;
 /// Bytes that a segment takes in the list of segments.
 const LISTED: u64 = 64;
-/// More space than this makes no difference, and sums of it do not overflow.
-pub(super) const AMPLE: u64 = 1 << 56;
+/// More space than this changes nothing, and sums of it do not overflow.
+pub(crate) const AMPLE: u64 = 1 << 56;
 
 /// The state of the disk and the store at one moment. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Measurement {
+pub(crate) struct Measurement {
     pub segment_size: u64,
     /// Free space, and the files that are held without contents.
     pub pool: u64,
@@ -80,7 +80,7 @@ pub(super) struct Measurement {
 /// The division of disk space among the tiers of writes. Sizes are in bytes of disk space.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Budget {
-    pub(super) measured: Measurement,
+    pub(crate) measured: Measurement,
     pub unit: u64,
     /// All remaining space, inside or outside the log's files.
     left: i64,
@@ -94,7 +94,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn of(measured: Measurement) -> Budget {
+    pub(crate) fn of(measured: Measurement) -> Budget {
         let Measurement { segment_size, pool, stored, .. } = measured;
         let capacity = pool + stored;
         let unit = segment_size.min(capacity / UNIT_PART);
@@ -192,7 +192,7 @@ impl Budget {
             || self.measured.holds_writes
     }
 
-    pub(super) fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         let in_files = self.physical_end().saturating_sub(self.measured.position);
         self.slack().min(in_files as i64) < (self.unit / 2) as i64
     }
@@ -223,19 +223,18 @@ impl Budget {
     }
 
     /// Whether `bytes` are certainly free, and not held in files.
-    pub(super) fn has_free(&self, bytes: u64) -> bool {
+    pub(crate) fn has_free(&self, bytes: u64) -> bool {
         self.affords(bytes + self.measured.runway.saturating_sub(self.unit))
     }
 
     /// Whether a hint of `bytes` leaves compaction its part. A segment can do without one.
-    pub(super) fn affords_hint(&self, bytes: u64) -> bool {
+    pub(crate) fn affords_hint(&self, bytes: u64) -> bool {
         let Measurement { pool, allocated_end, position, .. } = self.measured;
         pool + allocated_end >= position + bytes + COMPACTION_UNITS * self.unit
     }
 
-    /// The maximum that a round which copies `bytes` may write. Size classes can be a third too
-    /// low.
-    pub(super) fn round_bound(&self, bytes: u64) -> u64 {
+    /// What a round that copies `bytes` may write. Size classes can be a third too low.
+    pub(crate) fn round_bound(&self, bytes: u64) -> u64 {
         bytes + bytes / 3 + self.margin()
     }
 
@@ -281,7 +280,7 @@ impl Budget {
 
     /// How many files to hold. The reserve gets no more than the data fill, so that small stores
     /// stay small, and the runway no more than writes may still use.
-    pub(super) fn reserve_files(&self) -> u64 {
+    pub(crate) fn reserve_files(&self) -> u64 {
         let Measurement { segment_size: size, used, runway, .. } = self.measured;
         match ((self.compaction + self.unit).min(used) + size / 2) / size {
             0 => 0,
@@ -306,8 +305,8 @@ impl Budget {
         (self.measured.position + self.records_in(space)).min(self.ordinary_end())
     }
 
-    /// The address that each tier may reach: at least `floors`, as far as the disk allows.
-    pub(super) fn ends(&self, floors: [u64; TIERS]) -> [u64; TIERS] {
+    /// The address that each tier may reach, and at least `floors` as far as the disk goes.
+    pub(crate) fn ends(&self, floors: [u64; TIERS]) -> [u64; TIERS] {
         let (slack, unit) = (self.slack(), self.unit as i64);
         let write = match self.measured {
             Measurement { holds_writes: true, .. } => -unit,
@@ -335,11 +334,10 @@ impl Budget {
         })
     }
 
-    /// How far deletions may go when compaction has nothing left to do. The reserve is then
-    /// incomplete, because something else has filled the disk, and keeping it has no benefit. A
-    /// follower cannot distinguish deletions from other writes, so it leaves most of the reserve
-    /// alone.
-    pub(super) fn last_resort(&self, follows: bool) -> [u64; TIERS] {
+    /// How far deletions may go when compaction has nothing left to do. The reserve is not whole
+    /// then, because something else has filled the disk, and keeping it would help nobody. A
+    /// follower cannot tell deletions from other writes, so it leaves most of it alone.
+    pub(crate) fn last_resort(&self, follows: bool) -> [u64; TIERS] {
         let (beside, unit) = (self.beside_compaction(), self.unit as i64);
         let delete = if follows { beside + unit / 4 } else { beside.max(self.left / 2) };
         let mut floors = [0; TIERS];

@@ -3,18 +3,16 @@
 //! Backups omit the file, so every store that is opened from one gets a new timeline. A cluster
 //! node takes its timeline from its cluster, and has the file only for pins.
 
-use std::fmt::{Display, Formatter};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{Error, ErrorKind, Result};
-use std::str::FromStr;
 use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::LogPosition;
 use crate::base::io::{OpenMode, is_full};
 use crate::engine::Engine;
 use crate::format::record::{u32_at, u64_at};
+use crate::format::timeline::{LogPosition, Timeline};
 use crate::log::Files;
 use crate::store::access::Access;
 use crate::store::core::Core;
@@ -32,29 +30,8 @@ const NAME: usize = 16;
 const UPLOADS: usize = 256;
 const UPLOAD: usize = 16;
 
-/// One linear history of a log. Copies of a store that continue independently have different
-/// timelines.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Timeline(pub u64);
-
-impl Display for Timeline {
-    fn fmt(&self, out: &mut Formatter<'_>) -> std::fmt::Result {
-        write!(out, "{:016x}", self.0)
-    }
-}
-
-impl FromStr for Timeline {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> std::result::Result<Timeline, &'static str> {
-        let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let id = u64::from_str_radix(text, 16).ok().filter(|_| is_hex);
-        id.map(Timeline).ok_or("a timeline is 16 hexadecimal digits")
-    }
-}
-
-/// Distinguishes a data directory from its copies, which have the same timeline. The archive's
-/// writer maintains it. Opening the store without an archive preserves it.
+/// What tells a data directory from its copies, which have the same timeline. The archive's writer
+/// maintains it, and an opening without an archive keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     /// From the oldest to the newest. At most [`Lineage::MAX_UPLOADS`] are saved.
@@ -100,7 +77,7 @@ impl Stored {
         let file = files.open(&files.dir.join(TIMELINE_FILE), OpenMode::Read);
         match file.and_then(|file| file.read_exact_at(&mut bytes, 0)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) if crate::maintenance::scrub::is_loss(&error) => return Ok(None),
+            Err(error) if crate::base::io::is_loss(&error) => return Ok(None),
             read => read?,
         }
         if crc32c::crc32c(&bytes[4..]) != u32_at(&bytes, 0) || u64_at(&bytes, 8) != files.log_id {

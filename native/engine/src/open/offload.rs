@@ -1,4 +1,4 @@
-//! Makes space in a store that an [`Appender`](super::Appender) is continuing.
+//! Makes space in a store that an [`Appender`](crate::history::Appender) is continuing.
 //!
 //! The store is opened as a follower. It therefore writes no frame, and compacts only those log
 //! segments that the log itself says later frames do not refer to.
@@ -58,7 +58,7 @@ pub fn offload(
     (options.merge_rate, options.scrub_interval) = (0, Duration::ZERO);
     let engine = Engine::open(options).map_err(|error| error.to_string())?;
     engine.agree(u64::MAX);
-    let cloud = engine.core().cloud.as_ref().ok_or("no cloud tier is configured");
+    let cloud = Cloud::of(engine.core()).ok_or("no cloud tier is configured");
     let local = cloud.map_err(String::from).and_then(|cloud| settle(&engine, cloud, check));
     engine.close().map_err(|error| error.to_string())?;
     local
@@ -70,7 +70,7 @@ fn settle(
     check: &mut dyn FnMut() -> std::io::Result<()>,
 ) -> Result<u64, String> {
     let (core, mut before) = (engine.core(), u64::MAX);
-    let placement = || cloud.placement(core, &engine.disk_budget());
+    let placement = || cloud.placement(core, &engine.disk().budget());
     let is_working = |placement: &Placement| {
         placement.has_uploads() || cloud.is_compacting.load(Ordering::Relaxed)
     };

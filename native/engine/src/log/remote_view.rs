@@ -9,18 +9,18 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::leases::{Lease, ObjectName};
-use super::remote_file::RemoteFile;
-use super::stub::{HEADER_LEN, is_stub};
-use super::tier::CloudTier;
 use crate::base::io::{
-    BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, read_only_file,
+    BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, is_loss, read_only_file,
 };
-use crate::maintenance::scrub::is_loss;
+use crate::format::names::MERGED_PREFIX;
+use crate::format::stub::{HEADER_LEN, ObjectName, is_stub};
+use crate::log::remote_file::{RemoteFile, RemoteObject, RemoteStorage};
 
 /// Objects that a view keeps in memory. Its callers read a file twice, and in small chunks.
 const KEPT_OBJECTS: usize = 2;
 
+/// An object that is kept from deletion.
+type HeldObject = (ObjectName, Arc<dyn RemoteObject>);
 type Downloaded = Arc<Mutex<VecDeque<(ObjectName, Arc<Vec<u8>>)>>>;
 
 /// A remote segment that is downloaded whole when any of its frames is read.
@@ -120,25 +120,25 @@ impl File for WholeFile {
 /// this or a view of it exists.
 #[derive(Clone, Debug, Default)]
 pub struct RemoteSegments {
-    tier: Option<Arc<CloudTier>>,
-    leases: Vec<Lease>,
+    storage: Option<Arc<dyn RemoteStorage>>,
+    objects: Vec<HeldObject>,
 }
 
 impl RemoteSegments {
-    pub(crate) fn add(&mut self, tier: &Arc<CloudTier>, remote: &RemoteFile) {
-        self.tier = Some(Arc::clone(tier));
-        self.leases.extend(remote.lease().cloned());
+    pub(crate) fn add(&mut self, storage: &Arc<dyn RemoteStorage>, remote: &RemoteFile) {
+        self.storage = Some(Arc::clone(storage));
+        self.objects.extend(remote.object().map(|it| (remote.header.object, Arc::clone(it))));
     }
 
     /// The number of remote segments.
     pub fn count(&self) -> usize {
-        self.leases.len()
+        self.objects.len()
     }
 
-    /// [`CloudTier::view`] for the backup's files; `io` itself if no segment is remote.
+    /// [`CloudTier::view`](crate::CloudTier::view) for the backup's files; `io` itself if no segment is remote.
     pub fn view(&self, io: Arc<dyn Io>) -> Arc<dyn Io> {
-        match &self.tier {
-            Some(tier) => View::over(io, tier, self.leases.clone()),
+        match &self.storage {
+            Some(storage) => View::over(io, Arc::clone(storage), self.objects.clone()),
             None => io,
         }
     }
@@ -146,40 +146,27 @@ impl RemoteSegments {
 
 impl PartialEq for RemoteSegments {
     fn eq(&self, other: &RemoteSegments) -> bool {
-        self.leases.iter().map(|it| it.name).eq(other.leases.iter().map(|it| it.name))
+        self.objects.iter().map(|it| it.0).eq(other.objects.iter().map(|it| it.0))
     }
 }
 
 impl Eq for RemoteSegments {}
 
-impl CloudTier {
-    /// The segment at `path` as the local file that it was, if [`CloudTier::offload`] has returned
-    /// `lease` for it. Reading its frames downloads them.
-    pub fn offloaded(self: &Arc<Self>, path: &Path, lease: &Lease) -> Option<Arc<dyn File>> {
-        let (stub, mut head) = (self.io.open(path, OpenMode::Read).ok()?, [0; HEADER_LEN as usize]);
-        stub.read_exact_at(&mut head, 0).ok()?;
-        let remote = RemoteFile::open(stub, &head, Some(self)).ok()?;
-        (remote.header.object == lease.name).then(|| whole_file(Arc::new(remote)))
-    }
-
-    /// The disk `io`, on which a stub that is opened for reading is the segment that it stands
-    /// for. Reading the frames downloads them; the header and the hint are local.
-    pub fn view(self: &Arc<Self>, io: Arc<dyn Io>) -> Arc<dyn Io> {
-        View::over(io, self, Vec::new())
-    }
-}
-
-struct View {
+/// A disk on which stubs read as the segments that they stand for.
+pub(crate) struct View {
     io: Arc<dyn Io>,
-    tier: Arc<CloudTier>,
+    storage: Arc<dyn RemoteStorage>,
     downloaded: Downloaded,
-    _leases: Vec<Lease>,
+    _objects: Vec<HeldObject>,
 }
 
 impl View {
-    fn over(io: Arc<dyn Io>, tier: &Arc<CloudTier>, leases: Vec<Lease>) -> Arc<dyn Io> {
-        let (tier, downloaded) = (Arc::clone(tier), Downloaded::default());
-        Arc::new(View { io, tier, downloaded, _leases: leases })
+    pub(crate) fn over(
+        io: Arc<dyn Io>,
+        storage: Arc<dyn RemoteStorage>,
+        objects: Vec<HeldObject>,
+    ) -> Arc<dyn Io> {
+        Arc::new(View { io, storage, downloaded: Downloaded::default(), _objects: objects })
     }
 }
 
@@ -191,10 +178,11 @@ impl Io for View {
         // A file that is unreadable or corrupt is returned as it is, so its reader meets the same
         // error.
         if mode == OpenMode::Read
-            && CloudTier::can_offload(name)
+            && name.starts_with(MERGED_PREFIX)
             && file.read_exact_at(&mut head, 0).is_ok()
             && is_stub(&head)
-            && let Ok(remote) = RemoteFile::open(Arc::clone(&file), &head, Some(&self.tier))
+            && let Ok(remote) =
+                RemoteFile::open(Arc::clone(&file), &head, Some(Arc::clone(&self.storage)))
         {
             let downloaded = Arc::clone(&self.downloaded);
             return Ok(Arc::new(WholeFile::new(Arc::new(remote), downloaded)));

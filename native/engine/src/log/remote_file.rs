@@ -2,31 +2,48 @@
 //! bucket. It always has a hint, even if the local file had none.
 
 use std::any::Any;
+use std::fmt::Debug;
 use std::io::{Error, ErrorKind, Result};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use ferric_bucket::Error as BucketError;
-
-use super::client::{is_unavailable, unavailable};
-use super::leases::{Lease, prefix};
-use super::owner::epoch_name;
-use super::stub::{Contents, HEADER_LEN, StubHeader, is_kept};
-use super::tier::{CloudTier, Failure};
-use crate::base::io::{File, Unreadable, read_only_file};
+use crate::base::io::{File, read_only_file};
+use crate::base::random::random_u64;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintBlocks};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::{Header, Kind, View};
+use crate::format::stub::{Contents, HEADER_LEN, ObjectName, StubHeader, is_kept, prefix};
 use crate::log::Place;
-use crate::maintenance::recovery::random_u64;
 
-/// Maximum bytes of one request.
-const MAX_RANGE: u64 = 8 << 20;
-/// A truncated object is recovered in chunks of this size.
+/// A truncated object is recovered in pieces of this size.
 const REMAINS_BYTES: u64 = 256 << 10;
+
+/// Holds the frames of remote segments. [`CloudTier`](crate::CloudTier) implements it.
+pub trait RemoteStorage: Any + Debug + Send + Sync {
+    /// Opens an object without a request. It is not deleted while the result exists.
+    fn object(self: Arc<Self>, name: ObjectName) -> Arc<dyn RemoteObject>;
+
+    /// Bytes that the store may keep on the local disk, if that is limited.
+    fn local_limit(&self) -> Option<u64>;
+}
+
+/// The frames of one remote segment.
+pub trait RemoteObject: Any + Debug + Send + Sync {
+    /// Downloads a range. The time `since` the read was requested counts against its timeout.
+    ///
+    /// # Errors
+    /// [`Unreadable`](crate::io::Unreadable) if the object is missing or truncated, else one that
+    /// [`is_unavailable`].
+    fn download(
+        &self,
+        range: Range<u64>,
+        since: Instant,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Vec<u8>>;
+}
 
 /// The bytes that a segment's file takes on the local disk.
 pub(crate) fn stored_len(file: &dyn File) -> Result<u64> {
@@ -42,13 +59,13 @@ struct Index {
 
 pub(crate) struct RemoteFile {
     stub: Arc<dyn File>,
-    pub(super) header: StubHeader,
+    pub(crate) header: StubHeader,
     /// Absent in tools that read only the local disk.
-    source: Option<(Arc<CloudTier>, Lease)>,
+    source: Option<Arc<dyn RemoteObject>>,
     /// Loaded at its first use.
     index: OnceLock<Index>,
     /// Names the segment's blocks in the disk cache.
-    pub(super) cache_key: AtomicU64,
+    pub(crate) cache_key: AtomicU64,
 }
 
 impl RemoteFile {
@@ -59,21 +76,21 @@ impl RemoteFile {
     pub(crate) fn open(
         stub: Arc<dyn File>,
         head: &[u8],
-        tier: Option<&Arc<CloudTier>>,
+        storage: Option<Arc<dyn RemoteStorage>>,
     ) -> std::result::Result<RemoteFile, String> {
         let header = StubHeader::decode(head)?;
         if stub.len().is_ok_and(|len| len < header.stub_len()) {
             return Err("the stub is truncated".into());
         }
-        Ok(RemoteFile::new(stub, header, tier))
+        Ok(RemoteFile::new(stub, header, storage))
     }
 
-    pub(super) fn new(
+    pub(crate) fn new(
         stub: Arc<dyn File>,
         header: StubHeader,
-        tier: Option<&Arc<CloudTier>>,
+        storage: Option<Arc<dyn RemoteStorage>>,
     ) -> RemoteFile {
-        let source = tier.map(|tier| (Arc::clone(tier), tier.leases.acquire(header.object)));
+        let source = storage.map(|storage| storage.object(header.object));
         let cache_key = AtomicU64::new(random_u64());
         RemoteFile { stub, header, source, index: OnceLock::new(), cache_key }
     }
@@ -91,8 +108,8 @@ impl RemoteFile {
         Arc::clone(&self.stub)
     }
 
-    pub(crate) fn lease(&self) -> Option<&Lease> {
-        self.source.as_ref().map(|(_, lease)| lease)
+    pub(crate) fn object(&self) -> Option<&Arc<dyn RemoteObject>> {
+        self.source.as_ref()
     }
 
     /// The folder of the bucket that its object is in.
@@ -173,12 +190,12 @@ impl RemoteFile {
         Some(bytes)
     }
 
-    /// The stub's contents; `None` if any part is corrupt.
-    pub(super) fn contents(&self) -> Result<Option<Contents>> {
+    /// What the stub is made of; `None` if any of it is corrupt.
+    pub(crate) fn contents(&self) -> Result<Option<Contents>> {
         let StubHeader { segment, object_len, hint_len, raw_bytes, was_hinted, .. } = self.header;
         let mut bytes = vec![0; self.header.stub_len() as usize];
         match self.stub.read_uncached(&mut bytes, 0) {
-            Err(error) if crate::maintenance::scrub::is_loss(&error) => return Ok(None),
+            Err(error) if crate::base::io::is_loss(&error) => return Ok(None),
             read => read?,
         }
         let kept = bytes.split_off((HEADER_LEN + hint_len) as usize);
@@ -201,46 +218,25 @@ impl RemoteFile {
         Ok(self.contents()?.is_some())
     }
 
-    /// Downloads a range of the object. The time `since` the read was wanted counts against its
-    /// timeout.
-    ///
-    /// # Errors
-    /// [`Unreadable`] if the object is missing or truncated, else one that [`is_unavailable`].
-    pub(super) fn download(
+    /// See [`RemoteObject::download`].
+    pub(crate) fn download(
         &self,
         range: Range<u64>,
-        mut since: Instant,
+        since: Instant,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Vec<u8>> {
-        let Some((tier, _)) = &self.source else {
-            return Err(unavailable("the segment is in the cloud tier, and no bucket is set"));
-        };
-        let mut bytes = Vec::new();
-        for start in range.clone().step_by(MAX_RANGE as usize) {
-            let part = start..range.end.min(start + MAX_RANGE);
-            match self.request(tier, part, since, is_cancelled) {
-                Ok(part) if bytes.is_empty() => bytes = part,
-                Ok(part) => bytes.extend_from_slice(&part),
-                Err(error) => {
-                    if is_unavailable(&error) {
-                        tier.counters.failed_reads.fetch_add(1, Ordering::Relaxed);
-                        tier.read_failure.get_or_init(|| error.to_string());
-                    }
-                    return Err(error);
-                }
-            }
-            bytes.reserve_exact((range.end - range.start) as usize - bytes.len());
-            since = Instant::now();
+        match &self.source {
+            Some(object) => object.download(range, since, is_cancelled),
+            None => Err(unavailable("the segment is in the cloud tier, and no bucket is set")),
         }
-        Ok(bytes)
     }
 
     /// The object as far as the bucket has it, then zeros, with the records that the stub keeps.
-    pub(super) fn download_remains(&self) -> Result<Vec<u8>> {
+    pub(crate) fn download_remains(&self) -> Result<Vec<u8>> {
         let (len, mut bytes) = (self.object_len(), Vec::new());
         for start in (0..len).step_by(REMAINS_BYTES as usize) {
             match self.download(start..len.min(start + REMAINS_BYTES), Instant::now(), &|| false) {
-                Err(error) if crate::maintenance::scrub::is_loss(&error) => break,
+                Err(error) if crate::base::io::is_loss(&error) => break,
                 piece => bytes.extend(piece?),
             }
         }
@@ -254,43 +250,8 @@ impl RemoteFile {
         Ok(bytes)
     }
 
-    fn request(
-        &self,
-        tier: &CloudTier,
-        range: Range<u64>,
-        since: Instant,
-        is_cancelled: &dyn Fn() -> bool,
-    ) -> Result<Vec<u8>> {
-        let (client, object, offset) = (&tier.client, self.header.object, range.start);
-        if let Some(cause) = client.outage() {
-            return Err(unavailable(cause));
-        }
-        let left = client.timeout.saturating_sub(since.elapsed());
-        if left.is_zero() {
-            return Err(unavailable("too many reads are waiting for the bucket"));
-        }
-        let session = client.session(is_cancelled);
-        let outcome = match session.read(&object.to_string(), range, left) {
-            Ok(bytes) => Ok(bytes),
-            // An object counts as lost only if this is the right bucket.
-            Err(error @ (BucketError::NotFound(_) | BucketError::Truncated(_))) => {
-                Err(match session.read_token(&epoch_name(object.owner, 1)) {
-                    Ok(Some(_)) => Unreadable { offset, source: Error::other(error) }.into(),
-                    Ok(None) => unavailable(Failure::WrongBucket(self.prefix())),
-                    Err(error) => unavailable(error),
-                })
-            }
-            Err(error) => Err(unavailable(error)),
-        };
-        // A read that has spent its time in the queue says little about the bucket.
-        if outcome.is_ok() || left >= client.timeout / 2 && !is_cancelled() {
-            client.note_read(outcome.as_ref().err().filter(|error| is_unavailable(error)));
-        }
-        outcome
-    }
-
     /// Reads as the segment's file would be read. `frames` fills a buffer from an offset.
-    pub(super) fn read_with(
+    pub(crate) fn read_with(
         &self,
         buf: &mut [u8],
         offset: u64,
@@ -343,4 +304,14 @@ impl File for RemoteFile {
     }
 
     read_only_file!();
+}
+
+/// The error of a read that says nothing about the data: the bucket cannot be used now.
+pub(crate) fn unavailable(cause: impl ToString) -> Error {
+    Error::new(ErrorKind::NetworkDown, cause.to_string())
+}
+
+/// Whether reading a remote segment failed for a reason that says nothing about the data.
+pub(crate) fn is_unavailable(error: &Error) -> bool {
+    error.kind() == ErrorKind::NetworkDown
 }

@@ -1,0 +1,42 @@
+//! Holds on expiry, as the engine's callers take them. See [`crate::log::expiry_hold`].
+
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+use crate::Engine;
+use crate::format::error::ReadError;
+use crate::log::expiry_hold::{ExpiryHold, SOURCE_KEY};
+
+impl Engine {
+    /// Suspends the removal of expired keys.
+    pub fn hold_expiry(&self) -> ExpiryHold {
+        ExpiryHold::new(&self.core().log)
+    }
+
+    /// Whether the store has the record [`SOURCE_KEY`].
+    #[inline]
+    pub fn has_source(&self) -> bool {
+        self.core().log.expiry_holds.has_source.load(Acquire)
+    }
+
+    /// To be called by whoever writes or deletes that record, while its shard is still locked.
+    pub fn set_has_source(&self, has_source: bool) {
+        self.core().log.expiry_holds.has_source.store(has_source, Release);
+    }
+
+    /// Looks that record up when the store opens. If it is unreadable, it counts as present.
+    pub(crate) fn find_source(&self) {
+        let mut access = self.enter(0);
+        let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);
+        for attempt in 0.. {
+            match access.about(&key) {
+                Err(ReadError::Cold) => access.wait_for_missing(attempt),
+                found => return self.set_has_source(!matches!(found, Ok(None))),
+            }
+        }
+    }
+
+    /// The number of [`ExpiryHold`]s that exist.
+    pub fn expiry_holds(&self) -> usize {
+        self.core().log.expiry_holds.count.load(Relaxed)
+    }
+}

@@ -1,0 +1,36 @@
+//! Starts the scrub, and reports what it has found.
+
+use crate::engine::Engine;
+use crate::format::error::Corruption;
+use crate::store::corruption::ScrubStatus;
+
+impl Engine {
+    /// The store's corrupt files, each with one corrupt place. Empty if none is known. Takes no
+    /// shard lock and does no I/O.
+    ///
+    /// A file stays listed, also over a restart, until compaction has removed it or the scrub has
+    /// read it intact.
+    pub fn corruption(&self) -> Vec<Corruption> {
+        self.core().corruption()
+    }
+
+    /// Records corruption that was found in a file of this store, or in a backup's file of the same
+    /// name. A checkpoint or the list of segments is verified and rewritten instead.
+    pub fn report_corruption(&self, corruption: Corruption) {
+        self.core().report(self.files(), corruption);
+    }
+
+    /// Begins a new pass of the scrub at its highest rate. It has ended when
+    /// [`ScrubStatus::finished`] has reached the returned ticket.
+    pub fn scrub_now(&self) -> u64 {
+        self.core().scrub.tell(|state| {
+            state.requested += 1;
+            state.requested
+        })
+    }
+
+    /// How far the scrub is.
+    pub fn scrub_status(&self) -> ScrubStatus {
+        self.core().scrub_status()
+    }
+}
